@@ -891,7 +891,8 @@ private:
 
 // ---- Configs --------------------------------------------------------------------------------------------------------
 
-/// Queue of callbacks for a program with its own event loop.
+/// Queue of callbacks for a program with its own event loop. After Config::loop(), handlers, actors with their timers, and
+/// the callables of calls run in run(). Avoid blocking calls on that thread; see quark_config_set_loop.
 class Loop {
 public:
     static Result<Loop> create() {
@@ -1422,7 +1423,7 @@ public:
     }
 
     /// Calls an actor and passes the outcome to a callable `void(Result<Bytes>)`, exactly once: on a callback
-    /// thread or, if the call cannot be made, on this one.
+    /// thread, or in Loop::run() if the config has a loop. If the call cannot be made, it runs at once on this thread.
     template <class F>
     Call call_then(std::string_view actor_type, std::string_view actor_id, std::string_view method, BytesView payload,
                    Timeout timeout, F function) const {

@@ -5,6 +5,9 @@
 /// call until it was idle for a while. It takes one call at a time, so that its methods need no lock, and its state
 /// outlives it. quark_json.hpp has the encoding that actors in Python and Rust use, too; the program can bring its own.
 ///
+/// Different actors run at the same time, on threads of Quark. With Config::loop(), all run in Loop::run() instead, and
+/// share the data of that thread without a lock.
+///
 /// A method returns its result, a Result with one, or nothing. It refuses by returning or throwing an Error: the caller
 /// gets QUARK_HANDLER_FAILED with its message and data, and state() is as before; other members are not restored. Other
 /// exceptions are failures: the object is destroyed, and the next call creates one from the stored state. A method that answers later takes a Reply<T> as its first parameter and
@@ -285,7 +288,8 @@ protected:
 
     // The following functions take effect when the running method has succeeded. An invalid argument fails the method.
 
-    /// Calls a method at this interval while the actor lives; see quark_turn_set_timer.
+    /// Calls a method at this interval while the actor lives; see quark_turn_set_timer. `method` is its name in methods().
+    /// With `keep_alive`, the actor does not become idle while the timer is set.
     void set_timer(std::string_view method, std::chrono::microseconds every, bool keep_alive = false) {
         change([&](auto **error) {
             const auto us = static_cast<std::uint64_t>(std::max<std::int64_t>(every.count(), 0));
@@ -838,7 +842,8 @@ public:
         return decode<typename detail::SignatureOf<M>::Value>(call_(caller_, id_, *name, *encoded, timeout_));
     }
 
-    /// Calls a method and passes its result to a callable `void(Result<T>)`. Never blocks.
+    /// Calls a method and passes its result to a callable `void(Result<T>)`, which must not throw. Never blocks. The callable
+    /// runs where that of Caller::call_then() does, and may outlive this object.
     template <class F, class M, class... Given>
     void then(F function, M method, Given &&...arguments) const {
         using Value = typename detail::SignatureOf<M>::Value;
@@ -878,7 +883,8 @@ public:
         }
     }
 
-    /// Calls a method without waiting for its end. Returns when the request is on its way.
+    /// Calls a method without waiting for its end. Blocks until the request is on its way; later failures are not reported.
+    /// In the program's event loop, use then().
     template <class M, class... Given>
     Result<void> try_notify(M method, Given &&...arguments) const {
         Result<std::string_view> name = name_of(method);
