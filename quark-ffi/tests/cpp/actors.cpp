@@ -183,7 +183,55 @@ static void unusable_settings_are_refused() {
     says(quark::Silo::start(config), QUARK_INVALID_ARGUMENT, "idle=0ms");
 }
 
+/// An encoding of the program: a number is that many strokes.
+struct Strokes {
+    static constexpr const char *name = "strokes";
+    struct Rest {};
+
+    static quark::Result<std::string> encode(int value) {
+        if (value < 0) return quark::Error(QUARK_INVALID_ARGUMENT, "is negative");
+        return std::string(static_cast<std::size_t>(value), '|');
+    }
+    static quark::Result<void> decode(quark::BytesView bytes, int &value) {
+        if (bytes.str().find_first_not_of('|') != std::string::npos) return quark::Error(QUARK_INVALID_ARGUMENT, "takes only strokes");
+        value = static_cast<int>(bytes.size());
+        return {};
+    }
+    static auto encode_state(int state, const Rest &) { return encode(state); }
+    static auto decode_state(quark::BytesView bytes, int &state, Rest &) { return decode(bytes, state); }
+    static auto encode_arguments(const std::tuple<int> &given) { return encode(std::get<0>(given)); }
+    static auto decode_arguments(quark::BytesView bytes, std::tuple<int> &taken, const std::string_view *, std::size_t) {
+        return decode(bytes, std::get<0>(taken));
+    }
+};
+
+class Tally : public quark::Actor<int, Strokes> {
+public:
+    static constexpr const char *type_name = "Tally";
+    static auto methods() { return quark::methods(quark::method("add", &Tally::add)); }
+
+    int add(int more) { return state() += more; }
+};
+
+static void a_program_can_have_its_own_encoding() {
+    quark::Config config("a");
+    config.membership("memory://tallies").storage("memory://tallies");
+    quark::add_actor<Tally>(config);
+    quark::Silo silo = fine(quark::Silo::start(config));
+    const quark::ActorRef<Tally> tally(silo, "1");
+    CHECK(fine(tally.try_call(&Tally::add, 2)) == 2);
+    CHECK(fine(silo.try_call("Tally", "1", "add", "|")).text() == "|||");
+    CHECK(fails(tally.try_call(&Tally::add, -1), QUARK_INVALID_ARGUMENT, "is negative"));
+    CHECK(fails(silo.try_call("Tally", "1", "add", "1"), QUARK_INVALID_ARGUMENT, "Tally.add: takes only strokes"));
+    CHECK(silo.try_stop());
+
+    // The next silo has to decode the stored state.
+    const quark::Silo next = fine(quark::Silo::start(config));
+    CHECK(fine(quark::ActorRef<Tally>(next, "1").try_call(&Tally::add, 1)) == 4);
+}
+
 int main() {
+    a_program_can_have_its_own_encoding();
     actors_are_gone_when_their_silo_is();
     unusable_settings_are_refused();
     quark::TestNetwork network = fine(quark::TestNetwork::create("actors"));

@@ -354,7 +354,65 @@ static void logging() {
     CHECK(fails(quark::try_log_to([](std::int32_t, std::string_view, std::string_view) {}, 77), QUARK_INVALID_ARGUMENT, ""));
 }
 
+/// Runs first, because setenv is not safe beside other threads.
+static void settings_from_the_environment() {
+    quark::Config config("own"), invalid("a");
+    setenv("QUARK_SILO_ID", "from-env", 1);
+    setenv("QUARK_MEMBERSHIP", "memory://cpp-environment", 1);
+    config.from_env();
+    setenv("QUARK_VIRTUAL_NODES", "many", 1);
+    CHECK(fails(quark::Silo::start(invalid.from_env()), QUARK_INVALID_ARGUMENT, "QUARK_VIRTUAL_NODES"));
+    auto silo = quark::Silo::start(config);
+    CHECK(silo && silo->id() == "own");
+}
+
+static void contexts_of_later_calls() {
+    std::vector<quark::Request> requests;
+    std::array<std::optional<quark::Context>, 3> contexts;
+    std::atomic<std::size_t> held{0};
+    auto config = config_of("a", "memory://cpp-contexts");
+    config.handler([&](quark::Request &request) {
+        requests.push_back(std::move(request));
+        contexts[held] = quark::Context::current();
+        ++held;
+    });
+    auto silo = quark::Silo::start(config);
+    CHECK(silo);
+    const auto call_and_hold = [&](std::chrono::hours timeout) {
+        const std::size_t before = held;
+        silo->call_then("T", "1", "", "", timeout, [](quark::Result<quark::Bytes>) {});
+        wait_until([&] { return held > before; });
+    };
+    const std::string trace = "00-0af7651916cd43dd8448eb211c80319c-";
+    quark::Context::current().with_trace(trace + "b7ad6b7169203331-01", "shop=1").run([&] { call_and_hold(1h); });
+    contexts[0]->run([&] { call_and_hold(10h); });
+    quark::Context::current().run([&] { call_and_hold(10h); });
+    const quark::Request &inside = requests[1], &outside = requests[2];
+    CHECK(inside.time_left() < 2h);
+    CHECK(inside.traceparent().substr(0, trace.size()) == trace && inside.tracestate() == "shop=1");
+    CHECK(outside.time_left() > 2h && outside.traceparent().empty());
+    requests.clear();
+}
+
+static void cut_and_heal() {
+    // The long patience keeps the link open, so that the error does not depend on the machine's speed.
+    auto network = quark::TestNetwork::create("cpp-cuts", 1h);
+    CHECK(network);
+    auto config = config_of("a", network->url());
+    config.handler([](quark::Request &request) { return request.payload(); });
+    auto silo = quark::Silo::start(config);
+    auto client = quark::Client::start(config_of("", network->url()));
+    CHECK(silo && client && client->try_call("T", "1", "", "", 10min));
+    network->cut("a", std::string(client->id()));
+    CHECK(fails(client->try_call("T", "1", "", "", 200ms), QUARK_TIMEOUT, ""));
+    network->heal();
+    CHECK(client->try_call("T", "1", "", "", 10min));
+}
+
 int main() {
+    settings_from_the_environment();
+    contexts_of_later_calls();
+    cut_and_heal();
     payload_types();
     reply_types();
     calls_and_queries();
