@@ -345,6 +345,26 @@ void destroy(void *user_data) { delete static_cast<F *>(user_data); }
 template <class F>
 F &callable(void *user_data) { return *static_cast<F *>(user_data); }
 
+/// A span in the form of W3C Trace Context.
+struct Trace {
+    std::string parent, state;
+};
+
+/// The span of the handler or Context that runs on this thread, if any.
+inline thread_local const Trace *current_trace = nullptr;
+
+/// Sets current_trace until it is destroyed.
+class TraceScope {
+public:
+    explicit TraceScope(const Trace &trace) noexcept : before_(std::exchange(current_trace, &trace)) {}
+    TraceScope(const TraceScope &) = delete;
+    TraceScope &operator=(const TraceScope &) = delete;
+    ~TraceScope() { current_trace = before_; }
+
+private:
+    const Trace *before_;
+};
+
 }  // namespace detail
 
 /// The library's version, for example "0.1.0".
@@ -354,27 +374,48 @@ inline std::string_view version() noexcept { return quark_version(); }
 class Context {
 public:
     /// Captures the context of the handler that runs on this thread. Outside of one, it is empty.
-    static Context current() { return Context(quark_context_current()); }
+    static Context current() {
+        return Context(quark_context_current(), detail::current_trace != nullptr ? *detail::current_trace : detail::Trace{});
+    }
 
-    /// Returns a copy with another trace. A traceparent that is none leaves the context as it is.
+    /// Returns a copy with another trace. An invalid trace is ignored, as W3C Trace Context demands.
     Context with_trace(const std::string &traceparent, const std::string &tracestate) const {
         quark_context_t *traced = nullptr;
         quark_context_with_trace(context_.get(), traceparent.c_str(), tracestate.c_str(), &traced, nullptr);
-        return Context(traced);
+        return traced != nullptr ? Context(traced, {traceparent, tracestate}) : *this;
     }
 
     /// Runs a callable at once. Calls that it makes inherit the context.
     template <class F>
     void run(F &&function) const {
         if (context_ == nullptr) return static_cast<void>(function());
-        const auto work = [](void *user_data) { (*static_cast<std::remove_reference_t<F> *>(user_data))(); };
-        quark_context_run(context_.get(), work, const_cast<void *>(static_cast<const void *>(std::addressof(function))));
+        const detail::TraceScope scope(trace_);
+#if QUARK_HPP_EXCEPTIONS
+        // Exceptions must not pass through the library.
+        std::exception_ptr thrown;
+        enter([&] {
+            try {
+                function();
+            } catch (...) {
+                thrown = std::current_exception();
+            }
+        });
+        if (thrown) std::rethrow_exception(thrown);
+#else
+        enter([&] { function(); });
+#endif
     }
 
 private:
-    explicit Context(quark_context_t *context) noexcept : context_(context) {}
+    Context(quark_context_t *context, detail::Trace trace) : context_(context, quark_context_free), trace_(std::move(trace)) {}
 
-    detail::Handle<quark_context_t, quark_context_free> context_;
+    template <class F>
+    void enter(F work) const {
+        quark_context_run(context_.get(), [](void *user_data) { detail::callable<F>(user_data)(); }, &work);
+    }
+
+    std::shared_ptr<quark_context_t> context_;
+    detail::Trace trace_;
 };
 
 // ---- Spans ----------------------------------------------------------------------------------------------------------
@@ -384,7 +425,8 @@ struct SpanStart {
     /// True for a received request, from its arrival until its answer; false for a call, from its start until its result.
     bool is_request;
     std::string_view actor_type, method;
-    /// The caller's span, in the form of W3C Trace Context. Empty for calls, whose parent is the current span of their thread.
+    /// The parent in the form of W3C Trace Context, or empty. For a call, it is that of its handler or Context, and applies if
+    /// the thread has no current span.
     std::string_view traceparent, tracestate;
 };
 
@@ -420,8 +462,13 @@ inline std::shared_ptr<Tracer> &tracer() {
 class OpenSpan {
 public:
     OpenSpan() = default;
-    explicit OpenSpan(const SpanStart &start) {
-        if (tracer() != nullptr) span_ = tracer()->begin(start);
+    explicit OpenSpan(SpanStart start) {
+        if (tracer() == nullptr) return;
+        if (!start.is_request && current_trace != nullptr) {
+            start.traceparent = current_trace->parent;
+            start.tracestate = current_trace->state;
+        }
+        span_ = tracer()->begin(start);
     }
     OpenSpan(OpenSpan &&) noexcept = default;
     OpenSpan &operator=(OpenSpan &&) noexcept = default;
@@ -443,8 +490,11 @@ public:
     /// Runs a handler, which may end the span.
     template <class F>
     void run(F &&handler) const {
-        if (const std::shared_ptr<Span> span = span_) return span->run(std::ref(handler));
-        handler();
+        const std::shared_ptr<Span> span = span_;
+        if (span == nullptr) return static_cast<void>(handler());
+        const Trace trace{span->traceparent(), span->tracestate()};
+        const TraceScope scope(trace);
+        span->run(std::ref(handler));
     }
 
 private:

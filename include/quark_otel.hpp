@@ -67,7 +67,7 @@ public:
     std::unique_ptr<quark::Span> begin(const SpanStart &start) override {
         trace::StartSpanOptions options;
         options.kind = start.is_request ? trace::SpanKind::kServer : trace::SpanKind::kClient;
-        if (start.is_request) {
+        if (start.is_request || !trace::Tracer::GetCurrentSpan()->GetContext().IsValid()) {
             Headers caller;
             caller.parent = start.traceparent;
             caller.state = start.tracestate;

@@ -45,6 +45,7 @@ public:
 };
 
 static const quark::Silo *started = nullptr;
+static std::optional<quark::Context> kept;
 
 class Echo : public quark::Actor<std::string> {
 public:
@@ -76,6 +77,7 @@ int main() {
     quark::Config config("a");
     config.membership("memory://spans").handler([](quark::Request &request) -> quark::Result<std::string> {
         if (request.method() == "fail") return quark::Error(QUARK_HANDLER_FAILED, "as asked");
+        if (request.method() == "keep") kept = quark::Context::current();
         return std::string(request.payload());
     });
     quark::add_actor<Echo>(config);
@@ -92,5 +94,17 @@ int main() {
     // The actor's call belongs to the span of its request.
     CHECK(*quark::ActorRef<Echo>(*silo, "ann").try_call(&Echo::ask, "bob") == "hello");
     check_spans({"0 call ask 7", "7 request ask 8", "8 call say 9", "9 request say 10"});
+    // A later call belongs to the span of the handler that kept its context, which an invalid trace does not replace.
+    CHECK(silo->try_notify("Any", "1", "keep"));
+    check_spans({"0 call keep 11", "11 request keep 12"});
+    bool is_thrown = false;
+    try {
+        kept->with_trace("invalid", "").run([&] { (void)silo->call("Any", "1", "fail"); });
+    } catch (const quark::Error &) {
+        is_thrown = true;
+    }
+    CHECK(is_thrown);
+    check_spans({"12 call fail 13 HANDLER_FAILED", "13 request fail 14 HANDLER_FAILED"});
+    kept.reset();
     CHECK(silo->try_stop());
 }
