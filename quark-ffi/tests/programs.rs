@@ -46,12 +46,7 @@ fn run(program: &Path) {
     check(Command::new("timeout").arg(HANG_LIMIT).arg(program), "the program");
 }
 
-/// Runs a program under valgrind, or directly if the library is a release build, whose own allocator valgrind
-/// does not understand.
 fn run_under_valgrind(program: &Path) {
-    if tree_under_test().is_some() {
-        return run(program);
-    }
     if Command::new("valgrind").arg("--version").output().is_err() {
         let name = program.file_stem().expect("a name").to_string_lossy();
         return report_skip(&format!("{name}: valgrind is not installed"));
@@ -59,6 +54,10 @@ fn run_under_valgrind(program: &Path) {
     let mut valgrind = Command::new("timeout");
     valgrind.args([HANG_LIMIT, "valgrind", "--quiet", "--error-exitcode=99", "--leak-check=full"]);
     valgrind.args(["--errors-for-leak-kinds=definite,indirect", "--fair-sched=yes"]);
+    if tree_under_test().is_some() {
+        // Optimised code branches on unused bytes of enums, without effect on the result.
+        valgrind.arg("--undef-value-errors=no");
+    }
     check(valgrind.arg(program), "the program under valgrind");
 }
 

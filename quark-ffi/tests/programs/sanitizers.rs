@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use super::{HANG_LIMIT, link, report_skip, root, scratch_folder, tree_under_test};
+use super::{HANG_LIMIT, link, report_skip, root, scratch_folder};
 
 type Flags = [&'static str; 3];
 
@@ -20,10 +20,6 @@ pub(crate) fn run(source: &Path, compiler: &str, standard: &str) {
 
 /// Like [`run`], with arguments for the program.
 pub(crate) fn run_with(source: &Path, compiler: &str, standard: &str, arguments: &[&str]) {
-    // Release builds have their own allocator, whose cached blocks would be reported as leaks.
-    if tree_under_test().is_some() {
-        return;
-    }
     assert_no_findings(source, output(source, compiler, standard, MEMORY, arguments));
 }
 
