@@ -3,7 +3,7 @@
 //!
 //! Items start in the order in which they were pushed, on up to `threads` threads at once. While a worker blocks in a
 //! call of Quark, another one takes over, so a handler may call its own silo, even its own actor, and wait for the
-//! reply.
+//! reply. Short callbacks stay on one thread; see [`lead_worker`](super::lead_worker).
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, Weak};
@@ -15,6 +15,7 @@ use futures_util::task::AtomicWaker;
 use super::blocked_callbacks::{BlockingPool, POOL};
 use super::callback_grouping::Grouping;
 use super::drive_backoff::DriveBackoff;
+use super::lead_worker::Lead;
 use super::runtime::request_io_thread;
 use super::runtime_driver::{DriveGuard, Driver};
 use crate::process::fork::ProcessGeneration;
@@ -25,6 +26,8 @@ use crate::wakeups::{self, PendingWakeups, Wake};
 
 /// Time after which a batch ends, so that the wake-ups for its replies are delivered.
 const LONGEST_BATCH: Duration = Duration::from_micros(25);
+/// Callbacks are short if a batch has time for this many.
+const SHORT_PER_BATCH: u32 = 3;
 /// Batches longer than this count as long absences from driving.
 const MAX_ABSENCE: Duration = Duration::from_micros(400);
 
@@ -84,6 +87,9 @@ struct PoolState<T> {
     has_driver: bool,
     /// While this is active, the workers do not drive. It starts if callbacks block or take long.
     drive_backoff: DriveBackoff,
+    lead: Lead,
+    /// The watchdog is going to check the lead worker.
+    is_check_pending: bool,
     /// True after the first item. Until then the workers do not drive, which leaves the runtime to pools in use.
     used: bool,
     closed: bool,
@@ -100,9 +106,16 @@ impl<T> PoolState<T> {
             wakeup_pending: false,
             has_driver: false,
             drive_backoff: DriveBackoff::default(),
+            lead: Lead::default(),
+            is_check_pending: false,
             used: false,
             closed,
         }
+    }
+
+    /// Returns true if items wait that are not left to a lead worker.
+    fn needs_worker(&self) -> bool {
+        !self.queue.is_empty() && (self.closed || !self.lead.is_taken())
     }
 }
 
@@ -112,6 +125,8 @@ struct BetweenDrives {
     wakeups: PendingWakeups,
     /// End of the last drive.
     last_drive: Instant,
+    /// The number of the batch, if this worker has the lead.
+    lead_batch: Option<u64>,
 }
 
 impl<T: Send + 'static> Workers<T> {
@@ -225,7 +240,8 @@ impl<T: Send + 'static> WorkerPool<T> {
 
     /// Wakes or starts a worker if there are items.
     fn ensure_worker(&self, mut state: MutexGuard<'_, PoolState<T>>) {
-        if state.queue.is_empty() {
+        self.watch_lead(&mut state);
+        if !state.needs_worker() {
             return;
         }
         if state.idle > 0 {
@@ -239,6 +255,16 @@ impl<T: Send + 'static> WorkerPool<T> {
             state.active += 1;
             drop(state);
             self.add_thread();
+        }
+    }
+
+    /// Lets the watchdog check the lead worker while items wait for it.
+    fn watch_lead(&self, state: &mut PoolState<T>) {
+        if state.lead.is_taken() && !state.queue.is_empty() && !state.is_check_pending {
+            state.is_check_pending = wakeups::wake_at_next_check(Arc::new(LeadCheck(self.this.clone())));
+            if !state.is_check_pending {
+                state.lead.revoke();
+            }
         }
     }
 
@@ -268,20 +294,30 @@ impl<T: Send + 'static> WorkerPool<T> {
         let origin = ProcessGeneration::current();
         let pool: Weak<dyn BlockingPool> = self.this.clone();
         POOL.set(Some(pool));
-        let mut between = BetweenDrives { wakeups: PendingWakeups::default(), last_drive: Instant::now() };
+        let mut between = BetweenDrives {
+            wakeups: PendingWakeups::default(),
+            last_drive: Instant::now(),
+            lead_batch: None,
+        };
         let mut items = Vec::new();
         while self.wait_for_items(&mut between) {
-            let begun = Instant::now();
+            let (begun, mut were_short) = (Instant::now(), None);
             self.signals.run(|| {
                 (self.hooks.batch)(&mut || {
-                    between.wakeups = wakeups::collect_foreign(|| self.run_items(&mut items));
+                    between.wakeups = wakeups::collect_foreign(|| were_short = self.run_items(&mut items));
                 });
             });
             // A callback forked and returned in the child. This is the child's only thread, so the child ends with it.
             if !origin.is_current() {
                 return;
             }
-            self.lock().drive_backoff.record(begun.elapsed(), MAX_ABSENCE);
+            let mut state = self.lock();
+            let absence = begun.elapsed();
+            // During a pause, workers compete with the I/O thread. The long batches that this causes must not extend it.
+            if absence <= MAX_ABSENCE || !state.drive_backoff.is_active() {
+                state.drive_backoff.record(absence, MAX_ABSENCE);
+            }
+            state.lead.end_batch(between.lead_batch.take(), were_short);
         }
         between.wakeups.wake_all();
         // This thread may have been the one that drove.
@@ -289,14 +325,15 @@ impl<T: Send + 'static> WorkerPool<T> {
     }
 
     /// Handles queued items until the time limit of a batch. `items` is a reused buffer, empty before and after.
-    fn run_items(&self, items: &mut Vec<T>) {
+    /// Returns whether the callbacks were short, or `None` if there were none.
+    fn run_items(&self, items: &mut Vec<T>) -> Option<bool> {
         let (begun, origin) = (Instant::now(), ProcessGeneration::current());
-        while self.next(items) {
+        let (mut callbacks, mut took) = (0, Duration::ZERO);
+        while origin.is_current() && took <= self.hooks.longest_batch && self.next(items) {
             (self.run)(items);
-            if !origin.is_current() || begun.elapsed() > self.hooks.longest_batch {
-                break;
-            }
+            (callbacks, took) = (callbacks + 1, begun.elapsed());
         }
+        (callbacks > 0).then(|| took * SHORT_PER_BATCH < self.hooks.longest_batch * callbacks)
     }
 
     /// Takes the next group of items. Returns false if there is none.
@@ -317,8 +354,12 @@ impl<T: Send + 'static> WorkerPool<T> {
                 state.active -= 1;
                 return false;
             }
-            if !state.queue.is_empty() {
-                let others = state.queue.len() > 1;
+            if state.needs_worker() {
+                if self.threads > 1 {
+                    between.lead_batch = state.lead.begin_batch();
+                    self.watch_lead(&mut state);
+                }
+                let others = state.queue.len() > 1 && state.needs_worker();
                 let one_more = others && state.idle == 0 && state.active < self.threads;
                 if others && state.idle > 0 {
                     self.items_available.notify_one();
@@ -380,7 +421,7 @@ impl<T: Send + 'static> WorkerPool<T> {
     fn has_work(&self, cx: &Context<'_>) -> bool {
         self.driver_waker.register(cx.waker());
         let mut state = self.lock();
-        let has_work = !state.queue.is_empty() || state.closed || state.active > self.threads;
+        let has_work = state.needs_worker() || state.closed || state.active > self.threads;
         if has_work {
             // Reset before another thread can start to drive.
             state.has_driver = false;
@@ -402,6 +443,19 @@ impl<T: Send + 'static> Wake for WorkerPool<T> {
     }
 }
 
+/// The watchdog's check that the lead worker makes progress.
+struct LeadCheck<T>(Weak<WorkerPool<T>>);
+
+impl<T: Send + 'static> Wake for LeadCheck<T> {
+    fn wake(&self) {
+        let Some(pool) = self.0.upgrade() else { return };
+        let mut state = pool.lock();
+        state.is_check_pending = false;
+        state.lead.check();
+        pool.ensure_worker(state);
+    }
+}
+
 impl<T: Send + 'static> BlockingPool for WorkerPool<T> {
     fn blocked(&self) -> usize {
         self.lock().blocked
@@ -412,6 +466,7 @@ impl<T: Send + 'static> BlockingPool for WorkerPool<T> {
         state.blocked += 1;
         state.active -= 1;
         state.drive_backoff.extend();
+        state.lead.revoke();
         self.ensure_worker(state);
         // The blocked worker usually waits for a reply, which arrives through the runtime.
         request_io_thread();
@@ -425,112 +480,4 @@ impl<T: Send + 'static> BlockingPool for WorkerPool<T> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::blocked_callbacks::{MAX_BLOCKED, run_blocking};
-    use super::*;
-    use std::sync::mpsc;
-
-    #[test]
-    fn items_start_in_order_on_one_thread() {
-        let (sender, receiver) = mpsc::channel();
-        let workers = Workers::new("test", 1, move |i| sender.send(i).unwrap());
-        (0..1000).for_each(|i| workers.push(i));
-        assert_eq!(
-            (0..1000).map(|_| receiver.recv().unwrap()).collect::<Vec<_>>(),
-            (0..1000).collect::<Vec<_>>()
-        );
-    }
-
-    #[test]
-    fn a_blocked_worker_is_replaced() {
-        let (sender, receiver) = mpsc::channel();
-        let (inner, outer) = mpsc::channel::<()>();
-        let outer = Mutex::new(outer);
-        let workers = Workers::new("test", 1, move |first: bool| {
-            if first {
-                run_blocking(|| outer.lock().unwrap().recv().unwrap());
-                sender.send("first").unwrap();
-            } else {
-                sender.send("second").unwrap();
-                inner.send(()).unwrap();
-            }
-        });
-        workers.push(true);
-        workers.push(false);
-        assert_eq!([receiver.recv().unwrap(), receiver.recv().unwrap()], ["second", "first"]);
-        // Now there is one thread too many, and the pool must still work.
-        workers.push(false);
-        assert_eq!(receiver.recv().unwrap(), "second");
-    }
-
-    #[test]
-    fn a_blocked_worker_is_replaced_even_at_the_limit_of_blocked_threads() {
-        let (sender, receiver) = mpsc::channel();
-        let (inner, outer) = mpsc::channel::<()>();
-        let outer = Mutex::new(outer);
-        let workers = Workers::new("test", 1, move |first: bool| {
-            if first {
-                let heard = run_blocking(|| outer.lock().unwrap().recv_timeout(Duration::from_secs(20)));
-                sender.send(heard.is_ok()).unwrap();
-            } else {
-                inner.send(()).unwrap();
-            }
-        });
-        workers.0.lock().blocked = MAX_BLOCKED;
-        workers.push(true);
-        workers.push(false);
-        assert!(receiver.recv().unwrap());
-    }
-
-    /// Creates a pool whose thread is idle, so that the next item has to wake it, and a channel with the items it
-    /// handled.
-    fn waiting_pool() -> (Workers<&'static str>, mpsc::Receiver<&'static str>) {
-        let (sender, receiver) = mpsc::channel();
-        let pool = Workers::new("other", 1, move |item| sender.send(item).unwrap());
-        pool.push("first");
-        receiver.recv().unwrap();
-        while pool.0.lock().idle == 0 {
-            std::thread::yield_now();
-        }
-        (pool, receiver)
-    }
-
-    #[test]
-    fn wakeups_of_a_callback_do_not_wait_for_the_next_callback() {
-        let (other, heard) = waiting_pool();
-        let heard = Mutex::new(heard);
-        let (sender, receiver) = mpsc::channel();
-        let workers = Workers::new("test", 1, move |waits: bool| {
-            if waits {
-                let got = heard.lock().unwrap().recv_timeout(Duration::from_secs(20));
-                sender.send(got).unwrap();
-            } else {
-                other.push("second");
-            }
-        });
-        wakeups::run(|| [false, true].map(|waits| workers.push(waits)));
-        assert_eq!(receiver.recv().unwrap(), Ok("second"));
-    }
-
-    #[test]
-    fn wakeups_of_a_callback_are_delivered_while_it_blocks_outside_of_quark() {
-        let (other, heard) = waiting_pool();
-        let heard = Mutex::new(heard);
-        let (sender, receiver) = mpsc::channel();
-        let workers = Workers::new("test", 1, move |()| {
-            other.push("second");
-            sender.send(heard.lock().unwrap().recv_timeout(Duration::from_secs(20))).unwrap();
-        });
-        workers.push(());
-        assert_eq!(receiver.recv().unwrap(), Ok("second"));
-    }
-
-    #[test]
-    fn dropping_the_pool_finishes_what_is_queued() {
-        let (sender, receiver) = mpsc::channel();
-        let workers = Workers::new("test", 2, move |i: u32| sender.send(i).unwrap());
-        (0..10).for_each(|i| workers.push(i));
-        drop(workers);
-        assert_eq!(receiver.iter().count(), 10);
-    }
-}
+mod tests;

@@ -9,6 +9,7 @@ mod callback_workers;
 mod drive_backoff;
 mod event_loop_queue;
 mod event_loop_wait;
+mod lead_worker;
 mod log_queue;
 mod runtime;
 mod runtime_driver;

@@ -10,7 +10,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use watchdog::WakeupBuffer;
-pub(crate) use watchdog::{alert_watchdog, set_driver_check};
+pub(crate) use watchdog::{alert_watchdog, set_driver_check, wake_at_next_check};
 
 use crate::process::fork::is_forked;
 

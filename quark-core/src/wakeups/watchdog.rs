@@ -68,6 +68,12 @@ pub(super) fn new_buffer() -> Arc<WakeupBuffer> {
     kept
 }
 
+/// Lets the watchdog deliver a wake-up at its next check. Returns false if there is no watchdog.
+pub(crate) fn wake_at_next_check(target: Arc<dyn Wake>) -> bool {
+    static BUFFER: PerProcess<OnceLock<Arc<WakeupBuffer>>> = PerProcess::new();
+    BUFFER.get().get_or_init(new_buffer).push(target).is_none()
+}
+
 /// Delivers all pending wake-ups, then checks the driver. Returns true if there is a reason to check again soon.
 fn check() -> bool {
     let mut found = Vec::new();

@@ -1,0 +1,124 @@
+use super::super::blocked_callbacks::{MAX_BLOCKED, run_blocking};
+use super::*;
+use std::sync::mpsc;
+
+#[test]
+fn items_start_in_order_on_one_thread() {
+    let (sender, receiver) = mpsc::channel();
+    let workers = Workers::new("test", 1, move |i| sender.send(i).unwrap());
+    (0..1000).for_each(|i| workers.push(i));
+    assert_eq!(
+        (0..1000).map(|_| receiver.recv().unwrap()).collect::<Vec<_>>(),
+        (0..1000).collect::<Vec<_>>()
+    );
+}
+
+#[test]
+fn a_blocked_worker_is_replaced() {
+    let (sender, receiver) = mpsc::channel();
+    let (inner, outer) = mpsc::channel::<()>();
+    let outer = Mutex::new(outer);
+    let workers = Workers::new("test", 1, move |first: bool| {
+        if first {
+            run_blocking(|| outer.lock().unwrap().recv().unwrap());
+            sender.send("first").unwrap();
+        } else {
+            sender.send("second").unwrap();
+            inner.send(()).unwrap();
+        }
+    });
+    workers.push(true);
+    workers.push(false);
+    assert_eq!([receiver.recv().unwrap(), receiver.recv().unwrap()], ["second", "first"]);
+    // Now there is one thread too many, and the pool must still work.
+    workers.push(false);
+    assert_eq!(receiver.recv().unwrap(), "second");
+}
+
+#[test]
+fn a_blocked_worker_is_replaced_even_at_the_limit_of_blocked_threads() {
+    let (sender, receiver) = mpsc::channel();
+    let (inner, outer) = mpsc::channel::<()>();
+    let outer = Mutex::new(outer);
+    let workers = Workers::new("test", 1, move |first: bool| {
+        if first {
+            let heard = run_blocking(|| outer.lock().unwrap().recv_timeout(Duration::from_secs(20)));
+            sender.send(heard.is_ok()).unwrap();
+        } else {
+            inner.send(()).unwrap();
+        }
+    });
+    workers.0.lock().blocked = MAX_BLOCKED;
+    workers.push(true);
+    workers.push(false);
+    assert!(receiver.recv().unwrap());
+}
+
+#[test]
+fn callbacks_that_block_after_short_ones_get_all_threads() {
+    const THREADS: usize = 8;
+    let (sender, receiver) = mpsc::channel();
+    let all_running = std::sync::Barrier::new(THREADS);
+    let workers = Workers::new("test", THREADS, move |blocks: bool| {
+        if blocks {
+            all_running.wait();
+            sender.send(()).unwrap();
+        }
+    });
+    for _ in 0..50 {
+        (0..1000 + THREADS).for_each(|number| workers.push(number >= 1000));
+        (0..THREADS).for_each(|_| receiver.recv_timeout(Duration::from_secs(20)).unwrap());
+    }
+}
+
+/// Creates a pool whose thread is idle, so that the next item has to wake it, and a channel with the items it
+/// handled.
+fn waiting_pool() -> (Workers<&'static str>, mpsc::Receiver<&'static str>) {
+    let (sender, receiver) = mpsc::channel();
+    let pool = Workers::new("other", 1, move |item| sender.send(item).unwrap());
+    pool.push("first");
+    receiver.recv().unwrap();
+    while pool.0.lock().idle == 0 {
+        std::thread::yield_now();
+    }
+    (pool, receiver)
+}
+
+#[test]
+fn wakeups_of_a_callback_do_not_wait_for_the_next_callback() {
+    let (other, heard) = waiting_pool();
+    let heard = Mutex::new(heard);
+    let (sender, receiver) = mpsc::channel();
+    let workers = Workers::new("test", 1, move |waits: bool| {
+        if waits {
+            let got = heard.lock().unwrap().recv_timeout(Duration::from_secs(20));
+            sender.send(got).unwrap();
+        } else {
+            other.push("second");
+        }
+    });
+    wakeups::run(|| [false, true].map(|waits| workers.push(waits)));
+    assert_eq!(receiver.recv().unwrap(), Ok("second"));
+}
+
+#[test]
+fn wakeups_of_a_callback_are_delivered_while_it_blocks_outside_of_quark() {
+    let (other, heard) = waiting_pool();
+    let heard = Mutex::new(heard);
+    let (sender, receiver) = mpsc::channel();
+    let workers = Workers::new("test", 1, move |()| {
+        other.push("second");
+        sender.send(heard.lock().unwrap().recv_timeout(Duration::from_secs(20))).unwrap();
+    });
+    workers.push(());
+    assert_eq!(receiver.recv().unwrap(), Ok("second"));
+}
+
+#[test]
+fn dropping_the_pool_finishes_what_is_queued() {
+    let (sender, receiver) = mpsc::channel();
+    let workers = Workers::new("test", 2, move |i: u32| sender.send(i).unwrap());
+    (0..10).for_each(|i| workers.push(i));
+    drop(workers);
+    assert_eq!(receiver.iter().count(), 10);
+}
