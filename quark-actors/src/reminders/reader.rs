@@ -169,6 +169,10 @@ impl Reader {
             self.mark_all(&view);
         }
         told.into_iter().flatten().for_each(|partition| self.mark(partition));
+        if self.calls.has_backlog() {
+            // The marks stay, and the end of a call leads here again.
+            return;
+        }
         let now = self.clock.instant();
         let is_due = |look: &Option<Instant>| look.is_some_and(|look| look <= now);
         let due = self.looks.iter().filter(|(_, look)| is_due(look)).map(|(partition, _)| *partition);
@@ -207,26 +211,26 @@ impl Reader {
         let known = due.iter().map(|partition| self.calls.count(*partition)).max().unwrap_or_default();
         let most = known + MAX_NEW;
         let mut counts = BTreeMap::<u16, usize>::new();
-        let mut found = Vec::new();
+        let mut found = BTreeMap::<u16, Vec<DueReminder>>::new();
         for reminder in reminders.next_reminders(due.clone(), most).await? {
-            *counts.entry(reminder.actor.partition()).or_default() += 1;
+            let partition = reminder.actor.partition();
+            *counts.entry(partition).or_default() += 1;
             if reminder.due > now {
                 self.look_when_due(&reminder, now, instant);
             } else {
-                found.push(reminder);
+                found.entry(partition).or_default().push(reminder);
             }
         }
         for partition in due {
-            let of_partition = |reminder: &&DueReminder| reminder.actor.partition() == partition;
+            let found = found.remove(&partition).unwrap_or_default();
             let is_complete = counts.get(&partition).is_none_or(|count| *count < most);
             if is_complete {
-                self.calls.forget_others(partition, found.iter().filter(of_partition));
+                self.calls.forget_others(partition, found.iter());
             }
-        }
-        for reminder in found {
-            let partition = reminder.actor.partition();
-            if let Some(again) = self.calls.begin(reminder, instant) {
-                self.look_before(partition, again);
+            for reminder in found {
+                if let Some(again) = self.calls.begin(reminder, instant) {
+                    self.look_before(partition, again);
+                }
             }
         }
         Ok(())

@@ -56,6 +56,11 @@ impl Calls {
         Self { caller, alarm, results, known, queues, waiting, running: 0 }
     }
 
+    /// Returns true if so many actors wait for their call that reading more reminders would only slow the store down.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.waiting.len() >= MOST_AT_ONCE
+    }
+
     /// Returns the number of known reminders of a partition.
     pub(super) fn count(&self, partition: u16) -> usize {
         self.known.get(&partition).map_or(0, HashMap::len)
