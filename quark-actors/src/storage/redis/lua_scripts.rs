@@ -25,6 +25,14 @@ for i = 6, #ARGV, 3 do
 end
 return 1";
 
+/// Replaces an existing record without changing reminders, as most turns do. It has only the first key, and `ARGV[3]` and
+/// `ARGV[4]` are the fields. Redis hashes the text of a script and copies its arguments for each call.
+pub(super) const REPLACE: &str = "
+local tag = string.match(redis.call('HGET', KEYS[1], 'meta') or '', '^%d*')
+if tag ~= ARGV[1] and tag ~= ARGV[2] then return tag end
+redis.call('HSET', KEYS[1], 'meta', ARGV[3], 'data', ARGV[4])
+return 1";
+
 /// Deletes a record and the actor's reminders. `ARGV[3]` is its entry in the index. The names of its reminders are between
 /// `ARGV[4]` and `ARGV[5]`.
 pub(super) const DELETE: &str = "

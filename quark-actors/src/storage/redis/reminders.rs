@@ -154,7 +154,12 @@ impl ReminderStore for RedisStore {
             check_size(&actor, &record, store.max_state)?;
             let over = over.map(|tag| tag.0.to_string()).unwrap_or_default();
             let save = |accepted: &str| {
-                let command = store.script(lua_scripts::SAVE, &actor, &over, accepted);
+                let command = if changes.is_empty() && !over.is_empty() {
+                    let command = RedisCommand::new("EVAL").arg(lua_scripts::REPLACE).arg("1");
+                    command.arg(keys_and_records::record_key(&store.cluster, &actor)).arg(&over).arg(accepted)
+                } else {
+                    store.script(lua_scripts::SAVE, &actor, &over, accepted)
+                };
                 let command = command.arg(keys_and_records::meta(&record)).arg(&record.data);
                 changes.iter().fold(command, |command, one| change(command, &actor, one))
             };
