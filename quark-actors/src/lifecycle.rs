@@ -142,6 +142,10 @@ impl<R> Life<R> {
 
     /// Adds a request that takes a turn.
     pub(crate) fn push(&mut self, request: R) {
+        if self.queue.is_empty() {
+            // Usually the only one. Small blocks are allocated faster.
+            self.queue.reserve_exact(1);
+        }
         self.queue.push_back(request);
     }
 

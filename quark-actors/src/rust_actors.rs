@@ -2,8 +2,9 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, OnceLock};
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -74,7 +75,7 @@ struct RustHost<A: Actor>(Arc<Shared<A>>);
 struct Shared<A: Actor> {
     new: Box<dyn Fn(&str) -> A + Send + Sync>,
     hasher: RandomState,
-    starters: Starters<Job<RustHost<A>>>,
+    starters: Starters<RustJob<A>>,
     caller: OnceLock<Caller>,
     start_timeout: Duration,
     turn_timeout: Duration,
@@ -84,6 +85,25 @@ struct Shared<A: Actor> {
 }
 
 impl<A: Actor> Shared<A> {
+    fn turn(
+        &self,
+        job: &RustJob<A>,
+        state: A::State,
+        unknown_fields: UnknownFields,
+    ) -> Option<Turn<A::State>> {
+        let (activation, generation) = job.activation();
+        Some(Turn {
+            state,
+            unknown_fields,
+            id: job.actor_id().clone(),
+            caller: self.caller.get()?.clone(),
+            changes: TurnChanges::default(),
+            saves: Saves { activation: activation.clone(), generation, last: None },
+            is_turn: is_turn::<A>,
+            reminder: job.due_call().cloned(),
+        })
+    }
+
     /// Reads a stored state. The actor converts one with another schema.
     fn read(&self, actor: &A, stored: Option<StoredState>) -> Result<A::State> {
         let own = self.schema;
@@ -125,25 +145,26 @@ struct Live<A: Actor> {
     unstored: Mutex<Unstored>,
 }
 
-/// Encodings of the stored state whose bytes differ from those in the store.
+/// Encodings of the stored state whose bytes differ from those in the store. Boxed, because most actors have none.
 #[derive(Default)]
 struct Unstored {
     /// The stored bytes that were read, and the same state as this program encodes it, if that differs.
-    loaded: Option<(Bytes, Bytes)>,
+    loaded: Option<Box<(Bytes, Bytes)>>,
     /// The state after the start, until a turn succeeds.
-    started: Option<Bytes>,
+    started: Option<Box<Bytes>>,
 }
 
 impl Unstored {
     /// Returns the `stored` state as this program encodes it, if that differs.
     fn as_loaded(&self, stored: &Bytes) -> Option<&Bytes> {
-        self.loaded.as_ref().filter(|(read, _)| read == stored).map(|(_, encoded)| encoded)
+        self.loaded.as_deref().filter(|(read, _)| read == stored).map(|(_, encoded)| encoded)
     }
 }
 
 impl<A: Actor> Live<A> {
-    fn take(&self) -> Option<A::State> {
-        self.state.lock().expect("no panic while locked").take()
+    fn begin_turn(&self, shared: &Shared<A>, job: &RustJob<A>) -> Option<Turn<A::State>> {
+        let state = self.state.lock().expect("no panic while locked").take()?;
+        shared.turn(job, state, self.unknown_fields.clone())
     }
 
     fn keep(&self, state: A::State) {
@@ -167,7 +188,7 @@ impl<A: Actor> Host for RustHost<A> {
 }
 
 /// Polls a job once, which starts it in order; if it is not done, a task continues it.
-fn begin<A: Actor>(shared: Arc<Shared<A>>, job: Job<RustHost<A>>) {
+fn begin<A: Actor>(shared: Arc<Shared<A>>, job: RustJob<A>) {
     let work = async move {
         let mut next = Some(job);
         while let Some(job) = next {
@@ -184,69 +205,26 @@ fn begin<A: Actor>(shared: Arc<Shared<A>>, job: Job<RustHost<A>>) {
     }
 }
 
-async fn run<A: Actor>(shared: &Arc<Shared<A>>, mut job: Job<RustHost<A>>) -> Option<Job<RustHost<A>>> {
-    let work = job.take_work()?;
-    let caller = shared.caller.get()?.clone();
-    let id = job.actor_id().clone();
-    let (activation, generation) = job.activation();
-    let activation: Arc<dyn SaveState> = activation.clone();
-    let reminder = job.due_call().cloned();
-    let turn = |state, unknown_fields| {
-        let saves = Saves { activation, generation, last: None };
-        let (id, caller, changes) = (id.clone(), caller.clone(), TurnChanges::default());
-        Turn { state, unknown_fields, id, caller, changes, saves, is_turn: is_turn::<A>, reminder }
-    };
-    match (work, job.object().cloned()) {
-        (Work::Start, _) => {
-            let created = std::panic::catch_unwind(AssertUnwindSafe(|| (shared.new)(&id)));
-            let actor = match created {
-                Ok(actor) => actor,
-                Err(panic) => return job.failed(drop, Failure::new(panicked(&*panic).into_inner(), true)),
-            };
-            let stored = job.state().filter(|stored| stored.schema == shared.schema);
-            let mut turn = match shared.read(&actor, job.state()) {
-                Ok(state) => {
-                    let unknown = stored.as_ref().map(|stored| UnknownFields::of(&stored.data, &state));
-                    turn(state, unknown.unwrap_or_default())
-                }
-                Err(error) => return job.failed(drop, Failure::new(error, true)),
-            };
-            let encoded = turn.unknown_fields.encode(&turn.state).ok();
-            let loaded = stored.map(|stored| stored.data).zip(encoded).filter(|(stored, own)| stored != own);
-            let scope = job.take_scope()?;
-            let start = async { actor.on_activate(&mut turn).await.map_err(MethodError::Refused) };
-            match limited(shared.start_timeout, scope.wrap(start)).await {
-                Ok(()) => {
-                    let started = turn.unknown_fields.encode(&turn.state).ok();
-                    let live = Live {
-                        actor,
-                        state: Mutex::new(Some(turn.state)),
-                        unknown_fields: turn.unknown_fields,
-                        unstored: Mutex::new(Unstored { loaded, started }),
-                    };
-                    job.started(live, turn.changes)
-                }
-                Err(error) => job.failed(drop, Failure::new(error.into_inner(), true)),
-            }
-        }
+type RustJob<A> = Job<RustHost<A>>;
+
+/// Runs a job and returns the actor's next one. All but calls are boxed, because each call allocates and moves this future.
+async fn run<A: Actor>(shared: &Shared<A>, mut job: RustJob<A>) -> Option<RustJob<A>> {
+    match (job.take_work()?, job.object().cloned()) {
+        (Work::Start, _) => Box::pin(activate(shared, job)).await,
         (Work::Turn(request), Some(live)) => {
-            let mut turn = turn(live.take()?, live.unknown_fields.clone());
-            let (scope, method, arguments) =
-                (RequestScope::of(&request), request.method_name(), request.payload());
-            let ended = match turn.reminder {
-                None => {
-                    let run = live.actor.turn(&mut turn, method, arguments);
-                    limited(shared.turn_timeout, scope.wrap(run)).await
-                }
-                Some(_) => {
-                    let run = live.actor.scheduled(&mut turn, method, arguments);
-                    limited(shared.turn_timeout, scope.wrap(run)).await
-                }
+            let mut turn = live.begin_turn(shared, &job)?;
+            let ended = {
+                let (method, arguments) = (request.method_name(), request.payload());
+                let run = pin!(RequestScope::of(&request).wrap(match turn.reminder {
+                    None => live.actor.turn(&mut turn, method, arguments).left_future(),
+                    Some(_) => live.actor.scheduled(&mut turn, method, arguments).right_future(),
+                }));
+                limited(shared.turn_timeout, run).await
             };
             end_turn(shared, job, &live, turn, ended, |ended| answer(request, ended))
         }
         (Work::Granted(change), Some(live)) => {
-            let mut turn = turn(live.take()?, live.unknown_fields.clone());
+            let mut turn = live.begin_turn(shared, &job)?;
             let changed = std::panic::catch_unwind(AssertUnwindSafe(|| change(Ok(&mut turn))));
             match changed {
                 Ok(tell) => {
@@ -255,76 +233,123 @@ async fn run<A: Actor>(shared: &Arc<Shared<A>>, mut job: Job<RustHost<A>>) -> Op
                 Err(panic) => end_turn(shared, job, &live, turn, Err(panicked(&*panic)), drop),
             }
         }
-        (Work::Timer(method), Some(live)) => {
-            let mut turn = turn(live.take()?, live.unknown_fields.clone());
-            let scope = job.take_scope()?;
-            let run = live.actor.scheduled(&mut turn, &method, b"");
-            let ended = limited(shared.turn_timeout, scope.wrap(run)).await;
-            end_turn(shared, job, &live, turn, ended, move |ended| {
-                if let Err(error) = ended {
-                    tracing::warn!(target: quark_core::HANDLER, actor_type = A::NAME, actor_id = %id, %method, %error, "a timer's method failed");
-                }
-            })
-        }
+        (Work::Timer(method), Some(live)) => Box::pin(tick(shared, job, &live, method)).await,
         (Work::Interleaved(request), Some(live)) => {
-            let stored = match shared.read(&live.actor, job.state()) {
-                Ok(stored) => stored,
-                Err(error) => {
-                    return job.failed(|error| answer(request, Err(error)), Failure::new(error, false));
-                }
-            };
-            let turns = Arc::new(job.turns());
-            let not_stored = Arc::new(Mutex::new(None));
-            let parts = request.parts();
-            let reader = parts.as_ref().ok().cloned();
-            let beside = Beside { stored, id, caller, turns, not_stored: not_stored.clone(), parts };
-            let scope = RequestScope::of(&request);
-            let method = live.actor.interleaved(beside, request.method_name(), request.payload());
-            let left = async {
-                match reader {
-                    Some(reader) => reader.closed().await,
-                    None => std::future::pending().await,
-                }
-            };
-            let ended = tokio::select! {
-                ended = AssertUnwindSafe(scope.wrap(method)).catch_unwind() => ended,
-                () = left => Ok(Ok(Bytes::new())),
-            };
-            match ended.unwrap_or_else(|panic| Err(panicked(&*panic))) {
-                Ok(reply) => {
-                    job.done(|done| answer(request, done.map(|()| reply)), None, TurnChanges::default())
-                }
-                Err(error) => {
-                    let own = not_stored.lock().expect("no panic while locked").take();
-                    let error = as_seen_by_the_caller(error, own.as_ref());
-                    job.failed(|error| answer(request, Err(error)), Failure::new(error, false))
-                }
-            }
+            Box::pin(run_interleaved(shared, job, &live, request)).await
         }
-        (Work::End(reason), Some(live)) => {
-            let mut state = live.take()?;
-            if reason == EndReason::Failed {
-                // The object has the changes of a turn that could not be stored.
-                match shared.read(&live.actor, job.state()) {
-                    Ok(stored) => state = stored,
-                    Err(_) => return job.ended(None),
-                }
-            }
-            let mut turn = turn(state, live.unknown_fields.clone());
-            let scope = job.take_scope()?;
-            let end = async {
-                live.actor.on_deactivate(&mut turn, reason).await;
-                Ok(())
-            };
-            let ended = limited(shared.start_timeout, scope.wrap(end)).await;
-            let state = ended.ok().and_then(|()| turn.unknown_fields.encode(&turn.state).ok());
-            let stored = data(&job).unwrap_or_else(|| shared.default_state.clone());
-            let unstored = std::mem::take(&mut *live.unstored.lock().expect("no panic while locked"));
-            let state = state.filter(|state| *state != stored && unstored.as_loaded(&stored) != Some(state));
-            job.ended(state)
-        }
+        (Work::End(reason), Some(live)) => Box::pin(deactivate(shared, job, &live, reason)).await,
         (_, None) => None,
     }
+}
+
+async fn activate<A: Actor>(shared: &Shared<A>, mut job: RustJob<A>) -> Option<RustJob<A>> {
+    let actor = match std::panic::catch_unwind(AssertUnwindSafe(|| (shared.new)(job.actor_id()))) {
+        Ok(actor) => actor,
+        Err(panic) => return job.failed(drop, Failure::new(panicked(&*panic).into_inner(), true)),
+    };
+    let state = match shared.read(&actor, job.state()) {
+        Ok(state) => state,
+        Err(error) => return job.failed(drop, Failure::new(error, true)),
+    };
+    let stored = job.state().filter(|stored| stored.schema == shared.schema).map(|stored| stored.data);
+    let unknown = stored.as_ref().map(|stored| UnknownFields::of(stored, &state)).unwrap_or_default();
+    let loaded = stored.and_then(|stored| Some((stored, unknown.encode(&state).ok()?)));
+    let loaded = loaded.filter(|(stored, own)| stored != own).map(Box::new);
+    let (mut turn, scope) = (shared.turn(&job, state, unknown)?, job.take_scope()?);
+    let start = async { actor.on_activate(&mut turn).await.map_err(MethodError::Refused) };
+    if let Err(error) = limited(shared.start_timeout, pin!(scope.wrap(start))).await {
+        return job.failed(drop, Failure::new(error.into_inner(), true));
+    }
+    let started = turn.unknown_fields.encode(&turn.state).ok().map(Box::new);
+    let live = Live {
+        actor,
+        state: Mutex::new(Some(turn.state)),
+        unknown_fields: turn.unknown_fields,
+        unstored: Mutex::new(Unstored { loaded, started }),
+    };
+    job.started(live, turn.changes)
+}
+
+async fn tick<A: Actor>(
+    shared: &Shared<A>,
+    mut job: RustJob<A>,
+    live: &Live<A>,
+    method: Text,
+) -> Option<RustJob<A>> {
+    let (mut turn, scope, id) = (live.begin_turn(shared, &job)?, job.take_scope()?, job.actor_id().clone());
+    let run = live.actor.scheduled(&mut turn, &method, b"");
+    let ended = limited(shared.turn_timeout, pin!(scope.wrap(run))).await;
+    end_turn(shared, job, live, turn, ended, move |ended| {
+        if let Err(error) = ended {
+            tracing::warn!(target: quark_core::HANDLER, actor_type = A::NAME, actor_id = %id, %method, %error, "a timer's method failed");
+        }
+    })
+}
+
+async fn run_interleaved<A: Actor>(
+    shared: &Shared<A>,
+    job: RustJob<A>,
+    live: &Live<A>,
+    request: Request,
+) -> Option<RustJob<A>> {
+    let (id, caller) = (job.actor_id().clone(), shared.caller.get()?.clone());
+    let stored = match shared.read(&live.actor, job.state()) {
+        Ok(stored) => stored,
+        Err(error) => {
+            return job.failed(|error| answer(request, Err(error)), Failure::new(error, false));
+        }
+    };
+    let turns = Arc::new(job.turns());
+    let not_stored = Arc::new(Mutex::new(None));
+    let parts = request.parts();
+    let reader = parts.as_ref().ok().cloned();
+    let beside = Beside { stored, id, caller, turns, not_stored: not_stored.clone(), parts };
+    let scope = RequestScope::of(&request);
+    let method = live.actor.interleaved(beside, request.method_name(), request.payload());
+    let left = async {
+        match reader {
+            Some(reader) => reader.closed().await,
+            None => std::future::pending().await,
+        }
+    };
+    let ended = tokio::select! {
+        ended = AssertUnwindSafe(scope.wrap(method)).catch_unwind() => ended,
+        () = left => Ok(Ok(Bytes::new())),
+    };
+    match ended.unwrap_or_else(|panic| Err(panicked(&*panic))) {
+        Ok(reply) => job.done(|done| answer(request, done.map(|()| reply)), None, TurnChanges::default()),
+        Err(error) => {
+            let own = not_stored.lock().expect("no panic while locked").take();
+            let error = as_seen_by_the_caller(error, own.as_ref());
+            job.failed(|error| answer(request, Err(error)), Failure::new(error, false))
+        }
+    }
+}
+
+async fn deactivate<A: Actor>(
+    shared: &Shared<A>,
+    mut job: RustJob<A>,
+    live: &Live<A>,
+    reason: EndReason,
+) -> Option<RustJob<A>> {
+    let mut turn = live.begin_turn(shared, &job)?;
+    if reason == EndReason::Failed {
+        // The object has the changes of a turn that could not be stored.
+        match shared.read(&live.actor, job.state()) {
+            Ok(stored) => turn.state = stored,
+            Err(_) => return job.ended(None),
+        }
+    }
+    let scope = job.take_scope()?;
+    let end = async {
+        live.actor.on_deactivate(&mut turn, reason).await;
+        Ok(())
+    };
+    let ended = limited(shared.start_timeout, pin!(scope.wrap(end))).await;
+    let state = ended.ok().and_then(|()| turn.unknown_fields.encode(&turn.state).ok());
+    let stored = data(&job).unwrap_or_else(|| shared.default_state.clone());
+    let unstored = std::mem::take(&mut *live.unstored.lock().expect("no panic while locked"));
+    job.ended(state.filter(|state| *state != stored && unstored.as_loaded(&stored) != Some(state)))
 }
 
 /// Returns true for the methods that timers and reminders can call.
@@ -342,42 +367,41 @@ impl<A: Actor> TakeTurn<A::State> for Turns<RustHost<A>> {
 /// Ends a turn: stores the state that it changed, or goes back to the one before it.
 fn end_turn<A: Actor>(
     shared: &Shared<A>,
-    job: Job<RustHost<A>>,
+    job: RustJob<A>,
     live: &Live<A>,
     turn: Turn<A::State>,
     ended: Result<Bytes, MethodError>,
     answer: impl FnOnce(Result<Bytes>) + Send + 'static,
-) -> Option<Job<RustHost<A>>> {
+) -> Option<RustJob<A>> {
     let stored = data(&job).unwrap_or_else(|| shared.default_state.clone());
     let not_stored = turn.saves.last.as_ref().and_then(|saved| saved.as_ref().err());
     let mut unstored = live.unstored.lock().expect("no panic while locked");
     if let Some(Ok(())) = turn.saves.last {
         *unstored = Unstored::default();
     }
-    let as_loaded = unstored.as_loaded(&stored).cloned();
-    let before = unstored.started.as_ref().or(as_loaded.as_ref()).unwrap_or(&stored).clone();
     let encoded = turn.unknown_fields.encode(&turn.state);
-    let changed = encoded.as_ref().map_or(true, |encoded| *encoded != before);
-    let (error, is_failure) = match (ended, encoded) {
+    let (error, is_failure, encoded) = match (ended, encoded) {
         (Ok(reply), Ok(encoded)) => {
             unstored.started = None;
-            let is_new = encoded != stored && Some(&encoded) != as_loaded.as_ref();
+            let is_new = encoded != stored && Some(&encoded) != unstored.as_loaded(&stored);
             drop(unstored);
             live.keep(turn.state);
             let changed = is_new.then_some(encoded);
             return job.done(|stored| answer(stored.map(|()| reply)), changed, turn.changes);
         }
-        (Ok(_), Err(error)) => (error, true),
-        (Err(error @ MethodError::Failed(_)), _) => (as_seen_by_the_caller(error, not_stored), true),
-        (Err(error), _) if !changed => {
-            drop(unstored);
-            let error = as_seen_by_the_caller(error, not_stored);
-            live.keep(turn.state);
-            return job.failed(|error| answer(Err(error)), Failure::refusal(error));
+        (Ok(_), Err(error)) => (error, true, None),
+        (Err(error), encoded) => {
+            let is_failure = matches!(error, MethodError::Failed(_));
+            (as_seen_by_the_caller(error, not_stored), is_failure, encoded.ok())
         }
-        (Err(error), _) => (as_seen_by_the_caller(error, not_stored), false),
     };
+    let before = unstored.started.as_deref().or(unstored.as_loaded(&stored)).unwrap_or(&stored).clone();
     drop(unstored);
+    let changed = encoded.as_ref() != Some(&before);
+    if !is_failure && !changed {
+        live.keep(turn.state);
+        return job.failed(|error| answer(Err(error)), Failure::refusal(error));
+    }
     let failure = match decode(Some(before)) {
         Ok(state) => {
             live.keep(state);
@@ -388,7 +412,7 @@ fn end_turn<A: Actor>(
     job.failed(|error| answer(Err(error)), failure)
 }
 
-fn data<A: Actor>(job: &Job<RustHost<A>>) -> Option<Bytes> {
+fn data<A: Actor>(job: &RustJob<A>) -> Option<Bytes> {
     job.state().map(|stored| stored.data)
 }
 
@@ -407,9 +431,15 @@ fn decode<S: Default + serde::de::DeserializeOwned>(stored: Option<Bytes>) -> Re
 /// Runs a method for at most `limit`. A panic is a failure.
 async fn limited<T>(
     limit: Duration,
-    method: impl Future<Output = Result<T, MethodError>>,
+    method: impl Future<Output = Result<T, MethodError>> + Unpin,
 ) -> Result<T, MethodError> {
-    match tokio::time::timeout(limit, AssertUnwindSafe(method).catch_unwind()).await {
+    let mut method = AssertUnwindSafe(method).catch_unwind();
+    // Most methods never wait, and need no timer.
+    let ended = match std::future::poll_fn(|cx| Poll::Ready(method.poll_unpin(cx))).await {
+        Poll::Ready(ended) => Ok(ended),
+        Poll::Pending => tokio::time::timeout(limit, method).await,
+    };
+    match ended {
         Ok(ended) => ended.unwrap_or_else(|panic| Err(panicked(&*panic))),
         Err(_) => {
             let message = format!("the actor took longer than {limit:?}");

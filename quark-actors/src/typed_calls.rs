@@ -118,7 +118,8 @@ pub(crate) fn encode_arguments(arguments: &impl Serialize) -> Result<Bytes> {
 /// Encodes the result of a method.
 #[doc(hidden)]
 pub fn encode(what: &str, value: &impl Serialize) -> Result<Bytes> {
-    let encoded = serde_json::to_vec(value).map(Bytes::from);
+    // A copy without spare capacity, which a state would keep for the life of its actor.
+    let encoded = serde_json::to_vec(value).map(|encoded| Bytes::copy_from_slice(&encoded));
     encoded
         .map_err(|error| Error::new(ErrorKind::HandlerFailed, format!("{what} cannot be encoded: {error}")))
 }

@@ -19,7 +19,7 @@ impl<H: Host> Activation<H> {
         request: Request,
     ) -> Result<(), (Request, Error)> {
         let options = &self.actor_type().options;
-        if state.life.is_paused(self.actor_type().now()) {
+        if state.life.phase() == Phase::Absent && state.life.is_paused(self.actor_type().now()) {
             return Err((request, self.pause_error()));
         }
         let is_interleaved = options.interleaved.iter().any(|name| name == request.method_name());

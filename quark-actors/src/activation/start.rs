@@ -28,9 +28,10 @@ impl<H: Host> Activation<H> {
         let took = state.lives_since.saturating_sub(state.turn_began);
         self.actor_type.metrics.started(took, None);
         let is_new = !std::mem::replace(&mut state.in_idle_queue, true);
+        let idle_at = state.last_used + self.actor_type.options.idle;
         drop(state);
         if is_new {
-            self.actor_type.look_when_idle(self, self.actor_type.now() + self.actor_type.options.idle);
+            self.actor_type.look_when_idle(self, idle_at);
         }
         self.advance()
     }
