@@ -107,7 +107,7 @@ pub(crate) async fn run(order: &Order) -> Result<()> {
     }
     println!("\n{}\n", table(&columns));
     println!("Times are least / median / most. Never: not within {} s.", watch::LIMIT.as_secs());
-    judge(&columns, &problems, &order.folder)
+    check_limits(&columns, &problems, &order.folder)
 }
 
 /// Returns the figures, and an error if the measurement did not reach its end.
@@ -132,7 +132,7 @@ async fn measure(order: &Order, trial: Trial, meeting: Meeting) -> (Vec<Figure>,
     }
 }
 
-fn judge(columns: &[(&str, Vec<Figure>)], problems: &[String], folder: &Path) -> Result<()> {
+fn check_limits(columns: &[(&str, Vec<Figure>)], problems: &[String], folder: &Path) -> Result<()> {
     let missed =
         |(_, figures): &(&str, Vec<Figure>)| figures.iter().filter(|figure| figure.is_missed()).count();
     let missed: usize = columns.iter().map(missed).sum();

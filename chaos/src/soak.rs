@@ -64,7 +64,7 @@ pub(crate) async fn run(programs: &Programs, minutes: u64) -> Result<()> {
         process.leave().await?;
     }
     println!("\n{} calls succeeded, {} failed", total.0, total.1);
-    judge(&series)
+    check_limits(&series)
 }
 
 /// Takes samples, and stops and restarts the victim, until the time is over. Returns the samples of each
@@ -104,7 +104,7 @@ async fn sample_for(
 }
 
 /// Prints the growth rates. Fails if a resource grows steadily.
-fn judge(series: &[Vec<Sample>]) -> Result<()> {
+fn check_limits(series: &[Vec<Sample>]) -> Result<()> {
     println!("growth per hour, over the second half; at most {} MiB", Slopes::MOST_MEMORY);
     println!("  {:<16}{:>12}{:>12}{:>12}", "", "MiB", "threads", "descriptors");
     let mut growing = Vec::new();

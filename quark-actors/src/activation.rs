@@ -167,7 +167,7 @@ impl<H: Host> Activation<H> {
     pub(crate) fn advance(self: &Arc<Self>) -> Option<Job<H>> {
         loop {
             let mut state = self.lock();
-            let Some(step) = state.life.next(|| self.actor_type.moves.may_start(&self.place)) else {
+            let Some(step) = state.life.next(|| self.actor_type.may_start(&self.place)) else {
                 self.block_if_held_back(&mut state);
                 return None;
             };

@@ -1,7 +1,8 @@
 //! The actors of one type in one silo.
 
-use std::collections::HashMap;
-use std::hash::{BuildHasher as _, RandomState};
+use std::borrow::Borrow;
+use std::collections::HashSet;
+use std::hash::{BuildHasher as _, Hash, Hasher, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
@@ -18,11 +19,13 @@ use crate::clock::Alarm;
 use crate::deadlocks_and_timeouts::{self, Waits, look_after_waits};
 use crate::due_queue::ActivationQueue;
 use crate::due_work::do_what_is_due;
+use crate::fencing::Conceded;
 use crate::handover::{self, Moves, move_actors};
 use crate::handover_rules::Place;
 use crate::host::{Host, Options, StoredState};
 use crate::reminders::{self, REMIND};
 use crate::storage::Store;
+use crate::storage::health::StoreHealth;
 use crate::storage::measured::MeasuredStore;
 use crate::timers::TickQueue;
 use crate::type_metrics::TypeMetrics;
@@ -31,10 +34,33 @@ use crate::type_metrics::TypeMetrics;
 const SYSTEM: &str = "quark.";
 /// Asks for the type's methods and their signatures, as a JSON list of pairs.
 const METHODS: &str = "quark.methods";
-/// The parts of the table of actors, each with a lock.
-const SHARDS: usize = 16;
+/// The parts of the table of actors, each with a lock. Many, because calls wait while one of them grows.
+const SHARDS: usize = 64;
 
-type Table<H> = HashMap<Text, Arc<Activation<H>>>;
+type Table<H> = HashSet<ById<H>>;
+
+/// An actor that is looked up by its id. A map would keep a copy of the id, and be four times as large.
+struct ById<H: Host>(Arc<Activation<H>>);
+
+impl<H: Host> Borrow<str> for ById<H> {
+    fn borrow(&self) -> &str {
+        self.0.id()
+    }
+}
+
+impl<H: Host> Hash for ById<H> {
+    fn hash<S: Hasher>(&self, state: &mut S) {
+        str::hash(self.0.id(), state);
+    }
+}
+
+impl<H: Host> PartialEq for ById<H> {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.id() == other.0.id()
+    }
+}
+
+impl<H: Host> Eq for ById<H> {}
 
 pub(crate) struct Type<H: Host> {
     pub(crate) name: Text,
@@ -55,6 +81,8 @@ pub(crate) struct Type<H: Host> {
     pub(crate) unsaved: ActivationQueue<H>,
     pub(crate) waits: Waits<H>,
     pub(crate) moves: Moves<H>,
+    pub(crate) conceded: Conceded,
+    pub(crate) store_health: Arc<StoreHealth>,
     pub(crate) metrics: TypeMetrics,
     pub(crate) caller: OnceLock<Caller>,
     /// The silo's runtime, because turns may end on other threads.
@@ -76,9 +104,10 @@ impl<H: Host> ActorType<H> {
         if let Some(delay) = &mut options.save_every {
             *delay = (*delay).min(MAX_TIMEOUT);
         }
-        let metrics = TypeMetrics::default();
+        let (metrics, store_health) = (TypeMetrics::default(), Arc::<StoreHealth>::default());
         options.store = options.store.map(|store| {
-            let measured: Arc<dyn Store> = Arc::new(MeasuredStore::new(store, metrics.store.clone()));
+            let measured: Arc<dyn Store> =
+                Arc::new(MeasuredStore::new(store, metrics.store.clone(), store_health.clone()));
             measured
         });
         Self(Arc::new(Type {
@@ -94,6 +123,8 @@ impl<H: Host> ActorType<H> {
             unsaved: ActivationQueue::default(),
             waits: Waits::default(),
             moves: Moves::default(),
+            conceded: Conceded::default(),
+            store_health,
             metrics,
             caller: OnceLock::new(),
             runtime: OnceLock::new(),
@@ -138,21 +169,23 @@ impl<H: Host> Type<H> {
     pub(crate) fn all(&self, is_wanted: impl Fn(&Activation<H>) -> bool) -> Vec<Arc<Activation<H>>> {
         let tables = self.tables.iter().map(|table| table.lock().expect("no panic while locked"));
         let wanted = |table: MutexGuard<'_, Table<H>>| {
-            table.values().filter(|one| is_wanted(one)).cloned().collect::<Vec<_>>()
+            table.iter().map(|one| &one.0).filter(|one| is_wanted(one)).cloned().collect::<Vec<_>>()
         };
         tables.flat_map(wanted).collect()
     }
 
     pub(crate) fn find(&self, id: &str) -> Option<Arc<Activation<H>>> {
-        self.table(id).get(id).cloned()
+        self.table(id).get(id).map(|known| known.0.clone())
     }
 
     /// Returns the actor, created if necessary, with its table locked, so that it is not forgotten meanwhile.
     fn find_or_add(self: &Arc<Self>, id: &Text) -> (MutexGuard<'_, Table<H>>, Arc<Activation<H>>) {
         let mut table = self.table(id);
-        let known = table.get(id).cloned();
+        let known = table.get(&**id).map(|known| known.0.clone());
         let activation = known.unwrap_or_else(|| {
-            table.entry(id.clone()).or_insert(Activation::new(self.clone(), id.clone())).clone()
+            let new = Activation::new(self.clone(), id.clone());
+            table.insert(ById(new.clone()));
+            new
         });
         (table, activation)
     }
@@ -173,6 +206,11 @@ impl<H: Host> Type<H> {
             activation.forget_state();
             self.forget_if_over(&activation);
         }
+    }
+
+    /// Returns true if this silo has the right to start the actor, and has not conceded it to another silo.
+    pub(crate) fn may_start(&self, place: &Place) -> bool {
+        self.moves.may_start(place) && self.conceded.winner(&place.1).is_none()
     }
 
     /// Returns true if no actor has an object.
@@ -225,9 +263,9 @@ impl<H: Host> Type<H> {
     /// Forgets an actor that has neither an object nor a stored state.
     pub(crate) fn forget_if_over(&self, activation: &Arc<Activation<H>>) {
         let mut table = self.table(activation.id());
-        let is_it = table.get(activation.id()).is_some_and(|known| Arc::ptr_eq(known, activation));
+        let is_it = table.get(&**activation.id()).is_some_and(|known| Arc::ptr_eq(&known.0, activation));
         if is_it && activation.lock().is_forgettable(self.now()) {
-            table.remove(activation.id());
+            table.remove(&**activation.id());
         }
     }
 }

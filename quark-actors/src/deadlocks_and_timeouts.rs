@@ -163,9 +163,9 @@ impl<H: Host> Waits<H> {
     }
 }
 
-/// Looks at the waits until the type is gone.
+/// Checks the waits and updates the health until the type is gone.
 pub(crate) async fn look_after_waits<H: Host>(of: Weak<Type<H>>) {
-    let mut is_reported = false;
+    let mut reported = None;
     loop {
         tokio::time::sleep(PERIOD).await;
         let Some(this) = of.upgrade() else { return };
@@ -180,9 +180,10 @@ pub(crate) async fn look_after_waits<H: Host>(of: Weak<Type<H>>) {
                 ));
             }
         }
-        if let Some(caller) = this.caller.get().filter(|_| long.is_some() != is_reported) {
-            is_reported = long.is_some();
-            set_actor_problem(caller, &this.name, long);
+        let problem = this.store_health.problem().or(long);
+        if let Some(caller) = this.caller.get().filter(|_| problem != reported) {
+            reported.clone_from(&problem);
+            set_actor_problem(caller, &this.name, problem);
         }
     }
 }

@@ -1,10 +1,56 @@
-//! Keeps the earlier owner of an actor from storing its state after a crash or a network failure.
+//! Keeps the earlier owner of an actor from storing its state after a crash or a network failure, and decides what follows a
+//! refused write.
 
-use quark_core::{Error, ErrorKind, Result};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use quark_core::{Error, ErrorKind, Result, SiloStatus, Text};
 
 use crate::activation::Activation;
 use crate::host::{Host, StoredState};
-use crate::storage::{Record, Store};
+use crate::storage::{Record, Store, Tag};
+
+/// The longest time for which an actor is left to the silo that won a conflict. If it restarted here at once, the two silos
+/// would keep failing each other's turns.
+const CONCEDED_FOR: Duration = Duration::from_secs(5);
+
+/// The actors that lost a conflict, by id, each with the silo that won.
+#[derive(Default)]
+pub(crate) struct Conceded(Mutex<HashMap<Text, Text>>);
+
+impl Conceded {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Text, Text>> {
+        self.0.lock().expect("no panic while locked")
+    }
+
+    pub(crate) fn winner(&self, actor_id: &str) -> Option<Text> {
+        self.lock().get(actor_id).cloned()
+    }
+}
+
+/// The tags of one activation. Those of its writes count up from a random number, so that all can be recognized.
+pub(crate) struct OwnTags {
+    loaded: Option<Tag>,
+    written: std::ops::Range<u64>,
+}
+
+impl OwnTags {
+    fn new(loaded: Option<Tag>) -> Self {
+        // Halved, so that counting stays within 63 bits.
+        let first = Tag::random().0.div_ceil(2);
+        Self { loaded, written: first..first }
+    }
+
+    fn next(&mut self) -> Tag {
+        self.written.end += 1;
+        Tag(self.written.end - 1)
+    }
+
+    fn contains(&self, tag: Tag) -> bool {
+        self.loaded == Some(tag) || self.written.contains(&tag.0)
+    }
+}
 
 impl<H: Host> Activation<H> {
     /// Reads the record. If this silo claimed the actor's position after a crash or a network failure, the earlier owner may
@@ -30,5 +76,66 @@ impl<H: Host> Activation<H> {
                 return Ok(Some(again));
             }
         }
+    }
+
+    /// Returns the record for the next write of an activation.
+    pub(crate) fn next_record(&self, generation: u32, state: StoredState) -> Record {
+        let mut record = self.record(state);
+        if let Some(mut state) = self.current(generation) {
+            let loaded = state.stored.tag;
+            record.tag = state.stored.own_tags.get_or_insert_with(|| Box::new(OwnTags::new(loaded))).next();
+        }
+        record
+    }
+
+    /// Finds out why a write over the tag `over` was refused. If the store has an earlier record of this activation, it has
+    /// lost the later ones, and this returns the tag to write over.
+    ///
+    /// # Errors
+    /// `CONFLICT` if another activation has written or deleted the record.
+    pub(crate) async fn explain_refusal(
+        &self,
+        store: &dyn Store,
+        generation: u32,
+        over: Option<Tag>,
+    ) -> Result<Tag> {
+        let name = format!("{}/{}", self.actor_type().name, self.id());
+        let is_own = |tag| {
+            self.current(generation)
+                .is_some_and(|state| state.stored.own_tags.as_ref().is_some_and(|own| own.contains(tag)))
+        };
+        let reason = match store.load(self.key()).await {
+            Ok(Some(found)) if Some(found.tag) != over && is_own(found.tag) => {
+                self.actor_type().store_health.report_rollback();
+                return Ok(found.tag);
+            }
+            Ok(Some(found)) => {
+                self.concede(&found.silo);
+                format!("silo {} stored first", found.silo)
+            }
+            Ok(None) => "it was deleted".to_owned(),
+            Err(_) => "its record has changed".to_owned(),
+        };
+        Err(Error::new(ErrorKind::Conflict, format!("the new state of {name} is not stored: {reason}")))
+    }
+
+    /// Leaves the actor to another silo of the view until the view changes, for [`CONCEDED_FOR`] at most.
+    fn concede(&self, winner: &Text) {
+        let actor_type = self.actor_type();
+        let Some(caller) = actor_type.caller.get().filter(|caller| caller.id().as_str() != *winner) else {
+            return;
+        };
+        let mut views = caller.watch();
+        if views.borrow_and_update().silo(winner).is_none_or(|silo| silo.status != SiloStatus::Active) {
+            return;
+        }
+        actor_type.conceded.lock().insert(self.id().clone(), winner.clone());
+        let (weak, id) = (Arc::downgrade(actor_type), self.id().clone());
+        actor_type.spawn(async move {
+            let _ = tokio::time::timeout(CONCEDED_FOR, views.changed()).await;
+            if let Some(actor_type) = weak.upgrade() {
+                actor_type.conceded.lock().remove(&id);
+            }
+        });
     }
 }

@@ -347,11 +347,14 @@ impl<H: Host> Type<H> {
     fn look_at_blocked(self: &Arc<Self>, local: &SiloId) -> bool {
         let blocked = std::mem::take(&mut *locked(&self.moves.blocked));
         for activation in blocked {
-            if self.moves.may_start(activation.place()) {
+            if self.may_start(activation.place()) {
                 activation.unblock();
+                // All its requests may have been forwarded.
+                self.forget_if_over(&activation);
             } else if self.owner(activation.place()).is_some_and(|owner| owner != *local) {
                 activation.give_back_waiting();
             } else {
+                activation.forward_if_conceded();
                 locked(&self.moves.blocked).push(activation);
             }
         }

@@ -79,17 +79,26 @@ impl<H: Host> Activation<H> {
                 let _ = earlier.await;
             }
             let over = this.current(generation).map_or(over, |state| state.stored.tag);
-            let saved = this.save_late(&*store, over, this.record(newest)).await;
+            let saved = this.save_late(&*store, generation, over, this.next_record(generation, newest)).await;
             this.late_save_ended(generation, &saved);
             drop((end, work));
         });
     }
 
-    async fn save_late(&self, store: &dyn Store, over: Option<Tag>, record: Record) -> Saved {
+    async fn save_late(
+        &self,
+        store: &dyn Store,
+        generation: u32,
+        over: Option<Tag>,
+        record: Record,
+    ) -> Saved {
         let tag = record.tag;
-        match store.save(self.key(), over, record).await {
+        match store.save(self.key(), over, record.clone()).await {
             Ok(true) => Saved::Yes(tag),
-            Ok(false) => Saved::Refused,
+            Ok(false) => match self.explain_refusal(store, generation, over).await {
+                Ok(earlier) => Box::pin(self.save_late(store, generation, Some(earlier), record)).await,
+                Err(_) => Saved::Refused,
+            },
             Err(error) if error.delivered() == Delivered::No => Saved::NotYet,
             // Only the record tells whether it was stored.
             Err(_) => match self.load_when_possible(store).await {

@@ -9,6 +9,7 @@ use quark_core::{Delivered, Error, ErrorKind, Result};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::activation::{Activation, State};
+use crate::fencing::OwnTags;
 use crate::host::{Host, Job, StoredState, Work};
 use crate::lifecycle::EndReason;
 use crate::reminders::{Order, Orders};
@@ -36,6 +37,8 @@ pub(crate) struct Stored {
     pub(crate) state: Option<StoredState>,
     /// The tag of the stored record; `None` if there is none. The next write succeeds only if the record still has it.
     pub(crate) tag: Option<Tag>,
+    /// Set by the first write.
+    pub(crate) own_tags: Option<Box<OwnTags>>,
     /// The state was read from the store.
     pub(crate) is_loaded: bool,
     /// The state is newer than the record, and a late save follows.
@@ -202,7 +205,7 @@ impl<H: Host> Activation<H> {
                 state.stored.tag
             });
             let kept = match over {
-                Some(over) => this.write(&*store, over, change).await,
+                Some(over) => this.write(&*store, generation, over, change).await,
                 None => Err(this.given_up_error()),
             };
             let result = kept.map(|record| {
@@ -236,14 +239,16 @@ impl<H: Host> Activation<H> {
     }
 
     /// Returns the new record; `None` after a deletion.
-    async fn write(&self, store: &dyn Store, over: Option<Tag>, change: Change) -> Result<Option<Record>> {
-        let (is_kept, stored) = match (change, over) {
-            (Change::Write(state, orders), over) => {
-                let record = self.record(state);
-                (self.save_with_orders(store, over, record.clone(), orders).await, Some(record))
-            }
-            (Change::Delete, Some(over)) => (store.delete(self.key(), over).await, None),
-            (Change::Delete, None) => (Ok(true), None),
+    async fn write(
+        &self,
+        store: &dyn Store,
+        generation: u32,
+        mut over: Option<Tag>,
+        change: Change,
+    ) -> Result<Option<Record>> {
+        let (record, orders) = match change {
+            Change::Write(state, orders) => (Some(self.next_record(generation, state)), orders),
+            Change::Delete => (None, Orders::default()),
         };
         // The method has run, so the request must not be sent again.
         let seen_by_the_caller = |error: Error| {
@@ -251,15 +256,19 @@ impl<H: Host> Activation<H> {
             let delivered = if is_in_doubt { Delivered::Unknown } else { Delivered::Yes };
             error.with_delivered(delivered).with_retryable(false)
         };
-        if is_kept.map_err(seen_by_the_caller)? {
-            return Ok(stored);
+        loop {
+            let is_kept = match (&record, over) {
+                (Some(record), over) => {
+                    self.save_with_orders(store, over, record.clone(), orders.clone()).await
+                }
+                (None, Some(over)) => store.delete(self.key(), over).await,
+                (None, None) => Ok(true),
+            };
+            if is_kept.map_err(seen_by_the_caller)? {
+                return Ok(record);
+            }
+            over = Some(self.explain_refusal(store, generation, over).await?);
         }
-        let other = store.load(self.key()).await.ok().flatten().map(|record| record.silo);
-        let other =
-            other.map_or_else(|| "it was deleted".to_owned(), |silo| format!("silo {silo} stored first"));
-        let message =
-            format!("the new state of {}/{} is not stored: {other}", self.actor_type().name, self.id());
-        Err(Error::new(ErrorKind::Conflict, message))
     }
 }
 

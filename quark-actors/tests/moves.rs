@@ -1,4 +1,4 @@
-//! Actors move between silos that join, leave and restart, on a simulated network and clock: no call fails, no two silos run an
+//! Actors move between silos that join, leave, restart, drain and change their weights, on a simulated network and clock: no call fails, no two silos run an
 //! actor at once, each turn begins with the state that the last one left, and nobody waits for long without a turn that runs.
 //!
 //! `QUARK_SIM_SEEDS=from..to` selects the seeds (`cargo xtask simulate` sets it); the default is a small range for CI.
@@ -143,7 +143,7 @@ async fn a_caller_that_does_not_know_of_a_leave_does_not_wait_for_the_last_turn(
 }
 
 /// Lets silos come and go while a client calls. Views are late by up to `lag_ms`. Returns the longest pause.
-async fn live(seed: u64, lag_ms: u64) -> Duration {
+async fn live(seed: u64, lag_ms: u64, changes_weights: bool) -> Duration {
     let mut random = fastrand::Rng::with_seed(seed);
     let cluster = format!("moves-{seed}?lag_ms={lag_ms}");
     let ledger = Arc::new(Ledger::new());
@@ -170,6 +170,14 @@ async fn live(seed: u64, lag_ms: u64) -> Duration {
                     .map(|silo| (one, tokio::spawn(async move { silo.stop(Duration::from_secs(20)).await })));
                 stops.extend(leaves);
             }
+            change @ 2..5 if changes_weights && silos.contains_key(one) => {
+                match change {
+                    2 => silos[one].set_virtual_nodes(random.u32(10..300)).await,
+                    3 => silos[one].drain().await,
+                    _ => silos[one].resume().await,
+                }
+                .unwrap_or_else(|error| assert!(error.message().contains("drain"), "{error}"));
+            }
             _ => {}
         }
         let takes = if random.u8(..) == 0 { 3_000 } else { random.u64(0..3) };
@@ -193,7 +201,7 @@ async fn live(seed: u64, lag_ms: u64) -> Duration {
 fn simulate(seed: u64, lag_ms: u64) {
     fastrand::seed(seed);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-    let longest = runtime.unwrap().block_on(live(seed, lag_ms));
+    let longest = runtime.unwrap().block_on(live(seed, lag_ms, seed.is_multiple_of(3)));
     println!("seed {seed}: longest pause {longest:?}");
 }
 

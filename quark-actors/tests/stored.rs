@@ -87,6 +87,80 @@ async fn of_two_activations_only_one_can_store() {
     assert_eq!(at_a.append(3).await.unwrap(), 3);
 }
 
+/// Stores a state as another activation on this silo would.
+async fn write_as(silo: &str, store: &Arc<dyn Store>, id: &str, state: &'static str) {
+    let actor = ActorKey::new("Log", id);
+    let over = store.load(actor.clone()).await.unwrap().map(|record| record.tag);
+    assert!(store.save(actor, over, Record::new("json", 1, silo, state)).await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_loser_of_a_conflict_forwards_to_the_winner_until_the_view_changes_or_time_passes() {
+    let (store, network) =
+        (open(&"memory://loser".parse().unwrap(), "quark").unwrap(), LoopbackNetwork::new());
+    let a = start("a", "loser", &store, &network).await;
+    // Stands for a silo that runs the actor too.
+    let b = Silo::builder("b").membership("memory://loser".parse().unwrap()).network(&network);
+    let b = b.handler(async |_| Ok(bytes::Bytes::from("[99]"))).start().await.unwrap();
+    let log = Log::at(&a, "ann");
+    let lose = async || {
+        write_as("b", &store, "ann", "[2]").await;
+        assert_eq!(log.append(3).await.unwrap_err().kind(), ErrorKind::Conflict);
+        assert_eq!(log.all().await.unwrap(), [99], "b answers");
+    };
+    log.append(1).await.unwrap();
+    lose().await;
+    sleep(Duration::from_secs(6)).await;
+    assert_eq!(log.all().await.unwrap(), [2]);
+    lose().await;
+    b.stop(Duration::ZERO).await;
+    assert_eq!(log.timeout(Duration::from_secs(1)).all().await.unwrap(), [2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_wait_if_the_winner_of_a_conflict_no_longer_has_the_actor() {
+    let (store, network) =
+        (open(&"memory://winner".parse().unwrap(), "quark").unwrap(), LoopbackNetwork::new());
+    let (a, b) = (start("a", "winner", &store, &network).await, start("b", "winner", &store, &network).await);
+    let id = (0..100).map(|id| id.to_string()).find(|id| a.owns("Log", id).unwrap()).unwrap();
+    let (local, remote) = (Log::at(&a, id.as_str()), Log::at(&b, id.as_str()));
+    local.append(1).await.unwrap();
+    write_as("b", &store, &id, "[2]").await;
+    assert_eq!(local.append(3).await.unwrap_err().kind(), ErrorKind::Conflict);
+    quark_actors::ActorRef::new(&a, "Log", id.as_str()).notify("append", (4,)).await.unwrap();
+    tokio::try_join!(local.append(4), remote.append(4)).unwrap();
+    assert_eq!(local.all().await.unwrap(), [2, 4, 4, 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_that_was_set_back_gets_the_state_again_and_the_health_says_so() {
+    for (save_every, writes_in_copy) in [(None, 0), (None, 1), (Some(Duration::from_millis(10)), 1)] {
+        let store: Arc<dyn Store> = Arc::new(quark_actors::storage::MemoryStore::new());
+        write_as("a", &store, "ann", "[]").await;
+        let silo =
+            Silo::builder("a").membership("memory://back".parse().unwrap()).network(&LoopbackNetwork::new());
+        let silo = silo.actor_with(Options { save_every, ..with(&store) }, |_| Log).start().await.unwrap();
+        let ann = ActorKey::new("Log", "ann");
+        let stored = async || store.load(ann.clone()).await.unwrap().unwrap();
+        let append = async |entry| {
+            Log::at(&silo, "ann").append(entry).await.unwrap();
+            sleep(Duration::from_secs(1)).await;
+            stored().await
+        };
+        let copies = [stored().await, append(1).await, append(2).await];
+        assert!(store.save(ann.clone(), Some(copies[2].tag), copies[writes_in_copy].clone()).await.unwrap());
+        assert_eq!(append(3).await.data, "[1,2,3]");
+        assert!(silo.health().to_string().contains("the store was set back"), "{}", silo.health());
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!(silo.health().to_string(), "healthy");
+        // Another process with the same id is no rollback.
+        write_as("a", &store, "ann", "[7]").await;
+        let _ = Log::at(&silo, "ann").append(4).await;
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(stored().await.data, "[7]");
+    }
+}
+
 #[tokio::test]
 async fn a_state_that_is_too_large_is_refused_with_both_sizes() {
     let silo =

@@ -1,6 +1,6 @@
 //! The core of Quark: location-transparent messaging to actors.
 //!
-//! A program embeds a [`Silo`]. Silos find each other through a [`Membership`]. A call to an actor goes to the one silo
+//! A program embeds a [`Silo`]. Silos find each other through a [`Membership`]. A call to an actor goes to the silo
 //! that owns it on the [`HashRing`], wherever that is, and returns the reply.
 //!
 //! ```no_run

@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use quark_core::host;
+
 use super::{Activation, State, Waiting, give_back};
 use crate::host::{Host, StoredState};
 use crate::lifecycle::{EndReason, Phase};
@@ -34,6 +36,23 @@ impl<H: Host> Activation<H> {
         drop(state);
         give_back(returned);
         self.actor_type.forget_if_over(self);
+    }
+
+    /// Forwards the waiting requests to the silo that won a conflict, if one has. Those that cannot be forwarded keep waiting.
+    pub(crate) fn forward_if_conceded(&self) {
+        let winner = self.actor_type.conceded.winner(self.id());
+        let Some((winner, caller)) = winner.zip(self.actor_type.caller.get()) else { return };
+        let mut state = self.lock();
+        let forwarded = state
+            .life
+            .remove(|waiting| matches!(waiting, Waiting::Request(request) if host::can_forward(request)));
+        state.forget_bytes(&forwarded);
+        drop(state);
+        for waiting in forwarded {
+            if let Waiting::Request(request) = waiting {
+                host::forward(caller, request, &winner);
+            }
+        }
     }
 
     /// Ends the actor after its turn, because its position belongs elsewhere or its silo leaves. Requests that wait are returned

@@ -42,7 +42,7 @@ pub(crate) enum Verdict {
     SetAside(Text),
 }
 
-pub(crate) fn judge(reminder: &Reminder, late: Duration, failures: &Failures) -> Verdict {
+pub(crate) fn decide(reminder: &Reminder, late: Duration, failures: &Failures) -> Verdict {
     let may_have_crashed = if failures.count == 0 { late >= LATE } else { failures.is_last_unknown };
     let crashes = if may_have_crashed { reminder.crashes + 1 } else { 0 };
     if crashes > MAX_CRASHES {
@@ -94,28 +94,28 @@ mod tests {
 
     #[test]
     fn a_reminder_that_keeps_ending_its_silo_is_set_aside() {
-        let judge =
-            |crashes, late, failures| judge(&reminder(crashes, None), Duration::from_secs(late), &failures);
-        assert_eq!(judge(0, 0, failures(0, false)), Verdict::Call);
-        assert_eq!(judge(0, 10, failures(0, false)), Verdict::Count(1), "another silo may have called it");
-        assert_eq!(judge(4, 10, failures(3, true)), Verdict::Count(5));
-        assert_eq!(judge(4, 10, failures(3, false)), Verdict::Count(0), "it failed, but its silo lives");
-        assert!(matches!(judge(5, 10, failures(3, true)), Verdict::SetAside(_)));
+        let decide =
+            |crashes, late, failures| decide(&reminder(crashes, None), Duration::from_secs(late), &failures);
+        assert_eq!(decide(0, 0, failures(0, false)), Verdict::Call);
+        assert_eq!(decide(0, 10, failures(0, false)), Verdict::Count(1), "another silo may have called it");
+        assert_eq!(decide(4, 10, failures(3, true)), Verdict::Count(5));
+        assert_eq!(decide(4, 10, failures(3, false)), Verdict::Count(0), "it failed, but its silo lives");
+        assert!(matches!(decide(5, 10, failures(3, true)), Verdict::SetAside(_)));
     }
 
     #[test]
     fn a_reminder_that_fails_for_a_day_is_set_aside_unless_it_repeats() {
         let day = LONGEST_FAILURE;
         assert_eq!(
-            judge(&reminder(0, None), day, &failures(10, false)),
+            decide(&reminder(0, None), day, &failures(10, false)),
             Verdict::SetAside("no database".into())
         );
         assert_eq!(
-            judge(&reminder(0, None), day, &failures(9, false)),
+            decide(&reminder(0, None), day, &failures(9, false)),
             Verdict::Call,
             "the cluster was away"
         );
-        assert_eq!(judge(&reminder(0, Some(day)), day, &failures(10, false)), Verdict::Call);
+        assert_eq!(decide(&reminder(0, Some(day)), day, &failures(10, false)), Verdict::Call);
     }
 
     #[test]

@@ -73,11 +73,13 @@ impl From<Duration> for Schedule {
 }
 
 /// A change of reminders that an actor has ordered, to be stored with its turn.
+#[derive(Clone)]
 pub(crate) enum Order {
     Set(Ordered),
     Cancel(Text),
 }
 
+#[derive(Clone)]
 pub(crate) struct Ordered {
     name: Text,
     method: Text,
@@ -141,7 +143,7 @@ impl Order {
 }
 
 /// The changes of reminders that are stored with a state.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Orders {
     /// The end or the next time of the reminder whose call was the turn.
     pub(crate) done: Option<ReminderChange>,

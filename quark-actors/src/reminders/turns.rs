@@ -8,7 +8,7 @@ use prost::Message as _;
 use quark_core::{Error, ErrorKind, Request, Result, Text, host};
 
 use super::notice::Notice;
-use super::retries::{Verdict, judge, next};
+use super::retries::{Verdict, decide, next};
 use super::{Order, Orders, reader};
 use crate::activation::{Activation, State};
 use crate::host::{DueCall, Host, Job, Work};
@@ -162,7 +162,7 @@ impl<H: Host> Activation<H> {
         let is_due = |reminder: &Reminder| reminder.due == due && reminder.problem.is_empty();
         let Some(mut reminder) = found.filter(is_due) else { return Ok(None) };
         let now = self.store_time(reminders).await?;
-        match judge(&reminder, now.duration_since(due).unwrap_or_default(), &failures) {
+        match decide(&reminder, now.duration_since(due).unwrap_or_default(), &failures) {
             Verdict::Call => {}
             Verdict::Count(crashes) => {
                 reminder.crashes = crashes;

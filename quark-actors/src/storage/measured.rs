@@ -1,22 +1,24 @@
-//! Measures the operations of a store.
+//! Measures the operations of a store, and reports their failures to its health.
 
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
 use quark_core::metrics::Durations;
-use quark_core::{BoxFuture, Result, Text};
+use quark_core::{BoxFuture, ErrorKind, Result, Text};
 
+use super::health::StoreHealth;
 use super::{ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Store, Tag};
 
 /// A store whose operations are measured.
 pub(crate) struct MeasuredStore {
     store: Arc<dyn Store>,
     durations: Arc<Durations>,
+    health: Arc<StoreHealth>,
 }
 
 impl MeasuredStore {
-    pub(crate) fn new(store: Arc<dyn Store>, durations: Arc<Durations>) -> Self {
-        Self { store, durations }
+    pub(crate) fn new(store: Arc<dyn Store>, durations: Arc<Durations>, health: Arc<StoreHealth>) -> Self {
+        Self { store, durations, health }
     }
 
     fn measured<T: Send + 'static>(
@@ -25,10 +27,16 @@ impl MeasuredStore {
         work: BoxFuture<'static, Result<T>>,
     ) -> BoxFuture<'static, Result<T>> {
         let (durations, system, began) = (self.durations.clone(), self.store.system(), Instant::now());
+        let health = self.health.clone();
         Box::pin(async move {
             let result = work.await;
             let error = result.as_ref().err().map(quark_core::Error::kind);
             durations.record(system, operation, error, began.elapsed());
+            if let Err(error) = &result
+                && error.kind() == ErrorKind::StorageUnavailable
+            {
+                health.report(error.message());
+            }
             result
         })
     }
@@ -75,7 +83,7 @@ impl Store for MeasuredStore {
 
 impl ReminderStore for MeasuredStore {
     fn now(&self) -> BoxFuture<'static, Result<SystemTime>> {
-        self.of_reminders().now()
+        self.measured("now", self.of_reminders().now())
     }
 
     fn save_with_reminders(

@@ -22,6 +22,7 @@
 
 #![cfg_attr(not(all(feature = "sqlite", feature = "redis")), allow(dead_code, unused_imports))]
 
+pub(crate) mod health;
 pub(crate) mod measured;
 mod memory;
 mod partitions_and_escaping;
@@ -74,9 +75,9 @@ impl ActorKey {
     }
 }
 
-/// Identifies one write of a record: a random number other than 0, new with each write.
+/// Identifies one write of a record: a number other than 0, new with each write.
 ///
-/// It is not a counter, because a counter could return to a number that another silo still holds.
+/// Each activation begins at a random number. A counter in the record could return to a number that another silo still holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Tag(pub u64);
 
@@ -213,9 +214,11 @@ pub fn open_with(url: &StorageUrl, cluster: &str, options: StoreOptions) -> Resu
     }
 }
 
+/// Checks the size of a state before a write.
+///
 /// # Errors
 /// `PAYLOAD_TOO_LARGE` with both sizes if the state exceeds the limit.
-fn check_size(actor: &ActorKey, record: &Record, max_state: usize) -> Result<()> {
+pub fn check_size(actor: &ActorKey, record: &Record, max_state: usize) -> Result<()> {
     if record.data.len() <= max_state {
         return Ok(());
     }

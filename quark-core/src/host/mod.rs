@@ -121,6 +121,17 @@ pub async fn refresh_view(caller: &crate::Caller) {
     let _ = caller.0.membership().refresh().await;
 }
 
+/// Returns true unless the request was forwarded before or is answered in parts.
+#[must_use]
+pub fn can_forward(request: &crate::Request) -> bool {
+    request.envelope().hop_count == 0 && request.parts().is_err()
+}
+
+/// Forwards a request for which [`can_forward`] holds. Gives it back if the silo is not in the view.
+pub fn forward(caller: &crate::Caller, request: crate::Request, silo: &str) {
+    caller.0.forward_admitted(request, silo);
+}
+
 /// Sets or clears the problem of an actor type, which the health of its silo reports.
 pub fn set_actor_problem(caller: &crate::Caller, actor_type: &str, reason: Option<String>) {
     caller.0.membership().set_actor_problem(actor_type, reason);

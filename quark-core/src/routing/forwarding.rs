@@ -92,6 +92,16 @@ impl Router {
         }
     }
 
+    /// Forwards a request that a handler has got, or gives it back if the silo is not in the view.
+    pub(crate) fn forward_admitted(&self, mut request: Request, silo: &str) {
+        let routes = self.routes.load();
+        let Some(peer) = routes.peer(&self.engine, silo) else { return request.give_back() };
+        if let Some(admission) = request.take_admission() {
+            admission.undo();
+        }
+        self.forward(request, peer);
+    }
+
     /// Forwards a request to the actor's owner, once and without retries.
     fn forward(&self, request: Request, owner: &Arc<Peer>) {
         let (deadline, caller) = (request.deadline(), request.caller().clone());

@@ -339,13 +339,20 @@ impl ReplySink for PendingCalls {
         &self.local
     }
 
-    fn answer(self: Arc<Self>, token: u64, response: PooledEnvelope) {
+    fn answer(self: Arc<Self>, token: u64, mut response: PooledEnvelope) {
+        if response.returned
+            && let Some(engine) = self.engine.upgrade()
+        {
+            let refusal = Error::new(ErrorKind::NotOwner, response.error_message.as_str());
+            response.take_back();
+            return engine.send_again(Ticket::from_bits(token), response, refusal);
+        }
         let call = self.lock().table.remove(Ticket::from_bits(token));
         self.end(call, Ok(response));
     }
 
     fn takes_returns(&self) -> bool {
-        false
+        true
     }
 
     fn is_anonymous(&self) -> bool {
