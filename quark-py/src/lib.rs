@@ -25,6 +25,7 @@ mod interpreter_state;
 mod log;
 mod membership;
 mod metrics;
+mod own_store;
 mod ownership;
 mod parts;
 mod placement;
@@ -59,6 +60,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<transport::Transport>()?;
     module.add_function(wrap_pyfunction!(ring::hash, module)?)?;
     module.add_function(wrap_pyfunction!(simulated_network::now, module)?)?;
+    module.add_function(wrap_pyfunction!(own_store::check_store, module)?)?;
     module.add_function(wrap_pyfunction!(certs::certs, module)?)?;
     module.add_function(wrap_pyfunction!(constructor_options::environment, module)?)?;
     module.add_function(wrap_pyfunction!(errors::error_kinds, module)?)?;

@@ -8,7 +8,7 @@ use pyo3::gc::{PyTraverseError, PyVisit};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use quark_actors::host::{SimulatedNetwork, open_store};
-use quark_actors::storage::{StorageUrl, StoreOptions};
+use quark_actors::storage::{StorageUrl, Store, StoreOptions};
 use quark_core::host::ProcessGeneration;
 use quark_core::{
     Caller as CoreCaller, Client, Endpoint, Error, ErrorKind, Handler, MembershipUrl, Silo, SiloConfig,
@@ -24,6 +24,7 @@ use crate::constructor_options::apply_option;
 use crate::errors::{OrRaise as _, raise};
 use crate::handler_threads::{self, HandlerSpec, SharedCallable};
 use crate::interpreter_state;
+use crate::own_store::OwnStore;
 use crate::placement::{self, PythonPolicy};
 
 enum Started {
@@ -64,6 +65,8 @@ pub(crate) struct SiloOrClient {
     /// The classes of actors.
     actors: Vec<PythonActors>,
     storage: Option<StorageUrl>,
+    /// The program's own store, instead of a URL.
+    own_store: Option<Arc<SharedCallable>>,
     /// The largest state of an actor, in bytes.
     max_state: usize,
     /// Placement functions.
@@ -106,12 +109,14 @@ impl SiloOrClient {
             None => SiloId::new_client(),
         };
         let mut config = SiloConfig::new(id.clone());
-        let (mut threads, mut policies, mut storage) = (4, Vec::new(), None);
+        let (mut threads, mut policies, mut storage, mut own_store) = (4, Vec::new(), None, None);
         let mut max_state = StoreOptions::default().max_state;
         for (name, value) in options.iter() {
             let name = args::text("option", &name)?;
             if name == "placement" && !value.is_none() {
                 policies = placement::configure(&mut config, &value)?;
+            } else if name == "storage" && value.is_callable() {
+                own_store = Some(SharedCallable::new(value.unbind()));
             } else if name == "storage" && !value.is_none() {
                 storage = Some(args::text(&name, &value)?.parse().or_raise(py)?);
             } else if name == "max_state" && !value.is_none() {
@@ -139,6 +144,7 @@ impl SiloOrClient {
                 .map(|actors| PythonActors::new(py, actors))
                 .collect::<PyResult<_>>()?,
             storage,
+            own_store,
             max_state,
             policies,
             is_silo,
@@ -184,6 +190,8 @@ impl SiloOrClient {
         }
         let open = |url| open_store(url, self.max_state, &mut config);
         let store = self.storage.as_ref().map(open).transpose().or_raise(py)?;
+        let own = |dispatch| Arc::new(OwnStore::new(dispatch, self.max_state)) as Arc<dyn Store>;
+        let store = store.or_else(|| self.own_store.clone().map(own));
         let simulated =
             SimulatedNetwork::of(&mut config).map(|simulated| (simulated.network, simulated.clock));
         let (network, clock) = simulated.unzip();
@@ -332,6 +340,7 @@ impl SiloOrClient {
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         self.handlers.iter().try_for_each(|(_, callable, _)| callable.visit(&visit))?;
         self.actors.iter().try_for_each(|actors| actors.start.visit(&visit))?;
+        self.own_store.iter().try_for_each(|store| store.visit(&visit))?;
         self.policies.iter().try_for_each(|policy| policy.visit(&visit))
     }
 
@@ -339,6 +348,7 @@ impl SiloOrClient {
     fn __clear__(&self) {
         self.handlers.iter().for_each(|(_, callable, _)| callable.clear());
         self.actors.iter().for_each(|actors| actors.start.clear());
+        self.own_store.iter().for_each(|store| store.clear());
         self.policies.iter().for_each(|policy| policy.clear());
         if !interpreter_state::is_forked() {
             drop(self.running.lock().expect("no panic while locked").take());

@@ -1,6 +1,6 @@
 """Location-transparent messaging to actors.
 
-A program embeds a silo, and silos find each other. A call to an actor reaches the one silo that owns it and returns
+A program embeds a silo, and silos find each other. A call to an actor reaches the silo that owns it and returns
 the reply. The silos may be written in different languages.
 
     async with quark.Silo("silo-1", membership="redis://localhost", handler=on_request) as silo:

@@ -2,7 +2,7 @@
 
 import functools
 import inspect
-from typing import TYPE_CHECKING, Any, Callable, Mapping, Optional, Sequence, Type, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Callable, Mapping, Optional, Sequence, Type, TypeVar
 
 from ._actor_encoding import CODECS, EMPTY, Codec, Method, cached, methods_of, problem, shortened
 from ._actors import Actor
@@ -15,32 +15,8 @@ if TYPE_CHECKING:
 ActorT = TypeVar("ActorT", bound=Actor[Any])
 
 
-@overload
 def proxy(
-    caller: Any, actor: Type[ActorT], actor_id: str, *, timeout: Optional[float] = None, one_way: bool = False
-) -> ActorT: ...
-
-
-@overload
-def proxy(
-    caller: Any,
-    actor: str,
-    actor_id: str,
-    *,
-    timeout: Optional[float] = None,
-    one_way: bool = False,
-    encoding: "Optional[_Encoding]" = None,
-) -> Any: ...
-
-
-def proxy(
-    caller: Any,
-    actor: Any,
-    actor_id: str,
-    *,
-    timeout: Optional[float] = None,
-    one_way: bool = False,
-    encoding: "Optional[_Encoding]" = None,
+    caller: Any, actor: Any, actor_id: str, timeout: Optional[float], one_way: bool, encoding: "Optional[_Encoding]"
 ) -> Any:
     """Returns an object whose methods call an actor through a silo or client.
 
@@ -58,13 +34,12 @@ def proxy(
     kind: Any = actor
     if encoding not in (None, kind.encoding):
         raise InvalidArgumentError(f"encoding={encoding!r}: {kind.type_name} takes {kind.encoding}")
-    return _proxy_class(kind, is_async(caller))(caller, kind.type_name, actor_id, timeout, one_way)
+    return _proxy_class(kind, type(caller))(caller, kind.type_name, actor_id, timeout, one_way)
 
 
 def is_async(caller: Any) -> bool:
     """Returns whether the calls of a silo or client have to be awaited."""
-    kind: Any = type(caller)
-    return _has_async_calls(kind)
+    return _has_async_calls(type(caller))
 
 
 @cached
@@ -119,12 +94,12 @@ class _UntypedMethod(functools.partial):  # type: ignore[type-arg]
 
 
 @cached
-def _proxy_class(actor: Any, has_async_calls: bool) -> Type[_Proxy]:
-    """Returns the class of the proxies for an actor class."""
+def _proxy_class(actor: Any, caller: Any) -> Type[_Proxy]:
+    """Returns the class of the proxies for an actor class and a class of silos or clients."""
     names: "dict[str, Any]" = {"__slots__": (), "__doc__": actor.__doc__}
     for name, method in methods_of(actor).items():
         make = _parts_function if method.has_parts else _function
-        function = make(method.full_name, name, method.codec, result_decoder(method), has_async_calls)
+        function = make(method.full_name, name, method.codec, result_decoder(method), _has_async_calls(caller))
         function.__name__, function.__qualname__, function.__doc__ = name, method.full_name, method.function.__doc__
         names[name] = function
     return type(actor.__name__, (_Proxy,), names)
@@ -137,16 +112,16 @@ def _function(
     encoding = codec.name
 
     async def call(proxy: Any, /, *values: Any, **names: Any) -> Any:
-        message = (proxy._type, proxy._id, name, payload(full_name, codec, values, names))
+        caller, content = proxy._caller, payload(full_name, codec, values, names)
         if proxy._one_way:
-            return await proxy._caller.notify(*message, timeout=proxy._timeout, encoding=encoding)
-        return decode(await proxy._caller.call(*message, timeout=proxy._timeout, encoding=encoding))
+            return await caller.notify(proxy._type, proxy._id, name, content, timeout=proxy._timeout, encoding=encoding)
+        return decode(await caller.call(proxy._type, proxy._id, name, content, timeout=proxy._timeout, encoding=encoding))
 
     def call_blocking(proxy: Any, /, *values: Any, **names: Any) -> Any:
-        message = (proxy._type, proxy._id, name, payload(full_name, codec, values, names))
+        caller, content = proxy._caller, payload(full_name, codec, values, names)
         if proxy._one_way:
-            return proxy._caller.notify(*message, timeout=proxy._timeout, encoding=encoding)
-        return decode(proxy._caller.call(*message, timeout=proxy._timeout, encoding=encoding))
+            return caller.notify(proxy._type, proxy._id, name, content, timeout=proxy._timeout, encoding=encoding)
+        return decode(caller.call(proxy._type, proxy._id, name, content, timeout=proxy._timeout, encoding=encoding))
 
     function = call if has_async_calls else call_blocking
     function.__name__ = name

@@ -31,6 +31,7 @@ __all__ = [
     "set_log",
     "set_log_level",
     "certs",
+    "check_store",
     "environment",
     "after_fork_in_child",
     "begin_exit",
@@ -47,6 +48,7 @@ _Current = Union[Request, Scope, None]
 _Message = Tuple[str, str, str, Payload, Optional[str], Optional[str], Optional[str], Optional[str]]
 
 def certs(words: List[str]) -> str: ...
+def check_store(dispatch: Callable[[str, Tuple[Any, ...]], Any]) -> Optional[str]: ...
 def environment() -> Dict[str, Union[str, int, bool]]: ...
 @final
 

@@ -2,6 +2,7 @@
 methods are in ``_asyncio_api`` and ``blocking``, based on the same native functions.
 """
 
+import functools
 import inspect
 import warnings
 from typing import TYPE_CHECKING, Any, Callable, Iterable, List, Mapping, Optional, Type, TypeVar, Union, overload
@@ -18,12 +19,21 @@ if TYPE_CHECKING:
     from ._actors import Actor, _Encoding
     from ._metrics import Metric
     from ._proxies import ActorT
+    from .storage import Store
 
 #: Takes a request. Returns its reply as an object with the buffer protocol, or None for an empty one. May be ``async def``.
 Handler = Callable[[Request], Any]
 Self = TypeVar("Self", bound="Base")
 SiloT = TypeVar("SiloT", bound="SiloBase")
 ClientT = TypeVar("ClientT", bound="ClientBase")
+
+
+@functools.lru_cache(maxsize=None)
+def _proxy_function() -> Callable[..., Any]:
+    """Imports the proxies on first use, because programs without actors do not need msgspec."""
+    from ._proxies import proxy
+
+    return proxy
 
 
 class Base:
@@ -70,9 +80,7 @@ class Base:
         ``timeout`` is in seconds and applies to each call. With ``one_way``, calls return as soon as they are queued, and
         return None.
         """
-        from ._proxies import proxy
-
-        return proxy(self, actor, actor_id, timeout=timeout, one_way=one_way, encoding=encoding)
+        return _proxy_function()(self, actor, actor_id, timeout, one_way, encoding)
 
     def owner(self, actor_type: str, actor_id: str) -> Optional[str]:
         """Returns the id of the silo that owns an actor on the ring, or None if no silo serves its type."""
@@ -156,7 +164,7 @@ class SiloBase(Base):
         handler: Optional[Handler] = None,
         handlers: Optional[Mapping[str, Handler]] = None,
         actors: "Optional[Iterable[Union[Type[Actor[Any]], partial[Any]]]]" = None,
-        storage: Optional[str] = None,
+        storage: "Union[str, Store, None]" = None,
         listen: str = "127.0.0.1:0",
         advertise: Optional[str] = None,
         http: Optional[str] = None,
@@ -202,12 +210,12 @@ class SiloBase(Base):
             handlers: Handlers by actor type. A silo with only these owns no actors of other types.
             actors: Classes of actors, as in ``[Cart]``; see :class:`quark.Actor`. ``functools.partial(Order, payments)`` passes
                 dependencies to the objects.
-            storage: The store for the states of the actors: ``sqlite:PATH`` for silos on one machine, or ``redis://…``
-                in all forms of the membership. Without it, they live in memory: they move with the actors, but a crash
-                loses them.
+            storage: The store for the states of the actors: ``sqlite:PATH`` for silos on one machine, ``redis://…``
+                in all forms of the membership, or a :class:`quark.storage.Store`. Without it, they live in memory: they move
+                with the actors, but a crash loses them.
             max_state: The maximum state of an actor in its encoded form (default 1 MiB). All silos should have the same.
-            handler_threads: Threads per ``def`` handler (default 4). Each actor always uses the same thread, which a
-                handler that never returns blocks forever.
+            handler_threads: Threads per ``def`` handler (default 4). Actors share them: a handler that never returns
+                blocks all actors of its thread.
             listen: The endpoint to listen on. Port 0 lets the system choose.
             advertise: The endpoint that others dial, if it differs from ``listen``.
             http: The endpoint of an HTTP server for probes, metrics and the page about the cluster, as in
@@ -303,6 +311,10 @@ class SiloBase(Base):
             from ._actors import native_actors as of_classes
 
             native_actors = of_classes(actors, self._context, self)
+        if storage is not None and not isinstance(storage, str):
+            from .storage import _dispatcher
+
+            options["storage"] = _dispatcher(storage)
         if storage is not None and not native_actors:
             raise InvalidArgumentError("storage keeps the states of actors, but actors=[…] is missing")
         self._native = _quark.SiloOrClient(silo_id, options, native_handlers, native_actors)
