@@ -11,6 +11,7 @@ mod load;
 mod memory;
 mod message;
 mod meter;
+mod moves_and_reminders;
 mod quark;
 mod raw_tonic;
 mod ring;
@@ -83,6 +84,10 @@ async fn call(subject: &str, load: Load) -> bool {
         "actors-count" => actors::call(load, Method::Count).await,
         "actors-write" => actors::call(load, Method::Write).await,
         "actors-first" => actors::call(load, Method::First).await,
+        "redis-moves" => moves_and_reminders::move_all(load).await,
+        "redis-reminders-sqlite" | "redis-reminders-redis" => {
+            moves_and_reminders::remind_all(load, subject).await;
+        }
         "redis-one" => stores::set_keys(Load { depth: 1, ..load }, 1).await,
         // Two, so that Redis has work while the client prepares more.
         "redis-many" => stores::set_keys(Load { depth: 2, ..load.clone() }, load.depth / 2).await,

@@ -39,7 +39,7 @@ pub(crate) fn write_rows(load: Load, at_once: usize) {
     let settings = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; \
                     CREATE TABLE note (id TEXT PRIMARY KEY, data BLOB) WITHOUT ROWID";
     connection.execute_batch(settings).expect("a table");
-    let (ids, data) = (load.ids(), vec![7_u8; load.payload]);
+    let (ids, mut data) = (load.ids(), vec![7_u8; load.payload]);
     let mut ids = ids.iter().cycle();
     let meter = Meter::of_many(load, at_once as u64);
     let mut run = |time| {
@@ -48,6 +48,8 @@ pub(crate) fn write_rows(load: Load, at_once: usize) {
         while began < end {
             let transaction = connection.transaction().expect("a transaction");
             for id in ids.by_ref().take(at_once) {
+                // SQLite skips the write of an unchanged row.
+                data[0] = data[0].wrapping_add(1);
                 let write = "INSERT OR REPLACE INTO note (id, data) VALUES (?1, ?2)";
                 let mut write = transaction.prepare_cached(write).expect("a statement");
                 write.execute((id, &data)).expect("a row");

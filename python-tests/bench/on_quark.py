@@ -1,12 +1,12 @@
 """Quark, through its public API.
 
-The variants of the server are the kinds of handler: ``async`` and ``def``. Those of the caller are ``call``, an awaited
-call for each request; ``many``, batches by ``call_many``; ``one-way``; ``blocking``, a thread for each call in flight;
+The variants of the server are the kinds of handler: ``async``, ``def`` and ``parts``. Those of the caller are ``call``, an awaited
+call for each request; ``many``, batches by ``call_many``; ``one-way``; ``parts``; ``blocking``, a thread for each call in flight;
 ``local`` and ``local-async``, a silo that calls itself, with a plain or a coroutine handler.
 """
 
 import itertools
-from typing import Any
+from typing import Any, AsyncIterator
 
 import quark
 from meter import Load, measure, measure_threads, until_dismissed
@@ -21,8 +21,14 @@ def plain(request: quark.Request) -> bytes:
     return request.payload
 
 
+async def repeat(request: quark.Request) -> AsyncIterator[bytes]:
+    part = request.payload
+    while True:
+        yield part
+
+
 async def serve(kind: str, name: str) -> None:
-    handler = coroutine if kind == "async" else plain
+    handler = {"async": coroutine, "def": plain, "parts": repeat}[kind]
     async with quark.Silo(name, membership="static://", handler=handler) as silo:
         print("ready", silo.endpoint, flush=True)
         await until_dismissed()
@@ -36,7 +42,7 @@ async def call(way: str, load: Load) -> None:
         async with quark.Silo("server", membership="static://", handler=handler) as silo:
             return await single(load, silo)
     async with quark.Client(membership=f"static://{load.targets}") as client:
-        await {"call": single, "many": many, "one-way": one_way}[way](load, client)
+        await {"call": single, "many": many, "one-way": one_way, "parts": parts}[way](load, client)
 
 
 async def single(load: Load, caller: Any) -> None:
@@ -69,6 +75,18 @@ async def one_way(load: Load, caller: Any) -> None:
         assert await caller.call("Device", next(ids), "Echo", content) == content
 
     await measure(load, window, 1, at_once=load.depth)
+
+
+async def parts(load: Load, caller: Any) -> None:
+    content = load.content
+    stream = caller.call_stream("Device", load.ids[0], "Repeat", content).__aiter__()
+
+    async def window() -> None:
+        for _ in range(load.depth):
+            assert await stream.__anext__() == content
+
+    await measure(load, window, 1, at_once=load.depth)
+    await stream.aclose()
 
 
 def call_from_threads(load: Load) -> None:

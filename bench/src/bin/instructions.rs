@@ -5,9 +5,13 @@
 
 use std::hint::black_box;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quark_actors::host::Options;
+use quark_actors::storage::{MemoryStore, Store};
+use quark_actors::{Turn, WithActors as _, actor};
 use quark_core::instruction_benchmark::PendingTable;
 use quark_core::{Caller, DEFAULT_VIRTUAL_NODES, Envelope, HashRing, LoopbackNetwork, Request, Silo};
 use tokio::runtime::Runtime;
@@ -24,6 +28,9 @@ fn main() -> ExitCode {
         "local-call" => local_call(count),
         "loopback-call" => loopback_call(count, 1),
         "loopback-calls-64" => loopback_call(count, 64),
+        "actor-turn" => actor_calls(count, None, |_| 0),
+        "actor-stored-turn" => actor_calls(count, Some(Arc::new(MemoryStore::new())), |_| 0),
+        "actor-activation" => actor_calls(count, None, |call| call),
         _ => return ExitCode::FAILURE,
     }
     ExitCode::SUCCESS
@@ -125,4 +132,28 @@ fn loopback_call(count: usize, at_once: usize) {
         }
     };
     count_calls(&runtime, a.caller(), &id, count, at_once);
+}
+
+struct Counter;
+
+#[actor(state = u64)]
+impl Counter {
+    async fn add(&self, count: &mut Turn<u64>, amount: u64) {
+        **count += amount;
+    }
+}
+
+/// Calls actors of the own silo, which change their state. `actor_of` maps the number of a call to that of its actor.
+fn actor_calls(count: usize, store: Option<Arc<dyn Store>>, actor_of: fn(usize) -> usize) {
+    let runtime = runtime();
+    let silo = Silo::builder("a").membership("static://".parse().expect("a URL"));
+    let silo = silo.actor_with(Options { store, ..Options::default() }, |_| Counter);
+    let silo = runtime.block_on(silo.start()).expect("a silo");
+    let calls = async |first: usize| {
+        for call in first..first + count {
+            Counter::at(&silo, actor_of(call).to_string()).add(1).await.expect("a reply");
+        }
+    };
+    runtime.block_on(calls(0));
+    counted(|| runtime.block_on(calls(count)));
 }

@@ -58,12 +58,12 @@ fn section(y: &mut usize, all: &All, group: &Group, baseline: &str) -> String {
     body
 }
 
-/// Draws bars of the throughput by number of silos, and below them curves of the median latency by number of
+/// Draws bars of the throughput for each of `bars`, and below them curves of the median latency by number of
 /// callers. Both axes of the curves are logarithmic.
-pub(super) fn growth(all: &All, silos: &Group, callers: &Group) -> String {
+pub(super) fn growth(all: &All, bars: &[Group], callers: &Group) -> String {
     let mut top = 24;
     let mut body =
-        silos.baselines.iter().map(|baseline| section(&mut top, all, silos, baseline)).collect::<String>();
+        bars.iter().map(|group| section(&mut top, all, group, group.baselines[0])).collect::<String>();
     body += &format!("<g transform=\"translate(0 {})\">\n{}</g>\n", top - 20, curves(all, callers));
     svg(740, top + 310, &body)
 }
@@ -120,10 +120,10 @@ mod tests {
     #[test]
     fn the_curves_have_a_point_for_each_load() {
         let mut all = All::default();
-        for load in GROWTH[1].loads {
+        for load in GROWTH[2].loads {
             all.add(RAW_TONIC, load.name, of_line("{\"p50_us\": 10.0}"));
         }
-        let svg = growth(&all, &GROWTH[0], &GROWTH[1]);
+        let svg = growth(&all, &GROWTH[..2], &GROWTH[2]);
         assert!(
             svg.contains("points=\"64.0,245.0 214.0,245.0 364.0,245.0 514.0,245.0 664.0,245.0 \""),
             "{svg}"

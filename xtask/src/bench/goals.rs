@@ -24,7 +24,7 @@ struct Goal {
     bound: Bound,
 }
 
-/// The reference of a figure.
+/// The baseline that a measurement is divided by.
 enum Over {
     Nothing,
     /// The same figure of a peer.
@@ -240,6 +240,13 @@ const GOALS: &[Goal] = &[
         RATE,
         ("1,000 actors, SQLite", STORED),
         AtLeast(10_000.0),
+    ),
+    ratio(
+        "parts in Python: one-way calls",
+        RATE,
+        ("parts of one answer, Python", DEEP),
+        ("one-way calls, Python", DEEP),
+        AtLeast(0.7),
     ),
     absolute("a silo in or out at 1,000, µs", EACH, ("a silo in or out", "1,000 silos"), AtMost(300.0)),
     paced("CPU, Rust, depth 256, s per 100,000", CPU, (RUST, DEEP), TONIC_CPU, AtMost(0.25)),

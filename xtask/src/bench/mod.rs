@@ -205,7 +205,7 @@ fn finish(part: &str, groups: &[Group], run: &Run, quick: bool, publishing: bool
         "echo" if publishing => publish::chart("speed", &chart::bars(&run.all, groups))?,
         _ if publishing => {
             publish::tables(part, &text)?;
-            publish::chart("growth", &chart::growth(&run.all, &GROWTH[0], &GROWTH[1]))?;
+            publish::chart("growth", &chart::growth(&run.all, &GROWTH[..2], &GROWTH[2]))?;
         }
         _ => {}
     }

@@ -297,6 +297,8 @@ pub(super) const GROUPS: &[Group] = &[
             Subject::echo("a stream of raw tonic", Driver::Rust, "tonic", "tonic-parts"),
             Subject::echo("parts of one answer, Rust", Driver::Rust, "quark", "parts"),
             Subject::echo("one-way calls, Rust", Driver::Rust, "quark", "one-way"),
+            Subject::echo("parts of one answer, Python", Driver::Python, "quark-parts", "quark-parts"),
+            Subject::echo("one-way calls, Python", Driver::Python, "quark-async", "quark-one-way"),
         ],
     },
     Group {
@@ -369,6 +371,18 @@ pub(super) const GROUPS: &[Group] = &[
         ],
     },
     Group {
+        title: "Actors that move with 300 B, and reminders after a downtime; times are of all",
+        baselines: &[],
+        loads: STORED,
+        subjects: &[
+            Subject::alone("10,000 moves", Driver::Rust, "redis-moves").over(1, 10_000),
+            Subject::alone("100,000 moves", Driver::Rust, "redis-moves").over(1, 100_000).full_only(),
+            Subject::alone("10,000 reminders, Redis", Driver::Rust, "redis-reminders-redis").over(1, 10_000),
+            Subject::alone("10,000 reminders, SQLite", Driver::Rust, "redis-reminders-sqlite")
+                .over(1, 10_000),
+        ],
+    },
+    Group {
         title: "Small calls beside a caller that moves 1 MiB there and back",
         baselines: &["small calls alone"],
         loads: BESIDE,
@@ -411,17 +425,37 @@ pub(super) const LOSSY: &[Group] = &[Group {
     subjects: &[RUST, RUST_TLS, RUST_HTTP3],
 }];
 
+/// Calls to live actors in Rust.
+const fn actors(name: &'static str, silos: usize, actors: usize) -> Subject {
+    Subject::echo(name, Driver::Rust, "actors", "actors-echo").over(silos, actors)
+}
+
 /// The measurements of `cargo xtask bench --growth`.
 pub(super) const GROWTH: &[Group] = &[
     Group {
-        title: "1,000 actors on more silos",
-        baselines: &["Rust, 1 silo"],
+        title: "More live actors in one silo",
+        baselines: &["1,000 actors"],
         loads: DEEP,
         subjects: &[
-            Subject::echo("Rust, 1 silo", Driver::Rust, "quark", "quark").over(1, 1000),
-            Subject::echo("Rust, 2 silos", Driver::Rust, "quark", "quark").over(2, 1000),
-            Subject::echo("Rust, 4 silos", Driver::Rust, "quark", "quark").over(4, 1000),
-            Subject::echo("Rust, 8 silos", Driver::Rust, "quark", "quark").over(8, 1000),
+            actors("1 actor", 1, 1),
+            actors("10 actors", 1, 10),
+            actors("100 actors", 1, 100),
+            actors("1,000 actors", 1, 1_000),
+            actors("10,000 actors", 1, 10_000),
+            actors("100,000 actors", 1, 100_000),
+            actors("1,000,000 actors", 1, 1_000_000),
+        ],
+    },
+    Group {
+        title: "1,000 actors on more silos",
+        baselines: &["1 silo"],
+        loads: DEEP,
+        subjects: &[
+            actors("1 silo", 1, 1000),
+            actors("3 silos", 3, 1000),
+            actors("10 silos", 10, 1000),
+            actors("30 silos", 30, 1000),
+            actors("100 silos", 100, 1000),
         ],
     },
     Group {
@@ -434,6 +468,6 @@ pub(super) const GROWTH: &[Group] = &[
             Load::new("1,000 callers", 1000, 64).also_quick(),
             Load::new("10,000 callers", 10_000, 64).also_quick(),
         ],
-        subjects: &[TONIC, RUST, C],
+        subjects: &[TONIC, RUST, actors("Quark, Rust, 1,000 actors", 1, 1000)],
     },
 ];
