@@ -1,9 +1,11 @@
 """Silos with carts in processes of their own: ``cart_silos.py ID MEMBERSHIP CLUSTER [STORAGE]`` runs one until its standard input
-is closed. It prints ``ready`` with its endpoint, and for each cart that ends its id with the reason.
+is closed. It prints ``ready`` with its endpoint, and for each cart that ends its id with the reason. With ``CART_VERSION=2`` in
+the environment, it stores another form of the state.
 """
 
 import asyncio
 import dataclasses
+import os
 import signal
 import sys
 from typing import Any, Dict, List, Optional
@@ -20,6 +22,9 @@ class Basket:
 
 
 class Cart(quark.Actor[Basket]):
+    def upgrade(self, schema: int, data: Any) -> Any:
+        return {"items": data["counts"]} if schema == 2 else None
+
     async def add(self, item: str, quantity: int = 1) -> int:
         count = self.state.items.get(item, 0)
         await asyncio.sleep(0)
@@ -31,6 +36,22 @@ class Cart(quark.Actor[Basket]):
 
     async def on_deactivate(self, reason: str) -> None:
         print(self.id, reason, flush=True)
+
+
+@dataclasses.dataclass
+class NextBasket:
+    counts: Dict[str, int] = dataclasses.field(default_factory=dict)
+
+
+class NextCart(quark.Actor[NextBasket]):
+    type_name, schema = "Cart", 2
+
+    def upgrade(self, schema: int, data: Any) -> Any:
+        return {"counts": data["items"]} if schema == 1 else None
+
+    async def add(self, item: str) -> int:
+        self.state.counts[item] = self.state.counts.get(item, 0) + 1
+        return self.state.counts[item]
 
 
 class Process:
@@ -47,6 +68,7 @@ class Process:
         pipe = asyncio.subprocess.PIPE
         program = [sys.executable, "-W", "error", __file__, *self._arguments]
         self._process = await asyncio.create_subprocess_exec(*program, stdin=pipe, stdout=pipe)
+        self.pid = self._process.pid
         self._reading = asyncio.ensure_future(self._read())
         await asyncio.wait_for(asyncio.shield(self.endpoint), PATIENCE)
         return self
@@ -84,7 +106,8 @@ class Process:
 
 
 async def main(silo_id: str, membership: str, cluster: str, storage: Optional[str] = None) -> None:
-    async with quark.Silo(silo_id, membership=membership, cluster=cluster, actors=[Cart], storage=storage) as silo:
+    cart = NextCart if os.environ.get("CART_VERSION") == "2" else Cart
+    async with quark.Silo(silo_id, membership=membership, cluster=cluster, actors=[cart], storage=storage) as silo:
         print("ready", silo.endpoint, flush=True)
         await asyncio.get_running_loop().run_in_executor(None, sys.stdin.read)
 

@@ -8,7 +8,7 @@ import pytest
 
 import quark
 from cart_silos import Cart, Process
-from support import LIMIT
+from support import LIMIT, until
 
 CARTS = 40
 CALLERS = 8
@@ -27,6 +27,10 @@ class Load:
             cart, number = str(number % CARTS), number + CALLERS + 1
             await self._client.actor(Cart, cart, timeout=3 * LIMIT).add("apple")
             self.added[cart] += 1
+
+    async def reach_all_carts(self) -> None:
+        before = self.added.copy()
+        await until("every cart was called", lambda: len(self.added - before) == CARTS)
 
     async def __aenter__(self) -> "Load":
         self._calls = [asyncio.ensure_future(self._call(number)) for number in range(CALLERS)]
@@ -53,6 +57,31 @@ async def test_carts_without_a_store_keep_their_contents_while_silos_restart(red
             contents = [await client.actor(Cart, str(cart)).items() for cart in range(CARTS)]
             assert [content["apple"] for content in contents] == [load.added[str(cart)] for cart in range(CARTS)]
         assert any(end.endswith(" moved") for silo in silos for end in silo.ends), "carts move to silos that join"
+    finally:
+        for silo in silos:
+            await silo.kill()
+
+
+@pytest.mark.parametrize("has_store", [True, False])
+async def test_an_update_and_its_rollback_under_load_lose_nothing(
+    has_store: bool, redis_url: str, cluster_name: str, monkeypatch: pytest.MonkeyPatch
+):
+    settings = (redis_url, cluster_name, redis_url if has_store else None)
+    silos = [await Process(silo_id, *settings).start() for silo_id in "ab"]
+    try:
+        async with quark.Client(membership=redis_url, cluster=cluster_name) as client:
+            async with Load(client) as load:
+                for version in "221":
+                    await load.reach_all_carts()
+                    monkeypatch.setenv("CART_VERSION", version)
+                    oldest = silos.pop(0)
+                    await oldest.leave()
+                    silos.append(await Process(oldest.silo_id, *settings).start())
+                await load.reach_all_carts()
+            await (silos[0].kill() if has_store else silos[0].leave())
+            await until("only the first version is left", lambda: len(client.silos()) == 1)
+            contents = [await client.actor(Cart, str(cart)).items() for cart in range(CARTS)]
+            assert [content["apple"] for content in contents] == [load.added[str(cart)] for cart in range(CARTS)]
     finally:
         for silo in silos:
             await silo.kill()
