@@ -11,7 +11,7 @@
  * @file
  * Quark: location-transparent messaging to actors.
  *
- * A program embeds a silo, and silos find each other. A call to an actor reaches the one silo that owns it and returns
+ * A program embeds a silo, and silos find each other. A call to an actor reaches the silo that owns it and returns
  * the reply. The silos may be written in different languages.
  *
  *     quark_config_t *config = quark_config_new("silo-1");
@@ -154,7 +154,7 @@
 #define QUARK_LOG_TRACE 5
 
 /**
- * The actor had no turn for its idle time, or deactivated itself.
+ * The actor had no call for its idle time, or deactivated itself.
  */
 #define QUARK_END_IDLE 1
 
@@ -956,7 +956,7 @@ quark_status_t quark_config_set_actor(quark_config_t *config,
                                       quark_finalizer_fn finalizer);
 
 /**
- * Sets the time without a turn after which an actor ends, in milliseconds. Default 15 minutes.
+ * Sets the time without a call after which an actor ends, in milliseconds. Ticks of timers do not count. Default 15 minutes.
  */
 quark_status_t quark_config_set_actor_idle_ms(quark_config_t *config,
                                               const char *actor_type,
@@ -2691,6 +2691,7 @@ void quark_test_network_free(quark_test_network_t *network);
 
 /**
  * Drops all messages from one silo or client to another. Both stay in the cluster. Cut both ways to separate them.
+ * The id of a client is that of `quark_client_id`.
  */
 quark_status_t quark_test_network_cut(const quark_test_network_t *network,
                                       const char *silo_id,

@@ -2,7 +2,7 @@
  * @file
  * Quark: location-transparent messaging to actors.
  *
- * A program embeds a silo, and silos find each other. A call to an actor reaches the one silo that owns it and returns
+ * A program embeds a silo, and silos find each other. A call to an actor reaches the silo that owns it and returns
  * the reply. The silos may be written in different languages.
  *
  *     quark_config_t *config = quark_config_new("silo-1");

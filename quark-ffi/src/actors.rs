@@ -48,7 +48,7 @@ pub struct quark_actor_functions_t {
     pub free: quark_finalizer_fn,
 }
 
-/// The actor had no turn for its idle time, or deactivated itself.
+/// The actor had no call for its idle time, or deactivated itself.
 pub const QUARK_END_IDLE: i32 = 1;
 /// Another silo owns the actor.
 pub const QUARK_END_MOVED: i32 = 2;
@@ -132,7 +132,7 @@ unsafe fn set(
     }
 }
 
-/// Sets the time without a turn after which an actor ends, in milliseconds. Default 15 minutes.
+/// Sets the time without a call after which an actor ends, in milliseconds. Ticks of timers do not count. Default 15 minutes.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_actor_idle_ms(
     config: *mut quark_config_t,

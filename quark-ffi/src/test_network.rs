@@ -74,6 +74,7 @@ unsafe fn between(
 }
 
 /// Drops all messages from one silo or client to another. Both stay in the cluster. Cut both ways to separate them.
+/// The id of a client is that of `quark_client_id`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_test_network_cut(
     network: *const quark_test_network_t,
