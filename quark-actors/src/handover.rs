@@ -1,5 +1,6 @@
 //! Moves actors between silos: carries out what [`Rights`] decides, by messages between the silos of one actor type.
 
+mod claim_backoff;
 mod encoding;
 mod ended_actors;
 
@@ -13,6 +14,7 @@ use quark_core::{Caller, ErrorKind, HashRanges, HashRing, Request, SiloId, SiloS
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use self::claim_backoff::ClaimBackoff;
 use self::encoding::Incarnations;
 use self::ended_actors::Following;
 use crate::activation::Activation;
@@ -28,7 +30,7 @@ pub(crate) const CLAIM: &str = "quark.claim";
 /// The actor id in these messages, which concern the whole type.
 const NO_ACTOR: &str = "-";
 
-/// The time in which missing positions usually arrive by themselves; also the pause before something is tried again.
+/// The delay before a retry.
 const PAUSE: Duration = Duration::from_millis(20);
 /// The time limit of an answer.
 const ANSWER: Duration = Duration::from_millis(500);
@@ -61,9 +63,8 @@ struct Seen {
     /// The silos that serve the type and do not leave.
     ring: HashRing,
     owned: HashRanges,
-    /// The time since which positions are missing.
-    missing_since: Option<Duration>,
-    claimed_at: Option<Duration>,
+    /// Set while positions are missing.
+    claim_backoff: Option<ClaimBackoff>,
     /// The time of the next look at silos that are in no view.
     next_release: Duration,
 }
@@ -304,20 +305,21 @@ impl<H: Host> Type<H> {
     fn claim(self: &Arc<Self>, seen: &mut Seen, local: &SiloId) -> bool {
         let now = self.elapsed();
         if self.moves.with(|rights| rights.missing(now, &seen.owned).is_empty() || rights.leaves()) {
-            seen.missing_since = None;
+            seen.claim_backoff = None;
             return false;
         }
         let runs_type =
             |silo: &&Arc<quark_core::SiloInfo>| silo.actors.iter().any(|name| *name == *self.name);
         let others = seen.view.silos().filter(runs_type).map(|silo| silo.silo_id.clone());
-        let others: BTreeSet<SiloId> = others.filter(|silo| silo != local).collect();
-        let since = *seen.missing_since.get_or_insert(now);
-        let pause = if self.moves.with(|rights| rights.is_claiming()) { ANSWER } else { PAUSE };
-        let is_early = now < since + PAUSE || seen.claimed_at.is_some_and(|at| now < at + pause);
-        if is_early && !others.is_empty() {
+        let mut others = others.filter(|silo| silo != local).peekable();
+        let backoff = seen.claim_backoff.get_or_insert_with(|| ClaimBackoff::new(now));
+        let at_least = if self.moves.with(|rights| rights.is_claiming()) { ANSWER } else { Duration::ZERO };
+        let requests_wait = !locked(&self.moves.blocked).is_empty();
+        if now < backoff.next(seen.ring.len() as u32, requests_wait, at_least) && others.peek().is_some() {
             return true;
         }
-        seen.claimed_at = Some(now);
+        backoff.claimed(now);
+        let others: BTreeSet<SiloId> = others.collect();
         let claim = self.moves.with(|rights| rights.claim(now, &seen.owned, others.clone()));
         let Some((number, ranges)) = claim.filter(|_| !others.is_empty()) else { return false };
         let question = encoding::encode_ranges(&ranges);
@@ -333,8 +335,9 @@ impl<H: Host> Type<H> {
                     Some(Err(ErrorKind::Unreachable)) if is_listed => Some(HashRanges::new()),
                     _ => None,
                 };
-                if let (Some(refused), Some(this)) = (refused, this.upgrade()) {
-                    this.moves.with(|rights| rights.claim_answered(number, &silo, &refused));
+                if let (Some(refused), Some(this)) = (refused, this.upgrade())
+                    && this.moves.with(|rights| rights.claim_answered(number, &silo, &refused))
+                {
                     this.moves.wake.notify_one();
                 }
             });

@@ -1,0 +1,66 @@
+//! Decides when a silo claims the positions that it misses. No clock, locks or I/O.
+//!
+//! A claim sends a request to every other silo, and is usually needless, because the positions are on their way. Without these
+//! delays, dozens of silos that start together overload each other until they are evicted.
+
+use std::time::Duration;
+
+/// The delay in a small cluster.
+const SHORTEST: Duration = Duration::from_millis(20);
+/// The delay for each silo of a larger one.
+const PER_SILO: Duration = Duration::from_millis(5);
+/// The delay doubles with each claim, up to this many times.
+const MAX_DOUBLINGS: u32 = 3;
+/// The longest delay while requests wait.
+const LONGEST: Duration = Duration::from_secs(2);
+/// While no request waits, the delay is repeated once for each group of this many silos.
+const SILOS_PER_IDLE_DELAY: u32 = 8;
+
+/// The claims since positions began to be missing.
+pub(super) struct ClaimBackoff {
+    /// The time of the last claim or, before the first, since which positions are missing.
+    since: Duration,
+    claims: u32,
+}
+
+impl ClaimBackoff {
+    pub(super) fn new(now: Duration) -> Self {
+        Self { since: now, claims: 0 }
+    }
+
+    /// Returns the time of the next claim, which is at least `at_least` after the last one.
+    pub(super) fn next(&self, silos: u32, requests_wait: bool, at_least: Duration) -> Duration {
+        let delay = SHORTEST.max(PER_SILO * silos) * (1 << self.claims.min(MAX_DOUBLINGS));
+        let delay =
+            if requests_wait { delay.min(LONGEST) } else { delay * silos.div_ceil(SILOS_PER_IDLE_DELAY) };
+        self.since + at_least.max(delay)
+    }
+
+    pub(super) fn claimed(&mut self, now: Duration) {
+        (self.since, self.claims) = (now, self.claims.saturating_add(1));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the requests of a silo whose claims fail for a minute.
+    fn requests(silos: u32, requests_wait: bool) -> u32 {
+        let mut backoff = ClaimBackoff::new(Duration::ZERO);
+        loop {
+            match backoff.next(silos, requests_wait, Duration::ZERO) {
+                next if next.as_secs() < 60 => backoff.claimed(next),
+                _ => return backoff.claims * silos,
+            }
+        }
+    }
+
+    #[test]
+    fn the_load_of_claims_hardly_grows_with_the_cluster() {
+        assert!(requests(60, true) < 2 * requests(4, true));
+        assert!(requests(300, false) < requests(4, false));
+        assert_eq!(ClaimBackoff::new(Duration::ZERO).next(1000, true, Duration::ZERO), LONGEST);
+        assert_eq!(ClaimBackoff::new(Duration::ZERO).next(3, false, Duration::ZERO), SHORTEST);
+    }
+}
