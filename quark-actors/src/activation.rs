@@ -168,7 +168,7 @@ impl<H: Host> Activation<H> {
         loop {
             let mut state = self.lock();
             let Some(step) = state.life.next(|| self.actor_type.may_start(&self.place)) else {
-                self.block_if_held_back(&mut state);
+                self.block_if_held_back(state);
                 return None;
             };
             if !matches!(step, Step::Interleaved(_)) {

@@ -47,8 +47,10 @@ impl OwnTags {
         Tag(self.written.end - 1)
     }
 
-    fn contains(&self, tag: Tag) -> bool {
-        self.loaded == Some(tag) || self.written.contains(&tag.0)
+    /// Returns true if both are tags of this activation, and `tag` came first. A later one is that of a write in doubt.
+    fn precedes(&self, tag: Tag, other: Tag) -> bool {
+        self.written.contains(&other.0)
+            && (self.loaded == Some(tag) || (self.written.start..other.0).contains(&tag.0))
     }
 }
 
@@ -100,12 +102,9 @@ impl<H: Host> Activation<H> {
         over: Option<Tag>,
     ) -> Result<Tag> {
         let name = format!("{}/{}", self.actor_type().name, self.id());
-        let is_own = |tag| {
-            self.current(generation)
-                .is_some_and(|state| state.stored.own_tags.as_ref().is_some_and(|own| own.contains(tag)))
-        };
+        let is_earlier = |tag| Some(self.current(generation)?.stored.own_tags.as_ref()?.precedes(tag, over?));
         let reason = match store.load(self.key()).await {
-            Ok(Some(found)) if Some(found.tag) != over && is_own(found.tag) => {
+            Ok(Some(found)) if is_earlier(found.tag) == Some(true) => {
                 self.actor_type().store_health.report_rollback();
                 return Ok(found.tag);
             }
@@ -137,5 +136,23 @@ impl<H: Host> Activation<H> {
                 actor_type.conceded.lock().remove(&id);
             }
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_earlier_own_tag_shows_a_rollback() {
+        let loaded = Tag(u64::MAX);
+        let mut tags = OwnTags::new(Some(loaded));
+        let [first, second, in_doubt] = [(); 3].map(|()| tags.next());
+        assert!(tags.precedes(loaded, second) && tags.precedes(first, second));
+        assert!(
+            !tags.precedes(second, second)
+                && !tags.precedes(in_doubt, second)
+                && !tags.precedes(first, loaded)
+        );
     }
 }

@@ -357,7 +357,6 @@ impl<H: Host> Type<H> {
             } else if self.owner(activation.place()).is_some_and(|owner| owner != *local) {
                 activation.give_back_waiting();
             } else {
-                activation.forward_if_conceded();
                 locked(&self.moves.blocked).push(activation);
             }
         }

@@ -94,18 +94,19 @@ impl<H: Host> Activation<H> {
     ) -> Saved {
         let tag = record.tag;
         match store.save(self.key(), over, record.clone()).await {
-            Ok(true) => Saved::Yes(tag),
-            Ok(false) => match self.explain_refusal(store, generation, over).await {
-                Ok(earlier) => Box::pin(self.save_late(store, generation, Some(earlier), record)).await,
-                Err(_) => Saved::Refused,
-            },
-            Err(error) if error.delivered() == Delivered::No => Saved::NotYet,
+            Ok(true) => return Saved::Yes(tag),
+            Ok(false) => {}
+            Err(error) if error.delivered() == Delivered::No => return Saved::NotYet,
             // Only the record tells whether it was stored.
             Err(_) => match self.load_when_possible(store).await {
-                Some(found) if found == Some(tag) => Saved::Yes(tag),
-                Some(found) if found != over => Saved::Refused,
-                _ => Saved::NotYet,
+                Some(found) if found == Some(tag) => return Saved::Yes(tag),
+                Some(found) if found != over => {}
+                _ => return Saved::NotYet,
             },
+        }
+        match self.explain_refusal(store, generation, over).await {
+            Ok(earlier) => Box::pin(self.save_late(store, generation, Some(earlier), record)).await,
+            Err(_) => Saved::Refused,
         }
     }
 

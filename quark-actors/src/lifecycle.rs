@@ -161,9 +161,12 @@ impl<R> Life<R> {
 
     /// Removes the requests that match from those that wait for a turn.
     pub(crate) fn remove(&mut self, matches: impl Fn(&R) -> bool) -> Vec<R> {
-        let (removed, kept) = std::mem::take(&mut self.queue).into_iter().partition::<Vec<_>, _>(matches);
-        self.queue = kept.into();
-        removed
+        extract(&mut self.queue, matches)
+    }
+
+    /// Removes the requests that match, including interleaved ones that have not begun.
+    pub(crate) fn remove_any(&mut self, matches: impl Fn(&R) -> bool) -> Vec<R> {
+        [&mut self.early, &mut self.queue].into_iter().flat_map(|queue| extract(queue, &matches)).collect()
     }
 
     /// Returns the next step, which the caller takes. Call it after each change, again and again until it returns `None`.
@@ -286,6 +289,12 @@ impl<R> Life<R> {
     pub(crate) fn take_waiting(&mut self) -> Vec<R> {
         self.early.drain(..).chain(self.queue.drain(..)).collect()
     }
+}
+
+fn extract<R>(queue: &mut VecDeque<R>, matches: impl Fn(&R) -> bool) -> Vec<R> {
+    let (removed, kept) = std::mem::take(queue).into_iter().partition::<Vec<_>, _>(matches);
+    *queue = kept.into();
+    removed
 }
 
 /// Takes the first request. An empty queue keeps no memory, because most actors are idle.

@@ -257,7 +257,8 @@ async fn activate<A: Actor>(shared: &Shared<A>, mut job: RustJob<A>) -> Option<R
     let loaded = loaded.filter(|(stored, own)| stored != own).map(Box::new);
     let (mut turn, scope) = (shared.turn(&job, state, unknown)?, job.take_scope()?);
     let start = async { actor.on_activate(&mut turn).await.map_err(MethodError::Refused) };
-    if let Err(error) = limited(shared.start_timeout, pin!(scope.wrap(start))).await {
+    let ended = limited(shared.start_timeout, pin!(scope.wrap(start))).await;
+    if let Err(error) = ended {
         return job.failed(drop, Failure::new(error.into_inner(), true));
     }
     let started = turn.unknown_fields.encode(&turn.state).ok().map(Box::new);

@@ -28,6 +28,11 @@ impl Log {
         Ok(())
     }
 
+    #[interleaved]
+    async fn peek(&self, entries: quark_actors::Beside<Vec<u64>>) -> Vec<u64> {
+        entries.to_vec()
+    }
+
     async fn all(&self, entries: &mut Turn<Vec<u64>>) -> Result<Vec<u64>> {
         Ok(entries.clone())
     }
@@ -107,6 +112,7 @@ async fn the_loser_of_a_conflict_forwards_to_the_winner_until_the_view_changes_o
         write_as("b", &store, "ann", "[2]").await;
         assert_eq!(log.append(3).await.unwrap_err().kind(), ErrorKind::Conflict);
         assert_eq!(log.all().await.unwrap(), [99], "b answers");
+        assert_eq!(log.peek().await.unwrap(), [99]);
     };
     log.append(1).await.unwrap();
     lose().await;

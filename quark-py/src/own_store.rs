@@ -40,7 +40,7 @@ fn names(actor: &ActorKey) -> (String, String) {
 type Operation = Box<dyn FnOnce(Python<'_>) + Send>;
 
 pub(crate) struct OwnStore {
-    /// Takes the name of a method and its arguments.
+    /// Takes the name of a method and its arguments. Returns the result and the text of an exception.
     dispatch: Arc<SharedCallable>,
     workers: Workers<Operation>,
     max_state: usize,
@@ -71,7 +71,12 @@ impl OwnStore {
         self.workers.push(Box::new(move |py| {
             let Some(dispatch) = dispatch.get(py).filter(|_| !sender.is_closed()) else { return };
             let returned = call_python(dispatch.bind(py), (method, arguments));
-            let result = returned.and_then(|returned| returned.extract::<T>().map_err(Into::into));
+            let result = match returned.and_then(|pair| pair.extract::<(Bound<'_, PyAny>, Option<String>)>())
+            {
+                Ok((value, None)) => value.extract::<T>().map_err(|error| error.into().to_string()),
+                Ok((_, Some(exception))) => Err(exception),
+                Err(error) => Err(error.to_string()),
+            };
             let _ = sender.send(result.map_err(|error| format!("failed with {error}")));
         }));
         Box::pin(async move {

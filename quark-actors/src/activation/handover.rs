@@ -1,7 +1,7 @@
 //! The side of an actor that moves between silos: it waits for the right to start, leaves, and takes the state that another silo
 //! had.
 
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 
 use quark_core::host;
 
@@ -11,10 +11,14 @@ use crate::lifecycle::{EndReason, Phase};
 
 impl<H: Host> Activation<H> {
     /// Registers an actor that has requests but not the right to start.
-    pub(super) fn block_if_held_back(self: &Arc<Self>, state: &mut State<H>) {
+    pub(super) fn block_if_held_back(self: &Arc<Self>, mut state: MutexGuard<'_, State<H>>) {
         let is_held_back = state.life.phase() == Phase::Absent && state.life.waiting() > 0;
         if is_held_back && !std::mem::replace(&mut state.is_blocked, true) {
             self.actor_type.moves.block(self.clone());
+        }
+        drop(state);
+        if is_held_back {
+            self.forward_if_conceded();
         }
     }
 
@@ -39,13 +43,13 @@ impl<H: Host> Activation<H> {
     }
 
     /// Forwards the waiting requests to the silo that won a conflict, if one has. Those that cannot be forwarded keep waiting.
-    pub(crate) fn forward_if_conceded(&self) {
+    fn forward_if_conceded(&self) {
         let winner = self.actor_type.conceded.winner(self.id());
         let Some((winner, caller)) = winner.zip(self.actor_type.caller.get()) else { return };
         let mut state = self.lock();
         let forwarded = state
             .life
-            .remove(|waiting| matches!(waiting, Waiting::Request(request) if host::can_forward(request)));
+            .remove_any(|waiting| matches!(waiting, Waiting::Request(request) if host::can_forward(request)));
         state.forget_bytes(&forwarded);
         drop(state);
         for waiting in forwarded {

@@ -3,11 +3,16 @@
 //! Waking a thread costs more than a short callback. So a worker whose callbacks were short takes the lead, and the other
 //! workers stay asleep. It loses the lead if a callback blocks.
 
+/// Batches without a lead after a callback has blocked. Each one that blocks a lead worker stops the whole queue for a moment.
+const SUSPENDED_BATCHES: u64 = 256;
+
 #[derive(Default)]
 pub(super) struct Lead {
     /// The number of the batch that the lead worker runs.
     batch: Option<u64>,
     last_batch: u64,
+    /// The first batch that may have a lead worker again.
+    suspended_until: u64,
     /// The value of `batch` at the last check.
     checked: Option<u64>,
     /// The callbacks of the last batch were short.
@@ -22,7 +27,8 @@ impl Lead {
     /// A worker begins a batch. Returns the batch's number if the worker takes the lead.
     pub(super) fn begin_batch(&mut self) -> Option<u64> {
         self.last_batch += 1;
-        self.batch = self.are_callbacks_short.then_some(self.last_batch);
+        let may_lead = self.are_callbacks_short && self.last_batch >= self.suspended_until;
+        self.batch = may_lead.then_some(self.last_batch);
         self.batch
     }
 
@@ -43,7 +49,7 @@ impl Lead {
 
     /// Lets all workers take items.
     pub(super) fn revoke(&mut self) {
-        (self.batch, self.are_callbacks_short) = (None, false);
+        (self.batch, self.suspended_until) = (None, self.last_batch + SUSPENDED_BATCHES);
     }
 }
 
@@ -64,6 +70,8 @@ mod tests {
         assert!(lead.is_taken(), "it has begun another batch");
         lead.check();
         assert!(!lead.is_taken());
+        lead.end_batch(None, Some(true));
         assert_eq!(lead.begin_batch(), None, "the next callbacks may block too");
+        assert!((0..SUSPENDED_BATCHES).any(|_| lead.begin_batch().is_some()));
     }
 }

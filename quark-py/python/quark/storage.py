@@ -79,7 +79,7 @@ def _dispatcher(store: object) -> Callable[[str, Tuple[Any, ...]], Any]:
         if inspect.iscoroutinefunction(getattr(store, name)):
             raise TypeError(f"storage: {type(store).__name__}.{name} is an `async def`; use `def`, which may block")
 
-    def dispatch(method: str, arguments: Tuple[Any, ...]) -> Any:
+    def call(method: str, arguments: Tuple[Any, ...]) -> Any:
         if method == "save":
             actor, over, fields = arguments
             arguments = (actor, over, Record(*fields))
@@ -87,5 +87,11 @@ def _dispatcher(store: object) -> Callable[[str, Tuple[Any, ...]], Any]:
         if method in ("save", "delete") and not isinstance(result, bool):
             raise TypeError(f"it must return True or False, not {type(result).__name__}")
         return result
+
+    def dispatch(method: str, arguments: Tuple[Any, ...]) -> Tuple[Any, Optional[str]]:
+        try:
+            return call(method, arguments), None
+        except BaseException as error:  # Formatted and freed here, because both may run code of the program.
+            return None, f"{type(error).__name__}: {error}"
 
     return dispatch
