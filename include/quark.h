@@ -184,7 +184,7 @@
 #define QUARK_ON_FAILURE_RESUME 0
 
 /**
- * The same, but after three failures within a minute there are pauses, from 1 s to 30 s.
+ * The same, but with a backoff of 1 s to 30 s after three failures within a minute.
  */
 #define QUARK_ON_FAILURE_RESTART 1
 
@@ -368,7 +368,7 @@ typedef struct quark_config_t quark_config_t;
 
 /**
  * The context of a request or turn, for calls that are made later: the deadline, the correlation id, the trace, and the
- * actors that wait. Immutable; any thread may use it.
+ * call chain. Immutable; any thread may use it.
  */
 typedef struct quark_context_t quark_context_t;
 
@@ -407,8 +407,8 @@ typedef struct quark_loop_t quark_loop_t;
 typedef struct quark_membership_t quark_membership_t;
 
 /**
- * The parts of an answer, in order, each once. A program that asks for none makes the handler wait. Only one thread may
- * use it at a time.
+ * The parts of a streamed reply, in order, each once. A slow reader applies backpressure to the handler. Only one thread
+ * may use it at a time.
  */
 typedef struct quark_parts_t quark_parts_t;
 
@@ -516,7 +516,7 @@ typedef void (*quark_activate_fn)(void *user_data, quark_turn_t *turn);
 typedef void (*quark_turn_fn)(void *actor, quark_turn_t *turn);
 
 /**
- * Ends an actor, after its last turn; `reason` is a `QUARK_END_...` constant. May set a last state. Ends the
+ * Deactivates an actor after its last turn; `reason` is a `QUARK_END_...` constant. May set a last state. Ends the
  * turn with `quark_turn_reply`. The next request of the actor is handled afterwards, here or on another silo.
  */
 typedef void (*quark_deactivate_fn)(void *actor, quark_turn_t *turn, int32_t reason);
@@ -530,7 +530,7 @@ typedef void (*quark_deactivate_fn)(void *actor, quark_turn_t *turn, int32_t rea
  */
 typedef struct {
     /**
-     * Starts an actor. Without it, the data of all actors is NULL.
+     * Activates an actor. Without it, the data of all actors is NULL.
      */
     quark_activate_fn activate;
     /**
@@ -538,7 +538,7 @@ typedef struct {
      */
     quark_turn_fn request;
     /**
-     * Ends an actor.
+     * Deactivates an actor.
      */
     quark_deactivate_fn deactivate;
     /**
@@ -663,7 +663,7 @@ typedef struct {
 typedef void (*quark_reply_fn)(void *user_data, quark_bytes_t *reply, quark_error_t *error);
 
 /**
- * Work of the program.
+ * The callback of `quark_context_run`.
  */
 typedef void (*quark_work_fn)(void *user_data);
 
@@ -956,14 +956,14 @@ quark_status_t quark_config_set_actor(quark_config_t *config,
                                       quark_finalizer_fn finalizer);
 
 /**
- * Sets the time without a call after which an actor ends, in milliseconds. Ticks of timers do not count. Default 15 minutes.
+ * Sets the idle timeout of actors, in milliseconds. Timer ticks do not reset it. Default 15 minutes.
  */
 quark_status_t quark_config_set_actor_idle_ms(quark_config_t *config,
                                               const char *actor_type,
                                               uint64_t idle_ms);
 
 /**
- * Sets how long a turn may take, in milliseconds. Default 5 minutes. If others wait for the actor, a turn is given up some
+ * Sets how long a turn may take, in milliseconds. Default 5 minutes. If calls wait for the actor, a turn is given up some
  * seconds after that, as it is when its silo leaves: the next request starts the actor again, and what the turn does later is
  * neither stored nor answered.
  */
@@ -972,8 +972,8 @@ quark_status_t quark_config_set_actor_turn_timeout_ms(quark_config_t *config,
                                                       uint64_t timeout_ms);
 
 /**
- * Lets replies leave before changes of the state are stored, which follows after this time, in milliseconds, or
- * when the actor ends. A crash loses the changes since. 0, the default, stores before each reply.
+ * Defers saves: replies are sent at once, and the state is stored after this time, in milliseconds, or on deactivation. A
+ * crash loses unsaved changes. 0, the default, stores before each reply.
  */
 quark_status_t quark_config_set_actor_save_every_ms(quark_config_t *config,
                                                     const char *actor_type,
@@ -1482,7 +1482,7 @@ const quark_request_t *quark_turn_request(const quark_turn_t *turn);
 
 /**
  * Returns the name of the reminder that calls the method; NULL if none does. `due_ms` gets the time at which it was
- * due, in Unix milliseconds, and `missed` the number of later times that have passed since. Both may be NULL.
+ * due, in Unix milliseconds, and `missed` the number of later occurrences that were missed. Both may be NULL.
  */
 const char *quark_turn_reminder(const quark_turn_t *turn,
                                 int64_t *due_ms,
@@ -1560,17 +1560,17 @@ quark_status_t quark_turn_remind(quark_turn_t *turn,
 quark_status_t quark_turn_cancel_reminder(quark_turn_t *turn, const char *name, quark_error_t **error);
 
 /**
- * Ends the actor after this turn, if it succeeds. The state stays.
+ * Deactivates the actor after this turn, if it succeeds. The state is kept.
  */
 quark_status_t quark_turn_deactivate(quark_turn_t *turn);
 
 /**
- * Ends the actor after this turn, if it succeeds, and deletes its state and reminders.
+ * Deactivates the actor after this turn, if it succeeds, and deletes its state and reminders.
  */
 quark_status_t quark_turn_delete(quark_turn_t *turn);
 
 /**
- * Ends the start of an actor. `actor` is passed to the type's functions, and may be NULL. Any thread; never blocks.
+ * Completes an activation. `actor` is passed to the type's functions, and may be NULL. Any thread; never blocks.
  *
  * Errors: `QUARK_INVALID_ARGUMENT` if the turn is no start; it then fails, and `actor` stays yours.
  */
@@ -1578,7 +1578,7 @@ quark_status_t quark_turn_activated(quark_turn_t *turn,
                                     void *actor);
 
 /**
- * Ends a turn: stores what it changed, then sends the reply, which is copied. Timers and ends of actors have no
+ * Ends a turn: stores what it changed, then sends the reply, which is copied. Timers and deactivations have no
  * caller; their payload is ignored. Any thread; never blocks.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, in which case the turn fails.
@@ -1587,7 +1587,7 @@ quark_status_t quark_turn_reply(quark_turn_t *turn,
                                 quark_bytes_view_t payload);
 
 /**
- * Ends a turn that says no, which is no failure: nothing that it set is stored, and the actor goes on with its data,
+ * Ends a turn with a refusal, not a failure: nothing that it set is stored, and the actor goes on with its data,
  * which must be as before the turn. The caller gets `QUARK_HANDLER_FAILED` with this message and `data`, for programs.
  * Both are copied. Any thread; never blocks.
  *
@@ -1627,8 +1627,8 @@ void quark_turn_free(quark_turn_t *turn);
 quark_context_t *quark_context_current(void);
 
 /**
- * Creates a copy of a context with another trace, that of a span of the program. `context` may be NULL. `traceparent` and
- * `tracestate` are those of W3C Trace Context; the latter may be empty.
+ * Copies a context and replaces its trace with that of one of the program's spans. `context` may be NULL. `traceparent` and
+ * `tracestate` are the W3C Trace Context headers; the latter may be empty.
  */
 quark_status_t quark_context_with_trace(const quark_context_t *context,
                                         const char *traceparent,
@@ -1637,7 +1637,7 @@ quark_status_t quark_context_with_trace(const quark_context_t *context,
                                         quark_error_t **error);
 
 /**
- * Runs `work` at once, on this thread. Calls that it makes inherit the context, as if its callback made them.
+ * Runs `work` at once, on this thread. Its calls inherit the context, as if the original callback made them.
  */
 quark_status_t quark_context_run(const quark_context_t *context, quark_work_fn work, void *user_data);
 
@@ -2201,7 +2201,7 @@ quark_status_t quark_parts_next_async(const quark_parts_t *parts,
                                       void *user_data);
 
 /**
- * Frees parts. If the answer has not ended, its handler learns that nobody reads, and a callback that waits for the next part
+ * Frees parts. If the answer has not ended, the stream is cancelled, and a callback that waits for the next part
  * gets `QUARK_CANCELLED`. NULL is allowed.
  */
 void quark_parts_free(quark_parts_t *parts);
@@ -2717,7 +2717,7 @@ quark_status_t quark_test_network_delay(const quark_test_network_t *network,
                                         uint64_t jitter_ms);
 
 /**
- * Moves the clock of the network's actors, as if that time passed: timers, reminders, idle ends and late saves that
+ * Moves the clock of the network's actors, as if that time passed: timers, reminders, idle timeouts and deferred saves that
  * become due run at their time, one after the other. Returns when the last has ended. Timeouts of calls are not
  * affected. Call it on another thread than `quark_loop_run`.
  */

@@ -31,7 +31,7 @@
 
 namespace quark {
 
-/// The reason why an actor ends.
+/// The reason for an actor's deactivation.
 enum class EndReason : std::int32_t {
     idle = QUARK_END_IDLE,
     moved = QUARK_END_MOVED,
@@ -232,7 +232,7 @@ public:
     SharedTurn &operator=(const SharedTurn &) = delete;
     ~SharedTurn() { quark_turn_free(take()); }
 
-    /// Returns the turn to the first that asks, then nullptr.
+    /// Returns the turn to the first caller, and nullptr to later ones.
     quark_turn_t *take() noexcept { return turn_.exchange(nullptr); }
     bool is_taken() const noexcept { return turn_ == nullptr; }
 
@@ -260,7 +260,7 @@ public:
         quark_turn_reply(owned.release(), BytesView(*payload).get());
     }
 
-    /// Ends a turn that says no, with the state as it was before.
+    /// Ends a turn with a refusal and rolls the state back.
     void refuse(quark_turn_t *turn, const Error &error, bool stores) {
         Turn owned(turn);
         problem_.reset();
@@ -302,11 +302,11 @@ protected:
     void cancel_reminder(std::string_view name) {
         change([&](auto **error) { return quark_turn_cancel_reminder(turn_, std::string(name).c_str(), error); });
     }
-    /// Ends the actor. Its state stays.
+    /// Deactivates the actor. Its state is kept.
     void deactivate() {
         change([&](auto **) { return quark_turn_deactivate(turn_); });
     }
-    /// Ends the actor, and deletes its state and reminders.
+    /// Deactivates the actor, and deletes its state and reminders.
     void delete_all() {
         change([&](auto **) { return quark_turn_delete(turn_); });
     }
@@ -436,7 +436,7 @@ private:
     std::uint32_t schema_ = 1;
 };
 
-/// The answer of a method that gives it later, from any thread. Without an answer, the call fails.
+/// Handle for a deferred reply, usable from any thread. Without a reply, the call fails.
 template <class T>
 class Reply {
 public:

@@ -42,7 +42,7 @@ impl Note {
     }
 }
 
-/// Runs the actors `Note` with the store that `subject` ends with, or `Echo` without one.
+/// Serves `Note` actors with the store named by the suffix of `subject`, or `Echo` actors if it names none.
 pub(crate) async fn serve(subject: &str, name: &str) {
     let url = stores::url(subject).map(|url| url.parse().expect("a URL"));
     let store = url.map(|url| storage::open(&url, "quark").expect("a store"));
@@ -63,7 +63,7 @@ pub(crate) enum Method {
     Echo,
     Count,
     Write,
-    /// `Echo` of an actor that nobody has called before.
+    /// `Echo` as the first call to an actor, which activates it.
     First,
 }
 

@@ -1,4 +1,4 @@
-//! The subjects that measure moves and reminders. Their silos are in one process, and each recorded time is that of all actors.
+//! Benchmarks of handovers and reminders. The silos share one process, and each sample covers all actors.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -57,7 +57,7 @@ async fn measure(load: &Load, work: impl Future<Output = ()>) {
     meter.report(&begun);
 }
 
-/// Replaces a silo by another one. All its live actors end and move, with their states.
+/// Replaces a silo. All its live actors are deactivated and handed over with their states.
 pub(crate) async fn move_all(load: Load) {
     let start = |name| start(name, Options::default(), Arc::new(Semaphore::new(0)));
     let (old, mut new, size) = (start("old").await, None, load.payload);

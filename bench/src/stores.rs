@@ -14,7 +14,7 @@ fn variable(name: &str) -> String {
     std::env::var(name).unwrap_or_else(|_| panic!("{name} is not set"))
 }
 
-/// Returns the URL of the store that a subject ends with, if it does. The store in a file is new.
+/// Returns the URL of the store named by the subject's suffix, if any. SQLite gets a new file.
 pub(crate) fn url(subject: &str) -> Option<String> {
     match subject.rsplit('-').next() {
         Some("redis") => Some(variable("QUARK_BENCH_REDIS")),

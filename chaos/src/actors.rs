@@ -25,7 +25,7 @@ const SHORT_TURN: u64 = 3;
 /// One in this many turns is long.
 const LONG_TURNS: u32 = 100;
 
-/// The place of the actors' states.
+/// The storage backend for actor state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Storage {
     /// The memory of the silos.

@@ -1,4 +1,4 @@
-//! Makes the view of a process late: passes on its connections to Redis, and delays what Redis publishes.
+//! A Redis proxy that delays pub/sub messages, so that a process has a stale view.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::Result;
 
-/// Begins to listen. Returns the URL for processes whose views are to be late. Must be called within a `LocalSet`.
+/// Starts the proxy and returns its URL. Must be called within a `LocalSet`.
 pub(crate) async fn delay_messages(redis: &str, by: Duration) -> Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let own = listener.local_addr()?.to_string();

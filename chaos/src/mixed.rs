@@ -94,7 +94,7 @@ struct Cluster<'a> {
     silos: Vec<Process>,
     /// One of each version. They make calls all the time.
     clients: Vec<Process>,
-    /// One of each version. They answer questions about their views.
+    /// One of each version, queried for their views.
     observers: Vec<(Process, Talk)>,
     began: u64,
     /// The time and the description of each step.

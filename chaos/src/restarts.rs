@@ -18,16 +18,16 @@ use crate::rules::{self, Interference};
 
 const ACTORS: u32 = 2_000;
 const LONG_TURN: Duration = Duration::from_secs(3);
-/// The timeout of calls, which they need only if something is wrong.
+/// Call timeout; reached only if something is wrong.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Calls per second of each process.
 const RATE: u32 = 40;
-/// The clients. The last one learns late which silos leave and join.
+/// The clients. The last one gets membership changes with a delay.
 const CLIENTS: [&str; 3] = ["rust-client", "python-client", "rust-late"];
 const LATE_BY: Duration = Duration::from_secs(2);
-/// The file system for SQLite. The pauses of a busy disk would hide those of actors.
+/// A tmpfs for SQLite, because disk stalls would mask the pauses of actors.
 const MEMORY: &str = "/dev/shm";
-/// One silo starts, the next one leaves, and the one after that ends its calls.
+/// At any time one silo is starting, one is leaving, and one is draining its calls.
 const LEAST_SILOS: usize = 3;
 
 /// The parameters of a run.
@@ -41,7 +41,7 @@ pub(crate) struct Order {
     pub(crate) rounds: usize,
     /// The longest time for which a call may wait without a turn of its actor.
     pub(crate) longest_pause: Duration,
-    /// Each has a cluster of its own.
+    /// The storage backends to test, each in its own cluster.
     pub(crate) storages: Vec<Storage>,
 }
 
@@ -131,7 +131,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Restarts all silos this often. A silo ends its own calls before it leaves, as programs do that serve others.
+    /// Restarts every silo `rounds` times. Like a real server, a silo drains its own calls before it leaves.
     async fn restart_all(&mut self, rounds: usize) -> Result<()> {
         let (began, count) = (Instant::now(), self.silos.len());
         self.silos[0].quiet().await?;

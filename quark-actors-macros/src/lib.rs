@@ -14,8 +14,8 @@ use syn::{
 /// can be called from other silos and languages:
 ///
 /// - `async fn add(&self, basket: &mut Turn<Basket>, item: String) -> Result<u32>` is a turn.
-/// - `#[interleaved] async fn total(&self, basket: Beside<Basket>) -> u32` runs beside turns.
-/// - `on_activate` and `on_deactivate` run at the start and the end.
+/// - `#[interleaved] async fn total(&self, basket: Beside<Basket>) -> u32` runs concurrently with turns.
+/// - `on_activate` and `on_deactivate` run on activation and deactivation.
 /// - `fn upgrade(&self, schema: u32, state: Old) -> Option<Basket>` converts states that have another schema than the type. `Old`
 ///   is any type that can be deserialized.
 ///
@@ -236,7 +236,7 @@ fn name_of(ident: &Ident) -> String {
     ident.unraw().to_string()
 }
 
-/// The name and the signature of a method, without what the actor adds itself.
+/// The name and signature of a method, as its callers see it.
 fn describe(method: &Method) -> proc_macro2::TokenStream {
     let parameters =
         method.parameters.iter().map(|(name, kind)| format!("{}: {}", name_of(name), quote!(#kind)));

@@ -1,4 +1,4 @@
-//! One actor: its life, its live object and its stored state.
+//! One actor: its lifecycle, its live object and its stored state.
 //!
 //! Every change locks the actor, then takes the steps that follow. Requests are answered and jobs are run without the lock,
 //! because both may call the actor again.
@@ -41,27 +41,27 @@ pub(crate) struct State<H: Host> {
     pub(crate) stored: Stored,
     /// The payload bytes of the requests that wait.
     waiting_bytes: usize,
-    /// The number of the start, turn or end that runs or ran last.
+    /// The number of the current or last turn, activation or deactivation.
     pub(crate) turn: u64,
     pub(crate) turn_began: Duration,
     /// The end of the last call.
     pub(crate) last_used: Duration,
-    /// The start of the object.
+    /// The activation time of the current object.
     pub(crate) lives_since: Duration,
-    /// Counts the objects.
+    /// Distinguishes the successive objects of this actor.
     pub(crate) generation: u32,
     pub(crate) cancel: Option<Cancel>,
-    /// The actor is in the queue of those that may become idle.
+    /// The actor is queued for an idle check.
     pub(crate) in_idle_queue: bool,
-    /// The actor is in the list of those for which others wait.
+    /// The actor is monitored for deadlocks and turn timeouts.
     pub(crate) is_watched: bool,
-    /// The actor is in the list of those that may not start yet.
+    /// The actor is listed as waiting for the right to start.
     is_blocked: bool,
     pub(crate) timers: Option<Box<Timers>>,
     pub(crate) reminders: Option<Box<PendingReminders>>,
     /// The running turn is that of a timer.
     is_tick: bool,
-    /// The due work that the running turn or end carries out, if there is any.
+    /// Makes a test clock wait for the running turn or deactivation, if the clock triggered it.
     pub(crate) due_work: DueWork,
 }
 
@@ -82,7 +82,7 @@ impl<H: Host> State<H> {
         self.object.clone()
     }
 
-    /// Returns true if nothing is lost with the actor.
+    /// Returns true if the actor can be removed from the table without losing anything.
     pub(crate) fn is_forgettable(&self, now: Duration) -> bool {
         self.life.is_over() && self.stored.state.is_none() && !self.life.failed_lately(now)
     }
@@ -146,24 +146,24 @@ impl<H: Host> Activation<H> {
         self.lock().stored.state.clone()
     }
 
-    /// Returns true if the object with this number is gone.
+    /// Returns true if the object of this generation is gone.
     pub(crate) fn has_ended(&self, generation: u32) -> bool {
         self.current(generation).is_none_or(|state| state.life.phase() == Phase::Absent)
     }
 
-    /// Returns the running turn as others see it in their chain.
+    /// Returns the running turn as an entry of a call chain.
     pub(crate) fn turn(&self, number: u64) -> Turn {
         Turn { actor_type: self.actor_type.name.clone(), actor_id: self.id().clone(), number }
     }
 
-    /// Looks after the running turn, because others wait for it.
+    /// Starts monitoring the running turn for deadlocks and timeouts.
     fn watch(self: &Arc<Self>, state: &mut State<H>) {
         if !std::mem::replace(&mut state.is_watched, true) {
             self.actor_type.waits.push(self.clone());
         }
     }
 
-    /// Takes the next steps. Returns the last job, which the caller runs; the others are given to the host.
+    /// Advances the state machine. Returns the last job for the caller to run; earlier ones go to the host.
     pub(crate) fn advance(self: &Arc<Self>) -> Option<Job<H>> {
         loop {
             let mut state = self.lock();
@@ -258,7 +258,7 @@ impl<H: Host> Activation<H> {
         Error::new(ErrorKind::ActivationFailed, message)
     }
 
-    /// The error of a turn whose object was given up.
+    /// The error of a turn whose object was abandoned.
     pub(crate) fn given_up_error(&self) -> Error {
         let message = format!(
             "{}/{} took too long and was given up; nothing is stored",
@@ -292,7 +292,7 @@ impl<H: Host> Activation<H> {
         self.advance()
     }
 
-    /// The object has ended. `encoded` is its last state, if that changed.
+    /// Completes a deactivation. `encoded` is the final state, if it changed.
     pub(crate) fn ended(self: &Arc<Self>, generation: u32, encoded: Option<Bytes>) -> Option<Job<H>> {
         let mut state = self.current(generation)?;
         let orders = state.orders(Vec::new(), true);
@@ -308,7 +308,7 @@ impl<H: Host> Activation<H> {
         })
     }
 
-    /// The object is gone. The state stays in the store or, without one, in memory.
+    /// Drops the object. The state stays in the store or, without one, in memory.
     fn gone(self: &Arc<Self>, generation: u32) -> Option<Job<H>> {
         let mut state = self.current(generation)?;
         let leaves = state.life.ended();
@@ -341,13 +341,13 @@ impl<H: Host> Activation<H> {
         next
     }
 
-    /// Ends the actor after its turn.
+    /// Deactivates the actor after its turn.
     pub(crate) fn end(self: &Arc<Self>, reason: EndReason) {
         self.lock().life.end(reason);
         self.run_next();
     }
 
-    /// Continues after a change from outside.
+    /// Advances the state machine after an external event.
     pub(crate) fn run_next(self: &Arc<Self>) {
         if let Some(job) = self.advance() {
             self.host().run(job);
@@ -372,7 +372,7 @@ impl<H: Host> Activation<H> {
         }
     }
 
-    /// Locks the actor if its object is still the one with this number.
+    /// Locks the actor if its object is still of this generation.
     pub(crate) fn current(&self, generation: u32) -> Option<MutexGuard<'_, State<H>>> {
         Some(self.lock()).filter(|state| state.generation == generation)
     }

@@ -15,7 +15,7 @@ pub trait Actor: Send + Sync + 'static {
     type State: Default + Serialize + DeserializeOwned + Send + 'static;
     /// The name of the type.
     const NAME: &'static str;
-    /// The methods that run beside turns.
+    /// The methods that run concurrently with turns.
     const INTERLEAVED: &'static [&'static str];
     /// All methods with their signatures.
     const METHODS: &'static [(&'static str, &'static str)];
@@ -40,7 +40,7 @@ pub trait Actor: Send + Sync + 'static {
         self.turn(turn, method, arguments)
     }
 
-    /// Runs a method beside turns.
+    /// Runs a method concurrently with turns.
     fn interleaved(
         &self,
         beside: Beside<Self::State>,

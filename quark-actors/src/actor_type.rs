@@ -30,11 +30,11 @@ use crate::storage::measured::MeasuredStore;
 use crate::timers::TickQueue;
 use crate::type_metrics::TypeMetrics;
 
-/// The prefix of the methods with which Quark itself asks a type.
+/// The prefix of Quark's internal methods.
 const SYSTEM: &str = "quark.";
 /// Asks for the type's methods and their signatures, as a JSON list of pairs.
 const METHODS: &str = "quark.methods";
-/// The parts of the table of actors, each with a lock. Many, because calls wait while one of them grows.
+/// The shards of the actor table, each with a lock. Many, because calls block while a shard is resized.
 const SHARDS: usize = 64;
 
 type Table<H> = HashSet<ById<H>>;
@@ -66,13 +66,13 @@ pub(crate) struct Type<H: Host> {
     pub(crate) name: Text,
     pub(crate) options: Options,
     pub(crate) host: H,
-    /// The creation of the type, by its clock.
+    /// The creation time of the type, by its own clock.
     pub(crate) epoch: Instant,
     /// The same, by the system's clock.
     began: Instant,
-    /// The number of actors that have an object or are getting one.
+    /// The number of actors that are live or activating.
     pub(crate) living: AtomicUsize,
-    /// Wakes the task that does what is due.
+    /// Wakes the task that runs scheduled work.
     pub(crate) alarm: Arc<Alarm>,
     pub(crate) ticks: TickQueue<H>,
     /// Actors that may have become idle.
@@ -92,7 +92,7 @@ pub(crate) struct Type<H: Host> {
     is_leaving: AtomicBool,
 }
 
-/// Runs the actors of one type in one silo: starts them, gives each one turn at a time, and ends them.
+/// Runs the actors of one type in one silo: activates them, runs their turns one at a time, and deactivates them.
 pub struct ActorType<H: Host>(Arc<Type<H>>);
 
 impl<H: Host> ActorType<H> {
@@ -155,7 +155,7 @@ impl<H: Host> Type<H> {
         self.options.clock.instant().saturating_duration_since(self.epoch)
     }
 
-    /// Returns the same by the system's clock, for limits that tests do not move.
+    /// Returns the type's age by the system clock, for timeouts that a test clock must not affect.
     pub(crate) fn elapsed(&self) -> Duration {
         self.began.elapsed()
     }
@@ -190,7 +190,7 @@ impl<H: Host> Type<H> {
         (table, activation)
     }
 
-    /// Takes the state of an actor that another silo had.
+    /// Adopts the state of an actor handed over by another silo.
     pub(crate) fn adopt(self: &Arc<Self>, place: &Place, state: Option<StoredState>, replaces: bool) {
         if state.is_some() {
             let (_table, activation) = self.find_or_add(&place.1);
@@ -200,7 +200,7 @@ impl<H: Host> Type<H> {
         }
     }
 
-    /// Another silo has the actor.
+    /// Forgets an actor that was handed over.
     pub(crate) fn forget(&self, place: &Place) {
         if let Some(activation) = self.find(&place.1) {
             activation.forget_state();
@@ -226,7 +226,7 @@ impl<H: Host> Type<H> {
         tokio::spawn(move_actors(Arc::downgrade(self), caller.watch()));
     }
 
-    /// Answers a question of Quark itself, for which no actor starts.
+    /// Answers an internal request without activating an actor.
     fn answer_system(self: &Arc<Self>, mut request: Request) {
         let reply = match request.method_name() {
             deadlocks_and_timeouts::WAITS => {
@@ -324,7 +324,7 @@ impl<H: Host> Handler for ActorType<H> {
 }
 
 impl<H: Host> Drop for ActorType<H> {
-    /// The silo is gone. Actors and their type refer to each other.
+    /// Breaks the reference cycle between the actors and their type when the silo is gone.
     fn drop(&mut self) {
         self.0.is_leaving.store(true, Ordering::Release);
         for table in &self.0.tables {

@@ -1,4 +1,4 @@
-//! The clock of idle ends, timers, reminders, late saves and pauses after failures. Tests can move it.
+//! The clock for idle timeouts, timers, reminders, deferred saves and backoff. Tests can advance it.
 
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, SystemTime};
@@ -19,12 +19,12 @@ struct MovedClock {
     ahead: Mutex<Duration>,
     alarms: Mutex<Vec<Weak<Alarm>>>,
     readers: Mutex<Vec<Weak<dyn ReadsStore>>>,
-    /// Notified when something that was due has been done.
+    /// Notified when scheduled work completes.
     progress: Notify,
 }
 
 impl Clock {
-    /// Creates a clock that can be moved.
+    /// Creates a clock that can be advanced.
     #[must_use]
     pub fn for_tests() -> Self {
         Self(Some(Arc::default()))
@@ -36,8 +36,8 @@ impl Clock {
         SystemTime::now() + self.ahead()
     }
 
-    /// Moves the clock, as if this time passed: everything that becomes due runs at its time, one after the other. Returns when
-    /// it has ended. The system's clock cannot be moved.
+    /// Advances the clock. Work that becomes due runs in order, each item at its scheduled time. Returns when all of it has
+    /// completed. The system clock cannot be advanced.
     pub async fn advance(&self, by: Duration) {
         let Some(moved) = &self.0 else { return };
         let end = self.instant() + by;
@@ -53,8 +53,8 @@ impl Clock {
         }
     }
 
-    /// Tells all readers to look at one partition or, with `None`, at every one. Returns false for the system's clock, which does
-    /// not know its readers: tell them by a message.
+    /// Makes all reminder readers poll one partition or, with `None`, all. Returns false for the system clock, which does
+    /// not track readers; the caller must send them a message.
     pub(crate) fn tell_readers(&self, partition: Option<u16>) -> bool {
         let Some(moved) = &self.0 else { return false };
         let readers: Vec<_> = locked(&moved.readers).iter().filter_map(Weak::upgrade).collect();
@@ -118,9 +118,9 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no panic while locked")
 }
 
-/// Learns from a store what is due.
+/// Polls a store for due reminders.
 pub(crate) trait ReadsStore: Send + Sync {
-    /// Sets its alarm, to look at one partition of the store or, with `None`, at every one.
+    /// Schedules a poll of one partition or, with `None`, of all.
     fn look(&self, partition: Option<u16>);
 }
 
@@ -134,7 +134,7 @@ pub(crate) struct Alarm {
 #[derive(Default)]
 struct AlarmState {
     due: Option<Instant>,
-    /// The task is at work.
+    /// The task is running.
     is_awake: bool,
     /// The number of [`DueWork`] objects.
     running: usize,
@@ -165,7 +165,7 @@ impl Alarm {
         }
     }
 
-    /// Waits until the alarm is due, and clears it. Returns false if it is over.
+    /// Waits until the alarm is due, and clears it. Returns false once it has been shut down.
     pub(crate) async fn ring(&self) -> bool {
         loop {
             let due = {
@@ -191,14 +191,14 @@ impl Alarm {
         }
     }
 
-    /// Ends the task. Nobody waits for its work any more.
+    /// Shuts the task down. Its work is no longer awaited.
     pub(crate) fn end(&self) {
         locked(&self.state).is_over = true;
         self.changed.notify_one();
         self.report();
     }
 
-    /// Notes that something which was due has begun. An [`advance`](Clock::advance) waits until the result is dropped.
+    /// Marks scheduled work as running. An [`advance`](Clock::advance) waits until the guard is dropped.
     pub(crate) fn work(self: &Arc<Self>) -> DueWork {
         DueWork(self.clock.is_movable().then(|| {
             locked(&self.state).running += 1;
@@ -224,7 +224,7 @@ impl Alarm {
     }
 }
 
-/// Something that was due and has not ended. Empty unless the clock can be moved.
+/// Guard for scheduled work in progress. Empty except with a test clock.
 #[derive(Default)]
 pub(crate) struct DueWork(Option<Arc<Alarm>>);
 

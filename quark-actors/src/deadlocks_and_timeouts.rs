@@ -1,7 +1,7 @@
-//! Looks after the actors behind whose turns others wait: ends waits that would never end, and turns that take too long.
+//! Monitors actors with queued requests: breaks deadlocks and enforces turn timeouts.
 //!
-//! A request that comes back to an actor through its own turn is refused at once, by its chain. Two turns that call each
-//! other's actors have no chain in common: each actor asks the other if its call waits there.
+//! A reentrant request is detected by its call chain and refused at once. Two turns that call each other's actors share no
+//! chain, so each actor asks the other whether its call is queued there.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
@@ -18,14 +18,14 @@ use crate::lifecycle::{EndReason, Phase};
 
 /// The method by which silos ask whether a request of a turn waits for an actor.
 pub(crate) const WAITS: &str = "quark.waits";
-/// The time between two looks.
+/// The interval between checks.
 const PERIOD: Duration = Duration::from_millis(50);
-/// The time after which a wait is suspicious.
+/// The turn duration after which deadlock detection starts.
 const PATIENCE: Duration = Duration::from_millis(100);
 
-/// The time for a host to end a turn that takes too long, before its object is given up.
+/// Grace period for the host to end a timed-out turn before its object is abandoned.
 const GRACE: Duration = Duration::from_secs(5);
-/// The duration after which the health names a turn.
+/// Turns longer than this are reported in the silo's health.
 const LONG: Duration = Duration::from_secs(30);
 
 impl<H: Host> Activation<H> {
@@ -69,7 +69,7 @@ impl<H: Host> Activation<H> {
             && matches!(state.life.phase(), Phase::Starting | Phase::Turn | Phase::Ending)
     }
 
-    /// Ends a start, turn or end that takes too long: it is cancelled or, if it cannot be, its object is given up.
+    /// Cancels a timed-out turn, activation or deactivation. If that is impossible, abandons its object.
     pub(crate) fn give_up(self: &Arc<Self>, number: u64) {
         let mut state = self.lock();
         // It may have ended meanwhile.
@@ -118,7 +118,7 @@ impl<H: Host> Activation<H> {
         }
     }
 
-    /// Ends what runs: the silo has no more time for it.
+    /// Aborts the running step at the silo's shutdown deadline.
     pub(crate) fn give_up_now(self: &Arc<Self>) {
         let number = self.lock().turn;
         self.give_up(number);
@@ -130,7 +130,7 @@ fn cycle(names: &[String]) -> Error {
     Error::new(ErrorKind::Reentrant, format!("the actors wait for each other: {}", names.join(" -> ")))
 }
 
-/// The actors behind whose turns requests wait.
+/// The actors with requests queued behind a running turn.
 pub(crate) struct Waits<H: Host>(Mutex<Vec<Arc<Activation<H>>>>);
 
 impl<H: Host> Default for Waits<H> {
@@ -188,7 +188,7 @@ pub(crate) async fn look_after_waits<H: Host>(of: Weak<Type<H>>) {
     }
 }
 
-/// Returns the duration of the actor's turn; zero if nobody waits for it, here or at the actor's next silo.
+/// Checks a turn for timeout and deadlock. Returns its duration; zero if no request or handover waits for it.
 fn look_at<H: Host>(of: &Arc<Type<H>>, activation: Arc<Activation<H>>) -> Duration {
     let mut state = activation.lock();
     let is_awaited = state.life.waiting() > 0 || state.life.leaves();
@@ -257,7 +257,7 @@ pub(crate) fn answer<H: Host>(activation: Option<&Arc<Activation<H>>>, payload: 
     let waits = activation.is_some_and(|activation| {
         let state = activation.lock();
         let waits = |waiting: &Waiting<H>| chain_of(waiting).is_some_and(|chain| chain.contains(&*line));
-        // A caller that gave up no longer waits, although its request does.
+        // A request stays queued after its caller has given up, but no longer counts.
         let is_awaited = |waiting: &Waiting<H>| match waiting {
             Waiting::Request(request) => !request.is_abandoned(),
             Waiting::Ticket(..) | Waiting::Tick(..) => true,

@@ -1,4 +1,4 @@
-//! Actors that wait for the same span of time, and are therefore due in the order of their arrival.
+//! A FIFO queue of actor deadlines. All have the same delay, so they are due in insertion order.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -23,7 +23,7 @@ impl<H: Host> ActivationQueue<H> {
         self.0.lock().expect("no panic while locked")
     }
 
-    /// Adds an actor. Returns true if it is the only one, so that nothing waits for its time yet.
+    /// Adds an actor. Returns true if the queue was empty, so that no alarm is set for it yet.
     pub(crate) fn push(&self, activation: &Arc<Activation<H>>, due: Duration) -> bool {
         let mut entries = self.lock();
         entries.push_back((Arc::downgrade(activation), due));

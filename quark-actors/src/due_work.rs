@@ -1,4 +1,4 @@
-//! The task that does what is due for the actors of one type, by the type's clock.
+//! The task that runs the scheduled work of one actor type, by the type's clock.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::actor_type::Type;
 use crate::host::Host;
 
-/// Works until the type is gone.
+/// Runs until the type is dropped.
 pub(crate) async fn do_what_is_due<H: Host>(of: Weak<Type<H>>) {
     let Some(alarm) = of.upgrade().map(|this| this.alarm.clone()) else { return };
     while alarm.ring().await {

@@ -25,23 +25,23 @@ use crate::lifecycle::EndReason;
 
 /// Hands actors to another silo.
 pub(crate) const TAKE: &str = "quark.take";
-/// Asks another silo for positions that nobody has handed over.
+/// Claims ring positions that were not handed over.
 pub(crate) const CLAIM: &str = "quark.claim";
 /// The actor id in these messages, which concern the whole type.
 const NO_ACTOR: &str = "-";
 
 /// The delay before a retry.
 const PAUSE: Duration = Duration::from_millis(20);
-/// The time limit of an answer.
+/// The request timeout.
 const ANSWER: Duration = Duration::from_millis(500);
 /// The size of the states, or of the list of actors, in one message, unless a single state is larger.
 const MAX_BYTES: usize = 512 << 10;
-/// The pause after a message that the receiver's settings do not allow, and between two looks at silos that are in no view.
+/// The retry delay if the receiver's settings reject a message, and the interval of checks for absent silos.
 const LONG_PAUSE: Duration = Duration::from_secs(1);
-/// Time after a stop's deadline in which cancelled turns can end and their actors move.
+/// Grace period after the stop deadline, for cancelled turns to end and their actors to be handed over.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// The moves of one actor type.
+/// The handover state of one actor type.
 pub(crate) struct Moves<H: Host> {
     /// `None` until the silo has joined.
     rights: Mutex<Option<Rights>>,
@@ -49,23 +49,23 @@ pub(crate) struct Moves<H: Host> {
     following: Mutex<Following>,
     /// Actors with requests that may not start yet.
     blocked: Mutex<Vec<Arc<Activation<H>>>>,
-    /// Silos to which a task sends.
+    /// Silos for which a sender task is running.
     receivers: Mutex<BTreeSet<SiloId>>,
     wake: Arc<Notify>,
 }
 
-/// The view as of the last look.
+/// The last processed view.
 #[derive(Default)]
 struct Seen {
     view: Arc<View>,
-    /// This silo's incarnation. It changes when others have evicted the silo and it joins again.
+    /// This silo's incarnation. It changes when the silo rejoins after an eviction.
     incarnation: Option<u64>,
     /// The silos that serve the type and do not leave.
     ring: HashRing,
     owned: HashRanges,
     /// Set while positions are missing.
     claim_backoff: Option<ClaimBackoff>,
-    /// The time of the next look at silos that are in no view.
+    /// The time of the next check for silos absent from the view.
     next_release: Duration,
 }
 
@@ -123,7 +123,7 @@ impl<H: Host> Moves<H> {
         self.wake.notify_one();
     }
 
-    /// The actor has no object any more. If its position belongs to another silo, it follows.
+    /// Queues a deactivated actor for handover if its position belongs to another silo.
     pub(crate) fn actor_ended(&self, place: &Place) {
         if self.with(|rights| rights.is_owed(place)) {
             locked(&self.following).add([place.clone()]);
@@ -154,7 +154,7 @@ pub(crate) async fn move_actors<H: Host>(of: Weak<Type<H>>, mut views: watch::Re
 }
 
 impl<H: Host> Type<H> {
-    /// Begins without any right. A silo that is alone takes all of them at once.
+    /// Initializes the rights as empty. A silo without peers takes all of them at once.
     pub(crate) fn begin_moves(self: &Arc<Self>, caller: &Caller) {
         // Higher than all numbers of an earlier incarnation.
         let millis = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
@@ -163,7 +163,7 @@ impl<H: Host> Type<H> {
         self.look_at(&caller.view());
     }
 
-    /// Follows the view. Returns true if something waits for other silos.
+    /// Hands over and claims positions according to the view. Returns true while it waits for other silos.
     fn look_at(self: &Arc<Self>, view: &Arc<View>) -> bool {
         let Some(local) = self.caller.get().map(|caller| caller.id().clone()) else { return false };
         let mut seen = locked(&self.moves.seen);
@@ -192,7 +192,7 @@ impl<H: Host> Type<H> {
         misses || waits
     }
 
-    /// Releases actors of silos that are in no view, once in a while.
+    /// Periodically releases actors held by silos that are absent from the view.
     fn release_absent(&self, seen: &mut Seen) {
         let now = self.elapsed();
         if now < seen.next_release {
@@ -252,7 +252,7 @@ impl<H: Host> Type<H> {
             rights.withdraw(&lost);
             rights.leaves()
         });
-        // After the withdrawal, so that no actor starts unseen.
+        // After the withdrawal, so that no new activation is missed.
         let here = self.end_all_within(&lost, if leaves { EndReason::Stopped } else { EndReason::Moved });
         let mut here_by_owner: BTreeMap<&SiloId, Vec<Place>> = BTreeMap::new();
         for place in here {
@@ -263,12 +263,12 @@ impl<H: Host> Type<H> {
         for (owner, part) in parts {
             let here = here_by_owner.remove(&owner).unwrap_or_default();
             self.moves.with(|rights| rights.hand_over(&owner, part, here.clone()));
-            // Some have no object, so that nothing else reports their end.
+            // Some are already inactive, so no deactivation would queue them.
             locked(&self.moves.following).add(here);
         }
     }
 
-    /// Ends the actors at these positions. Returns those that have something to hand over.
+    /// Deactivates the actors at these positions. Returns those that have something to hand over.
     fn end_all_within(&self, ranges: &HashRanges, reason: EndReason) -> Vec<Place> {
         let there = self.all(|activation| ranges.contains(activation.place().0));
         there
@@ -278,7 +278,7 @@ impl<H: Host> Type<H> {
             .collect()
     }
 
-    /// Sends actors that have ended to the new owners of their positions, one message at a time for each receiver.
+    /// Sends deactivated actors to their new owners, one message at a time for each receiver.
     fn follow(&self, ring: &HashRing, local: &SiloId) {
         let max_bytes = MAX_BYTES.min(self.caller.get().map_or(0, Caller::max_payload) / 2);
         let mut following = locked(&self.moves.following);
@@ -290,7 +290,7 @@ impl<H: Host> Type<H> {
             while bytes < max_bytes
                 && let Some(place) = following.next(&to)
             {
-                // An actor that still has an object is added again when it ends.
+                // A live actor is queued again when it is deactivated.
                 let state = self.find(&place.1).map_or(Some(None), |activation| activation.state_if_ended());
                 if let Some(state) = state.filter(|_| self.moves.with(|rights| rights.is_owed(&place))) {
                     bytes += place.1.len() + state.as_ref().map_or(0, |state| state.data.len());
@@ -301,7 +301,7 @@ impl<H: Host> Type<H> {
         }
     }
 
-    /// Claims positions that nobody hands over. Returns true if some are missing.
+    /// Claims owned positions that were not handed over. Returns true if some are missing.
     fn claim(self: &Arc<Self>, seen: &mut Seen, local: &SiloId) -> bool {
         let now = self.elapsed();
         if self.moves.with(|rights| rights.missing(now, &seen.owned).is_empty() || rights.leaves()) {
@@ -368,7 +368,7 @@ impl<H: Host> Type<H> {
         self.caller.get()?.view().ring(&self.name).owner_at(place.0).cloned()
     }
 
-    /// Sends what waits, with one task for each receiver.
+    /// Sends the queued messages, with one task for each receiver.
     fn send(self: &Arc<Self>) {
         let to = self.moves.with(|rights| rights.unanswered().map(|(to, _)| to.clone()).collect::<Vec<_>>());
         for to in to {
@@ -393,7 +393,7 @@ impl<H: Host> Type<H> {
         }
         if request.method_name() == CLAIM {
             let claimed = encoding::decode_ranges(request.payload())?;
-            // If the views differ, one of them is late.
+            // If the views differ, one of them is stale.
             let owned =
                 self.caller.get()?.view().ring(&self.name).ranges(from.as_str()).intersection(&claimed);
             let now = self.elapsed();
@@ -411,7 +411,7 @@ impl<H: Host> Type<H> {
         Some(encoding::encode_reply(&reply))
     }
 
-    /// Ends all actors and hands them over. Turns that run at the deadline are cancelled.
+    /// Deactivates all actors and hands them over. Turns still running at the deadline are cancelled.
     pub(crate) async fn leave(self: Arc<Self>, deadline: Instant) {
         self.moves.with(Rights::leave);
         if let Some(caller) = self.caller.get() {
@@ -421,13 +421,13 @@ impl<H: Host> Type<H> {
         }
         self.end_all_within(&HashRanges::all(), EndReason::Stopped);
         if !self.has_left(deadline).await {
-            // Their callers still get an answer, and nothing runs on beside the actors of the next owners.
+            // Callers still get an answer, and no turn overlaps with the activations on the new owners.
             self.all(|_| true).iter().for_each(Activation::give_up_now);
             self.has_left(Instant::now() + FAREWELL).await;
         }
     }
 
-    /// Waits until all actors have ended and are handed over. Returns false if they are not by the deadline.
+    /// Waits until all actors are deactivated and handed over. Returns false at the deadline.
     async fn has_left(&self, deadline: Instant) -> bool {
         while !(self.has_ended() && self.has_handed_over()) {
             if Instant::now() >= deadline {
@@ -438,7 +438,7 @@ impl<H: Host> Type<H> {
         true
     }
 
-    /// Returns true if no other silo has to take anything.
+    /// Returns true if no handover is outstanding.
     fn has_handed_over(&self) -> bool {
         self.moves.with(|rights| rights.is_free()) || locked(&self.moves.seen).ring.is_empty()
     }
@@ -460,7 +460,7 @@ async fn send_to<H: Host>(of: Weak<Type<H>>, to: SiloId) {
         };
         let Some((number, message)) = next else {
             locked(&this.moves.receivers).remove(&to);
-            // Something may have come since.
+            // A message may have been queued meanwhile.
             return this.moves.wake.notify_one();
         };
         drop(this);
@@ -492,7 +492,7 @@ async fn send_to<H: Host>(of: Weak<Type<H>>, to: SiloId) {
     }
 }
 
-/// Asks another silo. Returns `None` if the type is gone.
+/// Sends a request to another silo. Returns `None` if the type was dropped.
 async fn ask<H: Host>(
     of: &Weak<Type<H>>,
     silo: &SiloId,

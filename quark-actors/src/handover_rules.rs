@@ -5,11 +5,11 @@
 //!
 //! 1. A silo starts an actor only if it has the right to the actor's position, and no other silo still has the actor.
 //! 2. A silo whose view names another owner hands the right to that one, with a list of the actors that it still has. Each of
-//!    them follows when it has ended. A lost message is repeated under the same number.
+//!    them is sent once deactivated. A lost message is repeated under the same number.
 //! 3. A silo that serves takes what it is handed, whatever its own view says; rule 2 then passes it on. A silo that leaves
 //!    refuses, and is gone only when it has handed on everything.
-//! 4. A silo that owns positions which nobody hands to it asks all others for them. It takes what nobody has: at the start of
-//!    a cluster, and after a crash.
+//! 4. A silo that owns positions which are not handed to it claims them from all peers. It takes those that none holds:
+//!    at the start of a cluster, and after a crash.
 //!
 //! `model` checks these rules in every state that a few silos can reach.
 
@@ -36,7 +36,7 @@ pub(crate) struct HandOver {
     pub(crate) claimed: HashRanges,
     /// Actors in `ranges` that still run, each with its silo: the sender or another one.
     pub(crate) elsewhere: Vec<(Place, Holder)>,
-    /// Actors that have ended, and follow positions which an earlier message handed over.
+    /// Deactivated actors whose positions were handed over by an earlier message.
     pub(crate) arrivals: Vec<Arrival>,
 }
 
@@ -63,13 +63,13 @@ pub(crate) struct Arrival {
 /// The answer to a [`HandOver`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Reply {
-    /// The receiver leaves and took nothing.
+    /// The receiver is leaving and accepted nothing.
     pub(crate) leaves: bool,
     /// Indexes of the arrivals that belong elsewhere by now.
     pub(crate) not_here: Vec<u32>,
 }
 
-/// The time for which a silo remembers a right that it handed on, or a claim that it granted. A message takes less.
+/// Retention of handed-over rights and granted claims. Longer than a message is in flight.
 const REMEMBERED_FOR: Duration = Duration::from_secs(1);
 /// A silo that still has an actor counts as gone after this time outside the view. New silos appear in it sooner.
 const LONGEST_ABSENCE: Duration = Duration::from_secs(10);
@@ -86,7 +86,7 @@ pub(crate) struct Rights {
     held: HashRanges,
     /// Actors at held positions that other silos still have.
     elsewhere: BTreeMap<Place, Holder>,
-    /// Incarnations of silos with such actors that are not in the view, and the time since when.
+    /// Holders of such actors that are absent from the view, with the start of the absence.
     absent: BTreeMap<(SiloId, u64), Duration>,
     /// The last incarnations of silos that have gone, the latest at the end. A late message may still name them.
     gone: VecDeque<(SiloId, u64)>,
@@ -96,7 +96,7 @@ pub(crate) struct Rights {
     outgoing: BTreeMap<SiloId, VecDeque<HandOver>>,
     /// The number of the last message from each silo, and the answer.
     incoming: BTreeMap<SiloId, (u64, Reply)>,
-    /// Silos that said that they leave.
+    /// Silos that announced that they are leaving.
     leaving: BTreeSet<SiloId>,
     /// Rights handed on lately.
     given: Vec<(Duration, HashRanges)>,
@@ -105,7 +105,7 @@ pub(crate) struct Rights {
     has_lost_silos: bool,
     /// Positions that this silo claimed after another one had gone. That silo may believe that it still has them.
     claimed: HashRanges,
-    /// Positions that this silo leaves to others that claim them.
+    /// Positions granted to peers that claimed them.
     granted: BTreeMap<SiloId, (Duration, HashRanges)>,
     last_number: u64,
     /// The size of the actor list in one message, in bytes.
@@ -116,11 +116,11 @@ pub(crate) struct Rights {
 struct Owed {
     /// The number under which the new owner expects the actor.
     number: u64,
-    /// A message with the actor waits for its answer.
+    /// The actor was sent, but not acknowledged yet.
     is_sent: bool,
 }
 
-/// Positions for which this silo asks all others.
+/// Positions that this silo is claiming from its peers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Claim {
     number: u64,
@@ -169,7 +169,7 @@ impl Rights {
         &self.held
     }
 
-    /// Returns true if the actor has to follow its position to another silo.
+    /// Returns true if the actor's position was handed over, but the actor itself not yet.
     pub(crate) fn is_owed(&self, place: &Place) -> bool {
         self.owed.contains_key(place)
     }
@@ -183,7 +183,7 @@ impl Rights {
         self.incarnation = incarnation;
     }
 
-    /// From now on, this silo takes nothing.
+    /// Marks this silo as leaving: it refuses handovers from now on.
     pub(crate) fn leave(&mut self) {
         self.leaves = true;
         self.claim = None;
@@ -194,7 +194,7 @@ impl Rights {
         self.leaves
     }
 
-    /// Returns the silos that said that they leave. The view may not show it yet.
+    /// Returns the silos that announced that they are leaving. The view may not show it yet.
     pub(crate) fn leaving(&self) -> impl Iterator<Item = &SiloId> {
         self.leaving.iter().chain(self.leaves.then_some(&self.local))
     }
@@ -223,7 +223,7 @@ impl Rights {
             self.push(to, HandOver { ranges, claimed, elsewhere, ..HandOver::default() });
         };
         while let Some(position) = full_at(&listed, max_listed) {
-            // One message has all actors of a position.
+            // The actors of one position are never split across messages.
             let up_to: HashRanges = [HashRange { first: 0, last: position }].into_iter().collect();
             let later = listed.split_off(listed.partition_point(|((place, _), _)| *place <= position));
             push(ranges.intersection(&up_to), listed);
@@ -235,7 +235,7 @@ impl Rights {
         }
     }
 
-    /// Sends actors that have ended here to the new owner of their positions.
+    /// Sends deactivated actors to the new owner of their positions.
     pub(crate) fn follow(
         &mut self,
         to: &SiloId,
@@ -267,7 +267,7 @@ impl Rights {
         self.outgoing.contains_key(silo)
     }
 
-    /// The receiver has answered. Returns the actors that are gone, and those that have to be sent again.
+    /// Handles the receiver's reply. Returns the actors that were handed over, and those to send again.
     pub(crate) fn answered(
         &mut self,
         now: Duration,
@@ -342,7 +342,7 @@ impl Rights {
             self.leaving.insert(from.clone());
         }
         if let Some((last, reply)) = self.incoming.get(from).filter(|(last, _)| message.number <= *last) {
-            // Repeated, or overtaken by its own repetition.
+            // A duplicate, or an original that its retry has overtaken.
             return (if *last == message.number { reply.clone() } else { Reply::default() }, Vec::new());
         }
         if self.leaves {
@@ -366,14 +366,14 @@ impl Rights {
         (reply, expected)
     }
 
-    /// The actor is here.
+    /// Records that an actor's handover to this silo is complete.
     pub(crate) fn arrived(&mut self, place: &Place) {
         self.elsewhere.remove(place);
     }
 
     fn absorb(&mut self, ranges: &HashRanges, elsewhere: impl IntoIterator<Item = (Place, Holder)>) {
         self.held = self.held.union(ranges);
-        // Actors that were to follow these positions stay here.
+        // Cancels the pending handovers of actors at these positions.
         take_within(&mut self.owed, ranges);
         let (local, gone) = (&self.local, &self.gone);
         let is_there = |holder: &Holder| {
@@ -385,7 +385,7 @@ impl Rights {
 
     // ---- Silos that come and go ----------------------------------------------------------------------------------
 
-    /// This incarnation of a silo has ended. Returns the actors that have to be sent elsewhere.
+    /// Handles the end of a silo's incarnation. Returns the actors that have to be sent elsewhere.
     pub(crate) fn gone(&mut self, silo: &SiloId, incarnation: u64) -> Vec<Place> {
         // A later incarnation may already have actors.
         self.elsewhere.retain(|_, holder| holder.silo != *silo || holder.incarnation > incarnation);
@@ -418,15 +418,15 @@ impl Rights {
         });
     }
 
-    /// A silo has joined, perhaps again.
+    /// Handles the join or rejoin of a silo.
     pub(crate) fn joined(&mut self, silo: &SiloId) {
         self.leaving.remove(silo);
         // A store that has lost its data may give it an earlier incarnation.
         self.gone.retain(|(other, _)| other != silo);
     }
 
-    /// Gives up everything: the others have evicted this silo and taken its rights. Its actors, `here`, are offered to the new
-    /// owners.
+    /// Drops all rights after this silo's eviction, because peers have taken them. Its actors, `here`, are offered to the
+    /// new owners.
     pub(crate) fn evicted(&mut self, here: Vec<Place>) {
         let number = self.next_number();
         *self =
@@ -439,8 +439,8 @@ impl Rights {
 
     // ---- Claims --------------------------------------------------------------------------------------------------
 
-    /// Claims the positions that this silo owns without having the right to them. Returns the claim's number and positions for
-    /// the others to answer; `None` if nothing is missing. Without others, everything is taken at once.
+    /// Claims the positions that this silo owns but has no right to. Returns the claim's number and positions, to send to
+    /// all peers; `None` if nothing is missing. Without peers, takes everything at once.
     pub(crate) fn claim(
         &mut self,
         now: Duration,
@@ -458,13 +458,12 @@ impl Rights {
         Some((number, missing))
     }
 
-    /// Returns true while others have to answer a claim.
+    /// Returns true while a claim awaits replies.
     pub(crate) fn is_claiming(&self) -> bool {
         self.claim.is_some()
     }
 
-    /// Returns the positions that this silo owns without having the right to them, except those on their way to others and those
-    /// that others claim.
+    /// Returns the positions that this silo owns but has no right to, except those being handed to peers or claimed by them.
     pub(crate) fn missing(&self, now: Duration, owned: &HashRanges) -> HashRanges {
         let granted =
             self.granted.values().filter(|(at, _)| now < *at + REMEMBERED_FOR).map(|(_, ranges)| ranges);
@@ -492,7 +491,7 @@ impl Rights {
         refused
     }
 
-    /// Another silo has answered the claim. Returns true if the claim has ended and brought positions.
+    /// Handles a peer's reply to the claim. Returns true if the claim is complete and gained positions.
     pub(crate) fn claim_answered(&mut self, number: u64, by: &SiloId, refused: &HashRanges) -> bool {
         let Some(claim) = self.claim.as_mut().filter(|claim| claim.number == number) else { return false };
         claim.ranges = claim.ranges.difference(refused);

@@ -23,7 +23,7 @@ pub trait Host: Sized + Send + Sync + 'static {
     /// Runs a job, now or later, on any thread. Must not block.
     fn run(&self, job: Job<Self>);
 
-    /// The method that left this ticket gets no turn.
+    /// Denies the turn that an interleaved method requested with this ticket.
     fn refuse(&self, ticket: Self::Ticket, error: Error);
 }
 

@@ -1,4 +1,4 @@
-//! Ends actors that had no turn for their type's idle time.
+//! Deactivates actors that had no turn within their type's idle timeout.
 //!
 //! An actor is queued once, when it starts. Later calls only change `last_used`. When its entry is due, the actor ends if it is
 //! idle, and is queued again if not.
@@ -11,18 +11,18 @@ use crate::actor_type::Type;
 use crate::host::Host;
 use crate::lifecycle::Phase;
 
-/// The idle time of types that set none.
+/// The default idle timeout.
 pub(crate) const DEFAULT_IDLE: Duration = Duration::from_secs(15 * 60);
 
 impl<H: Host> Type<H> {
-    /// Looks at an actor after the idle time.
+    /// Schedules an idle check of an actor.
     pub(crate) fn look_when_idle(&self, activation: &Arc<Activation<H>>, due: Duration) {
         if self.idle.push(activation, due) {
             self.wake_at(due);
         }
     }
 
-    /// Ends idle actors. Returns the time of the next look.
+    /// Deactivates idle actors. Returns the time of the next check.
     pub(crate) fn end_idle_actors(self: &Arc<Self>, now: Duration) -> Option<Duration> {
         while let Some(activation) = self.idle.take_due(now) {
             if let Some(activation) = activation.upgrade() {

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use crate::turn::Turn;
 use crate::typed_calls::encode;
 
-/// Gives an interleaved method a copy of the state as it was stored last, and turns when it asks for them.
+/// The context of an interleaved method: a copy of the last stored state, and a way to request turns.
 pub struct Beside<S> {
     pub(crate) stored: S,
     pub(crate) id: Text,
@@ -22,9 +22,9 @@ pub struct Beside<S> {
     pub(crate) parts: Result<PartSender>,
 }
 
-/// Gives an interleaved method turns of its actor.
+/// Lets an interleaved method request turns of its actor.
 pub(crate) trait TakeTurn<S>: Send + Sync {
-    /// Queues a change. It runs as a turn and tells its own result.
+    /// Queues a change, which runs as a turn and reports its own result.
     fn take(&self, change: Change<S>);
 }
 

@@ -21,13 +21,13 @@ pub enum Work<H: Host> {
     Start,
     /// Handle a request as a turn.
     Turn(Request),
-    /// Handle a request beside turns.
+    /// Handle a request concurrently with turns.
     Interleaved(Request),
     /// The turn for which an interleaved method waited.
     Granted(H::Ticket),
-    /// Run a method without arguments as a turn, because its timer is due. Nobody waits for the result.
+    /// Run a timer's method as a turn, without arguments or a reply.
     Timer(Text),
-    /// Tell the object that it ends.
+    /// Deactivate the object.
     End(EndReason),
 }
 
@@ -38,7 +38,7 @@ pub struct DueCall {
     pub reminder: Text,
     /// The time at which it was due, by the clock of the store.
     pub due: SystemTime,
-    /// The number of later times that have passed since.
+    /// The number of later occurrences that were missed.
     pub missed: u64,
 }
 
@@ -46,7 +46,7 @@ pub struct DueCall {
 pub struct Job<H: Host> {
     activation: Arc<Activation<H>>,
     object: Option<Arc<H::Object>>,
-    /// The object's number; a job of an object that was given up changes nothing.
+    /// The object's generation; a job of an abandoned object has no effect.
     generation: u32,
     work: Option<Work<H>>,
     kind: JobKind,
@@ -63,12 +63,12 @@ pub(crate) enum JobKind {
     End,
 }
 
-/// An end of the actor that follows a successful turn.
+/// A deactivation to perform after a successful turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Then {
-    /// The actor ends; its next request starts it again.
+    /// Deactivate the actor; its next request activates it again.
     Deactivate,
-    /// The actor ends, and its state is deleted.
+    /// Deactivate the actor and delete its state.
     Delete,
 }
 
@@ -119,7 +119,7 @@ impl<H: Host> Job<H> {
         self
     }
 
-    /// Returns the activation and the number of its object.
+    /// Returns the activation and the generation of its object.
     pub(crate) fn activation(&self) -> (&Arc<Activation<H>>, u32) {
         (&self.activation, self.generation)
     }
@@ -219,7 +219,7 @@ impl<H: Host> Job<H> {
         activation.host().run(self);
     }
 
-    /// The object exists.
+    /// Completes an activation with the new object.
     pub fn started(mut self, object: H::Object, changes: TurnChanges) -> Option<Self> {
         let kind = self.end();
         debug_assert!(kind == JobKind::Start);
@@ -243,13 +243,13 @@ impl<H: Host> Job<H> {
         }
     }
 
-    /// The start, the method or the end has failed. `answer` tells the caller of a method.
+    /// Fails the activation, method or deactivation. `answer` passes the error to a method's caller.
     pub fn failed(mut self, answer: impl FnOnce(Error), failure: Failure) -> Option<Self> {
         let kind = self.end();
         self.fail(kind, answer, failure)
     }
 
-    /// The object has ended. `state` is its last encoded state; `None` keeps the stored one.
+    /// Completes a deactivation. `state` is the final encoded state; `None` keeps the stored one.
     pub fn ended(mut self, state: Option<Bytes>) -> Option<Self> {
         self.end();
         self.activation.ended(self.generation, state)

@@ -1,14 +1,14 @@
-//! The life of one actor as a state machine. Pure: no clock, locks or I/O.
+//! The lifecycle of one actor as a state machine. Pure: no clock, locks or I/O.
 //!
 //! An actor is absent until its first request. It starts, then takes one turn at a time, in the order of its mailbox, until
-//! it ends. Interleaved methods run beside its turns.
+//! it is deactivated. Interleaved methods run concurrently with its turns.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::restart_backoff::Pauses;
 
-/// The reason for which an actor ends.
+/// The reason for an actor's deactivation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EndReason {
     /// It had no call for the type's idle time, or deactivated itself.
@@ -43,9 +43,9 @@ pub enum OnFailure {
     /// The actor goes on, unless the turn had changed the state.
     #[default]
     Resume,
-    /// The actor ends, and its next request starts it anew. After three such ends in a minute there are pauses.
+    /// The actor is deactivated until its next request. Backoff applies after three restarts in a minute.
     Restart,
-    /// The actor ends, and the requests that wait are refused.
+    /// The actor is deactivated, and its queued requests are refused.
     Stop,
 }
 
@@ -64,7 +64,7 @@ pub(crate) enum TurnEnd {
     },
 }
 
-/// The next step of a life.
+/// The next step of the lifecycle.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step<R> {
     Start,
@@ -81,23 +81,23 @@ pub(crate) enum Phase {
     Starting,
     Idle,
     Turn,
-    /// The object is being ended.
+    /// The object is being deactivated.
     Ending,
 }
 
 pub(crate) struct Life<R> {
     phase: Phase,
-    /// The reason for which the actor ends as soon as no turn runs, if it does.
+    /// The reason for a pending deactivation, which begins as soon as no turn runs.
     end: Option<EndReason>,
-    /// The actor leaves this silo when it ends, whatever `end` says.
+    /// The actor leaves this silo after its deactivation, regardless of the reason in `end`.
     leaves: bool,
     /// The interleaved methods that run.
     interleaved: u32,
     /// Requests that wait for a turn.
     queue: VecDeque<R>,
-    /// Interleaved requests that have not begun, because the actor starts or ends.
+    /// Interleaved requests held back during activation or deactivation.
     early: VecDeque<R>,
-    /// Pauses after failed starts and restarts; boxed, because few actors fail.
+    /// Backoff after failed starts and restarts; boxed, because few actors fail.
     pauses: Option<Box<Pauses>>,
 }
 
@@ -130,7 +130,7 @@ impl<R> Life<R> {
         self.phase == Phase::Absent && self.waiting() == 0
     }
 
-    /// Returns true while the actor may not start because it failed before.
+    /// Returns true while the actor is backing off after a failure.
     pub(crate) fn is_paused(&self, now: Duration) -> bool {
         self.phase == Phase::Absent && self.pauses.as_ref().is_some_and(|pauses| pauses.is_paused(now))
     }
@@ -149,7 +149,7 @@ impl<R> Life<R> {
         self.queue.push_back(request);
     }
 
-    /// Adds a request that runs beside turns.
+    /// Adds an interleaved request.
     pub(crate) fn push_interleaved(&mut self, request: R) {
         self.early.push_back(request);
     }
@@ -193,13 +193,13 @@ impl<R> Life<R> {
         }
     }
 
-    /// The object exists.
+    /// Records a successful activation.
     pub(crate) fn started(&mut self) {
         debug_assert_eq!(self.phase, Phase::Starting);
         self.phase = Phase::Idle;
     }
 
-    /// The object could not be created. Returns the requests to refuse.
+    /// Records a failed activation. Returns the requests to refuse.
     pub(crate) fn start_failed(&mut self, now: Duration, is_store_away: bool) -> Vec<R> {
         debug_assert_eq!(self.phase, Phase::Starting);
         self.phase = Phase::Absent;
@@ -258,7 +258,7 @@ impl<R> Life<R> {
         }
     }
 
-    /// Ends the actor if nothing runs or waits. Returns false if something does.
+    /// Deactivates the actor if it is idle. Returns false if anything is running or queued.
     pub(crate) fn end_if_idle(&mut self) -> bool {
         let is_idle = self.phase == Phase::Idle && self.interleaved == 0 && self.waiting() == 0;
         if is_idle {
@@ -277,7 +277,7 @@ impl<R> Life<R> {
         self.end == Some(EndReason::Deleted)
     }
 
-    /// The object is gone, after its end or because it was given up. Returns true if the actor leaves this silo.
+    /// Records that the object was deactivated or abandoned. Returns true if the actor leaves this silo.
     pub(crate) fn ended(&mut self) -> bool {
         self.phase = Phase::Absent;
         self.interleaved = 0;

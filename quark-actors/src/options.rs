@@ -12,15 +12,15 @@ use crate::lifecycle::OnFailure;
 use crate::storage::Store;
 use crate::typed_calls::JSON;
 
-/// Returns the actor that is told of another's failures.
+/// Returns the supervisor of an actor, which is notified of its failures.
 pub type Supervisor = Arc<dyn Fn(&str) -> Option<(Text, Text)> + Send + Sync>;
 
 /// The settings of an actor type.
 #[derive(Clone)]
 pub struct Options {
-    /// An actor ends this long after its last call.
+    /// Idle timeout: an actor is deactivated this long after its last call.
     pub idle: Duration,
-    /// The requests that may wait for one actor.
+    /// The maximum number of queued requests per actor.
     pub mailbox: usize,
     /// The payload bytes of these requests.
     pub mailbox_bytes: usize,
@@ -28,9 +28,9 @@ pub struct Options {
     pub on_failure: OnFailure,
     /// A turn that takes longer is cancelled or, if that is impossible, given up.
     pub turn_timeout: Duration,
-    /// The time for a start, and for an end.
+    /// The timeout of activation and of deactivation.
     pub start_timeout: Duration,
-    /// The methods that run beside turns.
+    /// The methods that run concurrently with turns.
     pub interleaved: Vec<Text>,
     /// The encoding of arguments, results and states. Requests that name another one are refused.
     pub encoding: Text,
@@ -43,7 +43,7 @@ pub struct Options {
     pub save_every: Option<Duration>,
     /// The largest state in memory, in bytes. A store has a limit of its own.
     pub max_state: usize,
-    /// The clock of idle ends, timers, reminders, late saves and pauses after failures. Tests can move it.
+    /// The clock for idle timeouts, timers, reminders, deferred saves and backoff. Tests can advance it.
     pub clock: Clock,
     /// The encoded state of an actor that has none yet, which is stored with its first reminder.
     pub default_state: Bytes,

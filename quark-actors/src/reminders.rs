@@ -1,8 +1,8 @@
-//! Reminders: calls that actors order for later, and that outlive them.
+//! Reminders: persistent scheduled calls, which survive the deactivation of their actor.
 //!
-//! A reminder is stored together with the turn that sets it. The silo that owns `quark.reminders/<partition>` reads the
-//! partition's reminders and tells their actors when they are due ([`reader`]). The actor's silo then looks at the stored
-//! reminder, calls the method as a turn, and stores the reminder's next time or its end together with the state ([`turns`]).
+//! A reminder is stored atomically with the turn that sets it. The silo that owns `quark.reminders/<partition>` polls that
+//! partition and notifies the actors of due reminders ([`reader`]). The actor's silo then loads the reminder, runs its
+//! method as a turn, and reschedules or deletes it in the same write as the state ([`turns`]).
 
 mod notice;
 pub(crate) mod reader;

@@ -1,4 +1,4 @@
-//! The pauses after failed starts and frequent restarts of one actor. Pure.
+//! Backoff after failed starts and frequent restarts of one actor. Pure.
 
 use std::time::Duration;
 

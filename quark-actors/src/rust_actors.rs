@@ -193,7 +193,7 @@ fn begin<A: Actor>(shared: Arc<Shared<A>>, job: RustJob<A>) {
         let mut next = Some(job);
         while let Some(job) = next {
             next = run(&shared, job).await;
-            // The other actors of this thread come between.
+            // Yields to the other actors on this thread.
             tokio::task::coop::consume_budget().await;
         }
     };
@@ -365,7 +365,7 @@ impl<A: Actor> TakeTurn<A::State> for Turns<RustHost<A>> {
     }
 }
 
-/// Ends a turn: stores the state that it changed, or goes back to the one before it.
+/// Ends a turn: stores the changed state, or rolls it back.
 fn end_turn<A: Actor>(
     shared: &Shared<A>,
     job: RustJob<A>,

@@ -1,4 +1,4 @@
-//! Tells supervising actors of the failures of others.
+//! Notifies supervisors of the failures of the actors that they supervise.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;

@@ -48,7 +48,7 @@ struct Running {
     method: Text,
     timer: Timer,
     due: Duration,
-    /// A tick waits for its turn. Others are left out meanwhile.
+    /// A tick is in the mailbox. Further ticks are skipped meanwhile.
     waits: bool,
 }
 
@@ -61,7 +61,7 @@ impl Timers {
         self.0.iter_mut().find(|running| running.method == method)
     }
 
-    /// A tick gets its turn. Returns false if its timer is gone.
+    /// Marks a queued tick as started. Returns false if its timer is gone.
     pub(crate) fn begin(&mut self, method: &str) -> bool {
         self.find(method).is_some_and(|running| std::mem::take(&mut running.waits))
     }

@@ -28,10 +28,10 @@ pub struct Turn<S> {
     pub(crate) reminder: Option<DueCall>,
 }
 
-/// The way in which a turn stores its state before its end.
+/// Lets a turn save its state before it ends.
 pub(crate) struct Saves {
     pub(crate) activation: Arc<dyn SaveState>,
-    /// The number of the actor's object.
+    /// The generation of the actor's object.
     pub(crate) generation: u32,
     /// The result of the last save.
     pub(crate) last: Option<Result<()>>,
@@ -88,8 +88,8 @@ impl<S> Turn<S> {
     /// Calls a method without arguments at regular intervals, as turns, from the end of this turn until the actor ends. The
     /// method's name may begin with `_`. Replaces the timer that the method has.
     ///
-    /// Ticks that come while one waits are left out. Without [`keep_alive`](Timer::keep_alive), they do not keep the actor from
-    /// being idle.
+    /// Ticks are skipped while one is queued. Without [`keep_alive`](Timer::keep_alive), they do not prevent idle
+    /// deactivation.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` for an unknown or interleaved method, and for an interval of zero.
@@ -133,12 +133,12 @@ impl<S> Turn<S> {
         if (self.is_turn)(method) { Ok(()) } else { Err(Error::invalid("method", method, problem)) }
     }
 
-    /// Ends the actor after this turn. Its next request starts it again.
+    /// Deactivates the actor after this turn. Its next request activates it again.
     pub fn deactivate(&mut self) {
         self.changes.end(Then::Deactivate);
     }
 
-    /// Ends the actor after this turn and deletes its state.
+    /// Deactivates the actor after this turn and deletes its state.
     pub fn delete(&mut self) {
         self.changes.end(Then::Delete);
     }

@@ -16,7 +16,7 @@ pub struct TurnChanges {
 }
 
 impl TurnChanges {
-    /// Ends the actor. A deletion is not undone.
+    /// Requests deactivation or deletion. An earlier deletion takes precedence.
     pub fn end(&mut self, then: Then) {
         if self.then != Some(Then::Delete) {
             self.then = Some(then);
@@ -42,7 +42,7 @@ impl TurnChanges {
         self.timers.push((method.into(), None));
     }
 
-    /// Orders a call of a method for later. Replaces the reminder with the same name. See [`Job::check_reminders`].
+    /// Schedules a call of a method. Replaces the reminder with the same name. See [`Job::check_reminders`].
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` if the interval is shorter than 1 s, or the arguments or the name cannot be used.

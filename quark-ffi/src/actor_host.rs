@@ -89,14 +89,14 @@ impl Host for ActorHost {
     }
 }
 
-/// Passes a step to the function for it.
+/// Dispatches a step to its callback.
 pub(crate) fn run_turn(
     functions: &quark_actor_functions_t,
     user_data: UserDataPointer,
     mut turn: Box<quark_turn_t>,
     token: CallbackToken,
 ) {
-    // Actors end as usual while their silo is freed. Requests are dropped, which answers them.
+    // Actors are deactivated as usual while their silo is freed. Requests are dropped, which answers them.
     if token.is_closed() && !matches!(turn.step, Step::End(_)) {
         return drop(turn);
     }
@@ -140,7 +140,7 @@ pub(crate) struct ActorData {
 struct Uses {
     /// The functions and turns that use the data.
     running: usize,
-    /// Set while there are none.
+    /// Held while `running` is 0.
     token: Option<CallbackToken>,
 }
 
@@ -153,7 +153,7 @@ impl ActorData {
         self.uses.lock().expect("no panic while locked")
     }
 
-    /// A function gets the data. Returns the token for it; `None` if the silo is gone.
+    /// Acquires the data for a callback and returns its token; `None` if the silo is gone.
     fn acquire(self: &Arc<Self>) -> Option<(DataUse, CallbackToken)> {
         let mut uses = self.uses();
         let token = uses.token.take().or_else(|| self.callbacks.token())?;

@@ -24,7 +24,7 @@ pub type quark_activate_fn = Option<unsafe extern "C" fn(user_data: *mut c_void,
 /// data given to `quark_turn_activated`.
 pub type quark_turn_fn = Option<unsafe extern "C" fn(actor: *mut c_void, turn: *mut quark_turn_t)>;
 
-/// Ends an actor, after its last turn; `reason` is a `QUARK_END_...` constant. May set a last state. Ends the
+/// Deactivates an actor after its last turn; `reason` is a `QUARK_END_...` constant. May set a last state. Ends the
 /// turn with `quark_turn_reply`. The next request of the actor is handled afterwards, here or on another silo.
 pub type quark_deactivate_fn =
     Option<unsafe extern "C" fn(actor: *mut c_void, turn: *mut quark_turn_t, reason: i32)>;
@@ -37,11 +37,11 @@ pub type quark_deactivate_fn =
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct quark_actor_functions_t {
-    /// Starts an actor. Without it, the data of all actors is NULL.
+    /// Activates an actor. Without it, the data of all actors is NULL.
     pub activate: quark_activate_fn,
     /// Handles requests, timers and reminders.
     pub request: quark_turn_fn,
-    /// Ends an actor.
+    /// Deactivates an actor.
     pub deactivate: quark_deactivate_fn,
     /// Frees the data of an actor. Called once, when no function uses it any more. The next activation of the
     /// actor may have begun; what that one needs is released in `deactivate`.
@@ -61,7 +61,7 @@ pub const QUARK_END_DELETED: i32 = 5;
 
 /// After a failed turn, the next request starts the actor again from its stored state.
 pub const QUARK_ON_FAILURE_RESUME: i32 = 0;
-/// The same, but after three failures within a minute there are pauses, from 1 s to 30 s.
+/// The same, but with a backoff of 1 s to 30 s after three failures within a minute.
 pub const QUARK_ON_FAILURE_RESTART: i32 = 1;
 /// The same, and requests that wait for the actor are refused.
 pub const QUARK_ON_FAILURE_STOP: i32 = 2;
@@ -132,7 +132,7 @@ unsafe fn set(
     }
 }
 
-/// Sets the time without a call after which an actor ends, in milliseconds. Ticks of timers do not count. Default 15 minutes.
+/// Sets the idle timeout of actors, in milliseconds. Timer ticks do not reset it. Default 15 minutes.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_actor_idle_ms(
     config: *mut quark_config_t,
@@ -148,7 +148,7 @@ pub unsafe extern "C" fn quark_config_set_actor_idle_ms(
     }
 }
 
-/// Sets how long a turn may take, in milliseconds. Default 5 minutes. If others wait for the actor, a turn is given up some
+/// Sets how long a turn may take, in milliseconds. Default 5 minutes. If calls wait for the actor, a turn is given up some
 /// seconds after that, as it is when its silo leaves: the next request starts the actor again, and what the turn does later is
 /// neither stored nor answered.
 #[unsafe(no_mangle)]
@@ -166,8 +166,8 @@ pub unsafe extern "C" fn quark_config_set_actor_turn_timeout_ms(
     }
 }
 
-/// Lets replies leave before changes of the state are stored, which follows after this time, in milliseconds, or
-/// when the actor ends. A crash loses the changes since. 0, the default, stores before each reply.
+/// Defers saves: replies are sent at once, and the state is stored after this time, in milliseconds, or on deactivation. A
+/// crash loses unsaved changes. 0, the default, stores before each reply.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_actor_save_every_ms(
     config: *mut quark_config_t,

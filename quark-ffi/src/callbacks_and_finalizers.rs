@@ -411,7 +411,7 @@ impl CallCompletion {
         }
     }
 
-    /// Tells the callback that nothing more comes, with neither a reply nor an error.
+    /// Signals the end of a stream: the callback gets neither a reply nor an error.
     pub(crate) fn end(mut self) {
         if let (Some(token), EndingTarget::PerCall(callback)) = (self.token.take(), self.target) {
             let host = token.0.clone();

@@ -1,4 +1,4 @@
-//! The context of a callback, for work that the program does later.
+//! Captures the request context of a callback, so that calls made later can inherit it.
 
 use std::ffi::{c_char, c_void};
 use std::ptr;
@@ -11,10 +11,10 @@ use crate::status::{quark_error_t, quark_status_t};
 use crate::{boundary, pointer};
 
 /// The context of a request or turn, for calls that are made later: the deadline, the correlation id, the trace, and the
-/// actors that wait. Immutable; any thread may use it.
+/// call chain. Immutable; any thread may use it.
 pub struct quark_context_t(RequestScope);
 
-/// Work of the program.
+/// The callback of `quark_context_run`.
 pub type quark_work_fn = Option<unsafe extern "C" fn(user_data: *mut c_void)>;
 
 /// Captures the context of the callback that runs on this thread; NULL outside of one and in a batch handler. Free it
@@ -27,8 +27,8 @@ pub unsafe extern "C" fn quark_context_current() -> *mut quark_context_t {
     })
 }
 
-/// Creates a copy of a context with another trace, that of a span of the program. `context` may be NULL. `traceparent` and
-/// `tracestate` are those of W3C Trace Context; the latter may be empty.
+/// Copies a context and replaces its trace with that of one of the program's spans. `context` may be NULL. `traceparent` and
+/// `tracestate` are the W3C Trace Context headers; the latter may be empty.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_context_with_trace(
     context: *const quark_context_t,
@@ -50,7 +50,7 @@ pub unsafe extern "C" fn quark_context_with_trace(
     }
 }
 
-/// Runs `work` at once, on this thread. Calls that it makes inherit the context, as if its callback made them.
+/// Runs `work` at once, on this thread. Its calls inherit the context, as if the original callback made them.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_context_run(
     context: *const quark_context_t,

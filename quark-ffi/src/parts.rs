@@ -1,4 +1,4 @@
-//! Answers in parts.
+//! Streamed replies (answers in parts).
 
 use std::ffi::{c_char, c_void};
 use std::sync::Arc;
@@ -18,12 +18,12 @@ use crate::request::quark_request_t;
 use crate::silo::quark_silo_t;
 use crate::status::{quark_error_t, quark_status_t};
 
-/// The parts of an answer, in order, each once. A program that asks for none makes the handler wait. Only one thread may
-/// use it at a time.
+/// The parts of a streamed reply, in order, each once. A slow reader applies backpressure to the handler. Only one thread
+/// may use it at a time.
 pub struct quark_parts_t {
     stream: Arc<Mutex<PartStream>>,
     host: Arc<CallbackHost>,
-    /// Dropped when the parts are freed, which ends a question on its way.
+    /// Dropped when the parts are freed, which cancels a pending read.
     freed: watch::Sender<()>,
 }
 
@@ -144,7 +144,7 @@ pub unsafe extern "C" fn quark_parts_next_async(
     })
 }
 
-/// Frees parts. If the answer has not ended, its handler learns that nobody reads, and a callback that waits for the next part
+/// Frees parts. If the answer has not ended, the stream is cancelled, and a callback that waits for the next part
 /// gets `QUARK_CANCELLED`. NULL is allowed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_parts_free(parts: *mut quark_parts_t) {
@@ -175,7 +175,7 @@ pub unsafe extern "C" fn quark_request_send_part(
             let request = pointer::borrow(request, "request")?;
             let payload = payload.copy("payload")?;
             let parts = request.request.parts()?;
-            // Before the part is sent, because a program repeats what has failed.
+            // Checked before sending, because a retry by the program would duplicate the part.
             host::check_may_block()?;
             if parts.push(payload)? { Ok(()) } else { host::run(async move { parts.room().await }) }
         })

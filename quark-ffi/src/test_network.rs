@@ -123,7 +123,7 @@ pub unsafe extern "C" fn quark_test_network_delay(
     })
 }
 
-/// Moves the clock of the network's actors, as if that time passed: timers, reminders, idle ends and late saves that
+/// Moves the clock of the network's actors, as if that time passed: timers, reminders, idle timeouts and deferred saves that
 /// become due run at their time, one after the other. Returns when the last has ended. Timeouts of calls are not
 /// affected. Call it on another thread than `quark_loop_run`.
 #[unsafe(no_mangle)]

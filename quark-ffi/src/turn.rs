@@ -32,7 +32,7 @@ pub struct quark_turn_t {
     stored: OnceCell<Option<StoredState>>,
     /// The state set by the turn.
     pub(crate) state: Option<Bytes>,
-    /// The last one of them that was stored before the end of the turn.
+    /// The last state saved during the turn.
     saved: Option<Bytes>,
     /// True once the save in progress has succeeded.
     pub(crate) saving: Option<Arc<OnceLock<bool>>>,
@@ -40,7 +40,7 @@ pub struct quark_turn_t {
     pub(crate) data_use: Option<DataUse>,
 }
 
-/// The program's task in the turn.
+/// The step that the program has to perform.
 pub(crate) enum Step {
     Start,
     Request { request: quark_request_t, interleaved: bool },
@@ -153,7 +153,7 @@ impl quark_turn_t {
         self.stored.get_or_init(|| self.job.state()).as_ref()
     }
 
-    /// Returns the state set by the turn. If it could not be stored, this is the one to which a failure would return.
+    /// Returns the state set by the turn or, after a failed save, the last one that it saved.
     fn state(&self) -> Option<&Bytes> {
         match self.saving.as_ref().and_then(|outcome| outcome.get()) {
             Some(false) => self.saved.as_ref(),
@@ -181,7 +181,7 @@ fn log_timer(id: &str, method: &str, error: &Error) {
     tracing::warn!(target: quark_core::HANDLER, actor_id = %id, %method, %error, "a timer's method failed");
 }
 
-/// Reads from a turn; `or` for NULL.
+/// Reads a field of a turn; returns `or` if `turn` is NULL.
 ///
 /// # Safety
 /// `turn` is NULL or points to a live turn.
@@ -242,7 +242,7 @@ pub unsafe extern "C" fn quark_turn_request(turn: *const quark_turn_t) -> *const
 }
 
 /// Returns the name of the reminder that calls the method; NULL if none does. `due_ms` gets the time at which it was
-/// due, in Unix milliseconds, and `missed` the number of later times that have passed since. Both may be NULL.
+/// due, in Unix milliseconds, and `missed` the number of later occurrences that were missed. Both may be NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_reminder(
     turn: *const quark_turn_t,

@@ -1,4 +1,4 @@
-//! Changes that a turn makes: the state, timers and reminders, and the end of its actor.
+//! Changes that a turn makes: the state, timers and reminders, and deactivation.
 
 use std::ffi::{c_char, c_void};
 use std::ptr;
@@ -224,7 +224,7 @@ pub unsafe extern "C" fn quark_turn_cancel_reminder(
     }
 }
 
-/// Ends the actor after this turn, if it succeeds. The state stays.
+/// Deactivates the actor after this turn, if it succeeds. The state is kept.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_deactivate(turn: *mut quark_turn_t) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live turn.
@@ -236,7 +236,7 @@ pub unsafe extern "C" fn quark_turn_deactivate(turn: *mut quark_turn_t) -> quark
     }
 }
 
-/// Ends the actor after this turn, if it succeeds, and deletes its state and reminders.
+/// Deactivates the actor after this turn, if it succeeds, and deletes its state and reminders.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_delete(turn: *mut quark_turn_t) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live turn.

@@ -11,7 +11,7 @@ use crate::pointer;
 use crate::status::quark_status_t;
 use crate::turn::{Step, quark_turn_t};
 
-/// Takes a turn that ends.
+/// Takes ownership of a turn in order to end it.
 ///
 /// # Safety
 /// `turn` is NULL or a live turn that is not used again.
@@ -19,14 +19,14 @@ unsafe fn consume(turn: *mut quark_turn_t) -> Result<Box<quark_turn_t>> {
     // SAFETY: required of the caller.
     let turn = unsafe { pointer::take(turn) }.ok_or_else(|| pointer::null_error("turn"))?;
     if let Err(forked) = host::check_fork() {
-        // It belongs to the parent.
+        // In a forked child, the turn belongs to the parent process.
         std::mem::forget(turn);
         return Err(forked);
     }
     Ok(turn)
 }
 
-/// Ends the start of an actor. `actor` is passed to the type's functions, and may be NULL. Any thread; never blocks.
+/// Completes an activation. `actor` is passed to the type's functions, and may be NULL. Any thread; never blocks.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT` if the turn is no start; it then fails, and `actor` stays yours.
 #[unsafe(no_mangle)]
@@ -45,7 +45,7 @@ pub unsafe extern "C" fn quark_turn_activated(turn: *mut quark_turn_t, actor: *m
     })
 }
 
-/// Ends a turn: stores what it changed, then sends the reply, which is copied. Timers and ends of actors have no
+/// Ends a turn: stores what it changed, then sends the reply, which is copied. Timers and deactivations have no
 /// caller; their payload is ignored. Any thread; never blocks.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`, in which case the turn fails.
@@ -70,7 +70,7 @@ pub unsafe extern "C" fn quark_turn_reply(
     })
 }
 
-/// Ends a turn that says no, which is no failure: nothing that it set is stored, and the actor goes on with its data,
+/// Ends a turn with a refusal, not a failure: nothing that it set is stored, and the actor goes on with its data,
 /// which must be as before the turn. The caller gets `QUARK_HANDLER_FAILED` with this message and `data`, for programs.
 /// Both are copied. Any thread; never blocks.
 ///

@@ -48,7 +48,7 @@ impl PythonActors {
     /// Returns the function that adds the type to a silo. Without a store, states live in memory.
     ///
     /// # Errors
-    /// `TypeError` for a class with coroutine functions without an event loop.
+    /// `TypeError` for a class with coroutine functions but without an event loop.
     pub(crate) fn joiner(
         &self,
         bridge: Option<&Bound<'_, Bridge>>,
@@ -88,7 +88,7 @@ enum Runner {
     Threads(Workers<(Arc<SharedCallable>, Step)>),
 }
 
-/// A job, or the news that an interleaved method gets no turn.
+/// A job, or the denial of a turn that an interleaved method requested.
 pub(crate) enum Step {
     Job(CoreJob<PythonHost>),
     Refused(Py<PyAny>, Error),
@@ -173,7 +173,7 @@ pub(crate) struct Job {
     /// True if that method is interleaved.
     #[pyo3(get)]
     interleaved: bool,
-    /// The reason for which the actor ends or, with a ticket, gives no turn.
+    /// The reason for a deactivation or, with a ticket, for denying the turn.
     #[pyo3(get)]
     reason: Option<String>,
     /// The object given to `ask_turn`.
@@ -183,7 +183,7 @@ pub(crate) struct Job {
     #[pyo3(get)]
     timer: Option<String>,
     is_start: bool,
-    /// The changes that follow if the step succeeds.
+    /// The changes to apply if the step succeeds.
     changes: Mutex<TurnChanges>,
     /// The state that an interleaved method saw last. The method may outlive its actor.
     seen: Mutex<Option<StoredState>>,
@@ -238,7 +238,7 @@ impl Job {
         job.ok_or_else(|| PyRuntimeError::new_err("this step has ended"))
     }
 
-    /// Returns the changes that follow the step, with the actor's end if it asked for that.
+    /// Returns the changes to apply after the step, including a requested deactivation or deletion.
     fn take_changes(&self, end: Option<&str>) -> TurnChanges {
         let mut changes = std::mem::take(&mut *self.changes.lock().expect("no panic while locked"));
         match end {
@@ -287,7 +287,7 @@ impl Job {
         self.with(|job| job.object().map(|object| object.clone_ref(py))).flatten()
     }
 
-    /// The state as last stored, after its schema; None if nothing was.
+    /// Schema and data of the last stored state; None if there is none.
     #[getter]
     fn state<'py>(&self, py: Python<'py>) -> Option<(u32, Bound<'py, PyBytes>)> {
         let mut stored = self.with(CoreJob::state).flatten();
@@ -301,8 +301,8 @@ impl Job {
         stored.map(|stored| (stored.schema, PyBytes::new(py, &stored.data)))
     }
 
-    /// Sets the function that cancels the step's task. The silo calls it on the event loop when it leaves, or when others wait
-    /// for too long.
+    /// Sets the function that cancels the step's task. The silo calls it on the event loop when it leaves, or when the step
+    /// times out with requests queued.
     fn on_cancel(&self, bridge: &Bound<'_, Bridge>, cancel: Py<PyAny>) {
         let mailbox = bridge.get().mailbox();
         self.with(|job| job.on_cancel(move || mailbox.push(LoopEvent::CancelTask(cancel))));
@@ -427,7 +427,7 @@ impl Job {
         self.changes.lock().expect("no panic while locked").cancel_timer(method);
     }
 
-    /// Orders a call of a method, which is stored with the turn.
+    /// Schedules a reminder, which is stored with the turn.
     fn remind(
         &self,
         py: Python<'_>,

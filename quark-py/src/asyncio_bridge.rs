@@ -26,14 +26,13 @@ pub(crate) enum LoopEvent {
     Complete(Py<PyAny>, Result<Outcome>),
     /// A request for this coroutine handler.
     StartHandler(Arc<SharedCallable>, CoreRequest),
-    /// A step of an actor for the function that runs its class.
+    /// A step of an actor, with the function that runs the jobs of its class.
     StartJob(Arc<SharedCallable>, Step),
     /// The function that cancels the task of an actor.
     CancelTask(Py<PyAny>),
 }
 
-/// An element of the list for `quark._event_loop._process_events`: a future with its result or its error; or None, a
-/// handler and its request.
+/// An event as passed to `quark._event_loop._process_events`: `(future, result, error)` or `(None, handler, request)`.
 type EventTuple<'py> = (Option<Py<PyAny>>, Option<Py<PyAny>>, Option<Py<PyAny>>);
 
 impl LoopEvent {
@@ -106,7 +105,7 @@ pub(crate) struct Bridge {
     mailbox: Arc<Mailbox<LoopEvent>>,
     /// Weak: the loop owns the bridge, and a cycle would keep both alive.
     event_loop: Py<PyAny>,
-    /// `quark._event_loop._process_events`. Many calls between Python functions are cheaper there.
+    /// `quark._event_loop._process_events`. Dispatching a batch is cheaper in Python than from Rust.
     process_events: Py<PyAny>,
     /// Set while events are processed.
     busy: AtomicBool,
@@ -115,9 +114,9 @@ pub(crate) struct Bridge {
     holds_wakeups: AtomicBool,
     /// Set if the loop drives the runtime while it waits. It then sends all held wake-ups before it waits.
     loop_wait: OnceLock<LoopWait<LoopEvent>>,
-    /// Handlers were started whose tasks may not have begun yet. Later requests must not begin before them.
+    /// Set while handler tasks may not have taken their first step. Later requests must not overtake them.
     has_unstarted_tasks: AtomicBool,
-    /// A callback is scheduled that runs after all tasks known so far have begun.
+    /// Set while a `tasks_started` callback is scheduled.
     notifies_when_started: AtomicBool,
 }
 
@@ -213,7 +212,7 @@ impl Bridge {
             && this.loop_wait.get().is_none()
             && !this.holds_wakeups.swap(true, Ordering::Relaxed)
         {
-            // Runs after the tasks that continue now.
+            // Runs after the tasks that this batch has resumed.
             let release = slf.getattr(intern!(slf.py(), "release_wakeups"))?;
             this.event_loop(slf.py())?.call_method1(slf.py(), intern!(slf.py(), "call_soon"), (release,))?;
         }
@@ -296,9 +295,8 @@ impl Bridge {
         this.event_loop(py)?.call_method1(py, intern!(py, "call_soon"), (tasks_started,)).map(drop)
     }
 
-    /// Runs `work` on the loop's thread, then immediately processes those of the resulting events that are
-    /// `is_wanted`, which saves a wake-up. Nested calls leave their events in the queue, so that handlers begin
-    /// in order of arrival.
+    /// Runs `work` on the loop's thread, then immediately processes the resulting events that match `is_wanted`, which saves
+    /// a wake-up. Nested calls leave their events in the queue, so that handlers begin in order of arrival.
     ///
     /// Returns the result of `work`, and an error if something other than an `Exception` was raised, because
     /// signal handlers of the program may run here.
@@ -333,8 +331,7 @@ impl Bridge {
         }
     }
 
-    /// Rejects queued requests that belong to calls for which the loop's thread is blocking. Both would wait
-    /// forever.
+    /// Rejects the queued requests of calls on which the loop's thread is blocking, because they would deadlock.
     pub(crate) fn refuse_deadlocked(&self, calls: &BlockingCalls) {
         let waits = |item: &LoopEvent| match item {
             LoopEvent::StartHandler(_, request) => calls.contains(request),

@@ -1,4 +1,4 @@
-//! The native half of calls, and of questions about the view, which silos and clients have in common.
+//! The native half of calls, and of view queries, which silos and clients have in common.
 
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -36,7 +36,7 @@ pub(crate) struct Caller {
     id: Arc<Mutex<SiloId>>,
     /// Set by the start. Kept after the stop, so that the last view can still be queried.
     started: Arc<Mutex<Option<CoreCaller>>>,
-    /// Set by the first look at the cluster.
+    /// Created by the first poll of the cluster's status.
     watch: Arc<OnceLock<Arc<ClusterWatch>>>,
 }
 
@@ -338,7 +338,7 @@ impl Caller {
         })
     }
 
-    /// Returns the place and the state of an actor as JSON.
+    /// Returns the location and state of an actor as JSON.
     fn look_at_actor<'py>(
         &self,
         py: Python<'py>,

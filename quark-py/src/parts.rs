@@ -11,7 +11,7 @@ use crate::async_or_blocking::{Outcome, run};
 use crate::asyncio_bridge::Bridge;
 use crate::interpreter_state;
 
-/// The parts of one answer. If it is deleted, the handler learns that nobody reads.
+/// The parts of a streamed reply. Dropping this cancels the stream.
 #[pyclass(frozen, module = "quark")]
 pub(crate) struct Parts(Arc<Mutex<PartStream>>);
 
@@ -32,7 +32,7 @@ impl Drop for Parts {
 
 #[pymethods]
 impl Parts {
-    /// Waits for the next parts. Returns a list of those that are there; an empty one is the end.
+    /// Waits for the next parts and returns all that are buffered. An empty list marks the end.
     fn next<'py>(&self, py: Python<'py>, bridge: Option<&Bound<'py, Bridge>>) -> PyResult<Bound<'py, PyAny>> {
         let stream = self.0.clone();
         run(py, bridge, async move {

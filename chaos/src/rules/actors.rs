@@ -51,7 +51,7 @@ pub(crate) fn pauses(ledger: &Ledger, longest: u64) -> (Vec<Broken>, u64) {
     (broken, most)
 }
 
-/// A turn with its times. One that was killed ends when it begins.
+/// A turn's start and end. A killed turn has zero duration.
 struct Turn {
     call: CallId,
     on: Name,
@@ -59,7 +59,7 @@ struct Turn {
     ended: u64,
 }
 
-/// Returns the turns of each actor by their begin.
+/// Returns the turns of each actor, sorted by start time.
 fn turns_by_actor(ledger: &Ledger) -> HashMap<Name, Vec<Turn>> {
     let ends: HashMap<_, _> = ledger.dones.iter().map(|done| ((done.call, done.on), done.at)).collect();
     let mut turns = HashMap::<_, Vec<Turn>>::new();

@@ -1,4 +1,4 @@
-//! Describes an actor for people who look at its silo.
+//! Describes an actor for inspection tools.
 
 use serde::Serialize;
 

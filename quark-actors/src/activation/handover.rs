@@ -1,5 +1,4 @@
-//! The side of an actor that moves between silos: it waits for the right to start, leaves, and takes the state that another silo
-//! had.
+//! An actor's part in a handover: waiting for the right to start, leaving, and adopting the state from another silo.
 
 use std::sync::{Arc, MutexGuard};
 
@@ -22,7 +21,7 @@ impl<H: Host> Activation<H> {
         }
     }
 
-    /// The actor may start now.
+    /// Resumes an actor that was waiting for the right to start.
     pub(crate) fn unblock(self: &Arc<Self>) {
         self.lock().is_blocked = false;
         self.run_next();
@@ -59,7 +58,7 @@ impl<H: Host> Activation<H> {
         }
     }
 
-    /// Ends the actor after its turn, because its position belongs elsewhere or its silo leaves. Requests that wait are returned
+    /// Deactivates the actor after its turn, because its owner changed or its silo is leaving. Queued requests are returned
     /// at once. Returns true if there is something to hand over.
     pub(crate) fn leave(self: &Arc<Self>, reason: EndReason) -> bool {
         let mut state = self.lock();
@@ -82,7 +81,7 @@ impl<H: Host> Activation<H> {
         (state.life.phase() == Phase::Absent).then(|| state.stored.state.clone())
     }
 
-    /// Takes the state that another silo had. A live actor keeps its own, and so does an absent one unless `replaces`.
+    /// Adopts the state from another silo. A live actor keeps its own, and so does an inactive one unless `replaces`.
     pub(crate) fn adopt(&self, stored: Option<StoredState>, replaces: bool) {
         let mut state = self.lock();
         if state.life.phase() == Phase::Absent && (replaces || state.stored.state.is_none()) {
@@ -90,7 +89,7 @@ impl<H: Host> Activation<H> {
         }
     }
 
-    /// Another silo has the actor.
+    /// Discards the local state after a handover.
     pub(crate) fn forget_state(&self) {
         let mut state = self.lock();
         if state.life.phase() == Phase::Absent {

@@ -1,4 +1,4 @@
-//! The end of a start: the actor lives, or its callers are refused and it pauses.
+//! Completes an activation: the actor is live, or its requests are refused and it backs off.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -44,13 +44,13 @@ impl<H: Host> Activation<H> {
         let waiting = state.life.start_failed(self.actor_type.now(), is_store_away);
         (state.waiting_bytes, state.cancel) = (0, None);
         if self.actor_type.options.store.is_some() {
-            // The state may be mended in the store.
+            // Reload next time: the stored state may have been repaired.
             state.stored.forget();
         }
         let is_new = !std::mem::replace(&mut state.in_idle_queue, true);
         drop(state);
         if is_new {
-            // That look forgets the actor once the failure no longer matters.
+            // The idle check removes the actor once the failure has expired.
             self.actor_type.look_when_idle(self, self.actor_type.now() + self.actor_type.options.idle);
         }
         self.actor_type.living.fetch_sub(1, Ordering::AcqRel);

@@ -1,4 +1,4 @@
-//! The end of a turn: its state is stored, its caller gets the answer, and the actor goes on or ends.
+//! Completes a turn: stores the state, replies, and continues or deactivates the actor.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::state_saving::Change;
 use crate::turn_changes::TurnChanges;
 
 impl<H: Host> Activation<H> {
-    /// A turn has succeeded. `answer` runs when the state is stored, or could not be.
+    /// Completes a successful turn. `answer` runs when the save has succeeded or failed.
     pub(crate) fn turn_done(
         self: &Arc<Self>,
         generation: u32,
@@ -38,7 +38,7 @@ impl<H: Host> Activation<H> {
         let end = move |kept: Result<()>| {
             if let Err(error) = kept {
                 answer(Err(error.clone()));
-                // The object is ahead of the stored state.
+                // The object has changes that were not stored.
                 return this.turn_over(generation, TurnEnd::Failed { changed: true }, Some(&error));
             }
             // Before the answer, so that the caller finds the timers running.
@@ -84,7 +84,7 @@ impl<H: Host> Activation<H> {
         let mut state = self.current(generation)?;
         state.cancel = None;
         state.end_reminder();
-        // Ticks do not keep an actor from being idle.
+        // Timer ticks do not reset the idle timeout.
         if !std::mem::take(&mut state.is_tick) {
             state.last_used = now;
         }

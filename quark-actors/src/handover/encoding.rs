@@ -68,7 +68,7 @@ struct Ranges {
     ranges: Vec<u32>,
 }
 
-/// The incarnations of sender and receiver as the sender sees them; 0 if unknown. They precede each question: protobuf reads
+/// The incarnations of sender and receiver as the sender sees them; 0 if unknown. They precede each request: protobuf reads
 /// adjacent messages as one, and skips the fields that a type does not have.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(super) struct Incarnations {

@@ -1,4 +1,4 @@
-//! Actors that have ended here and follow their positions, by the silo that takes them.
+//! Deactivated actors waiting to be handed over, grouped by their new owner.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,26 +8,26 @@ use crate::handover_rules::Place;
 
 #[derive(Default)]
 pub(super) struct Following {
-    /// Actors without a receiver yet.
+    /// Actors whose new owner has not been looked up yet.
     new: Vec<Place>,
     by_owner: BTreeMap<SiloId, VecDeque<Place>>,
-    /// Actors that no other silo owns. They wait for another ring.
+    /// Actors that no other silo owns. They wait for the ring to change.
     without_owner: Vec<Place>,
 }
 
 impl Following {
-    /// Adds actors. One that is there already may be added again.
+    /// Queues actors. Duplicates are allowed.
     pub(super) fn add(&mut self, ended: impl IntoIterator<Item = Place>) {
         self.new.extend(ended);
     }
 
-    /// The owners have changed.
+    /// Discards the grouping after a ring change.
     pub(super) fn reassign(&mut self) {
         self.new.append(&mut self.without_owner);
         self.new.extend(std::mem::take(&mut self.by_owner).into_values().flatten());
     }
 
-    /// Finds the receivers of new actors, and returns all receivers.
+    /// Groups the new actors by owner, and returns all owners with queued actors.
     pub(super) fn receivers(&mut self, ring: &HashRing, local: &SiloId) -> Vec<SiloId> {
         for place in std::mem::take(&mut self.new) {
             match ring.owner_at(place.0).filter(|owner| *owner != local) {

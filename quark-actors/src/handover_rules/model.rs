@@ -4,8 +4,8 @@
 //! - each turn begins with the state that the last one left;
 //! - the owner can still come to have the only right, without further joins, leaves or losses.
 //!
-//! Views hear of changes one by one, late, in any order; messages overtake each other. As with Redis, a silo is announced before
-//! it reads who else is there, and a claim begins with such a reading. There is no clock: what may happen late may happen now.
+//! Views get changes one by one, late, in any order; messages are reordered. As with Redis, a silo is announced before it
+//! reads the member list, and a claim begins with such a read. There is no clock: a delayed event may happen at any step.
 //!
 //! `QUARK_MODEL=large` explores more.
 
@@ -17,7 +17,7 @@ use bytes::Bytes;
 use super::*;
 
 const NOW: Duration = Duration::ZERO;
-/// Turns after which no more begin.
+/// The maximum number of turns.
 const TURNS: u8 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -32,7 +32,7 @@ use Status::{Leaves, Left, Out, Serves};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Silo {
     status: Status,
-    /// The last news of each silo.
+    /// The last known status of each silo.
     view: Vec<Status>,
     rights: Rights,
     /// The number of turns in the actor's state, if the silo has the actor.
@@ -212,7 +212,7 @@ impl World {
         (0..self.silos.len()).find(serves)
     }
 
-    /// Hands over what others own.
+    /// Hands over the positions that peers own.
     fn after_look(&self, i: usize) -> Option<Self> {
         let owner = self.owner(i).filter(|owner| *owner != i)?;
         let mut world = self.clone();
@@ -282,7 +282,7 @@ impl World {
         world.silos[i] =
             Silo { status: Left, view: vec![Out; self.silos.len()], rights, actor: None, has_turn: false };
         if !silo.rights.is_free() {
-            // A state that nobody else has ends with the cluster.
+            // The only copy of a state is lost when the last silo stops.
             world.turns = world.silos.iter().filter_map(|silo| silo.actor).max().unwrap_or(0);
         }
         Some(world)
@@ -348,7 +348,7 @@ impl World {
         self
     }
 
-    /// Visits all numbers that a silo gave.
+    /// Visits all message numbers that a silo issued.
     fn each_number(&mut self, of: usize, visit: &mut impl FnMut(&mut u64)) {
         let name = id(of);
         let in_message = |message: &mut HandOver, is_sender: bool, visit: &mut dyn FnMut(&mut u64)| {

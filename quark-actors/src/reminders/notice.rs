@@ -19,7 +19,7 @@ pub(super) struct Notice {
     /// The time of the reminder in Unix milliseconds.
     #[prost(uint64, tag = "2")]
     due: u64,
-    /// The calls that have failed.
+    /// The number of failed attempts.
     #[prost(uint32, tag = "3")]
     failures: u32,
     #[prost(bool, tag = "4")]

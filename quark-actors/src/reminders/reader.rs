@@ -1,4 +1,4 @@
-//! Reads the reminders of the partitions that this silo owns, and tells their actors when they are due.
+//! Polls the reminder partitions that this silo owns, and notifies the actors of due reminders.
 
 mod calls;
 
@@ -19,7 +19,7 @@ use crate::storage::{DueReminder, PARTITIONS, Store};
 const TYPE: &str = "quark.reminders";
 /// Tells the reader of a partition that a reminder was set and is due soon.
 const SOON: &str = "quark.soon";
-/// The time after which the reader looks at all its partitions again.
+/// The interval at which the reader polls all its partitions.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after a failed read.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -28,7 +28,7 @@ const MAX_NEW: usize = 64;
 
 /// Tells the partition's reader about a reminder that was set and is due after this time.
 pub(super) fn tell(caller: &Caller, clock: &Clock, partition: u16, due: Duration) {
-    // The reader finds later ones by itself.
+    // Regular polling finds reminders that are due later.
     if !clock.tell_readers(Some(partition)) && due < 2 * INTERVAL {
         let told = caller.notify((TYPE, format!("{partition:03x}")), SOON, Bytes::new());
         tokio::spawn(async move {
@@ -50,7 +50,7 @@ pub(crate) fn add_to(silo: SiloBuilder, store: &Arc<dyn Store>, clock: &Clock) -
         silo.actors(TYPE, Arc::new(ReaderHandler(told.clone()))).before_requests(move |caller| {
             let reader: Arc<dyn ReadsStore> = told.clone();
             clock.add_reader(Arc::downgrade(&reader));
-            // At once, so that a clock that is moved waits for it.
+            // Poll at once, so that advancing a test clock waits for the reader.
             told.look(None);
             let (ended, calls) = mpsc::unbounded_channel();
             let reader = Reader {
@@ -68,7 +68,7 @@ pub(crate) fn add_to(silo: SiloBuilder, store: &Arc<dyn Store>, clock: &Clock) -
     })
 }
 
-/// The partitions at which the reader has to look, because others told it.
+/// The partitions for which a poll was requested.
 struct Told {
     alarm: Arc<Alarm>,
     /// `None` stands for all.
@@ -113,9 +113,9 @@ struct Reader {
     clock: Clock,
     told: Arc<Told>,
     calls: Calls,
-    /// The view from which `looks` was made. Empty to look at all partitions again.
+    /// The view from which `looks` was built. Empty to force a poll of all partitions.
     seen: Weak<View>,
-    /// The partitions that this silo owns, each with the time of the next look if something is known to be due.
+    /// The partitions that this silo owns, each with the time of its next poll, if one is scheduled.
     looks: BTreeMap<u16, Option<Instant>>,
     /// The store could not be read last time.
     has_failed: bool,
@@ -141,7 +141,7 @@ impl Reader {
                 self.mark(call.reminder.actor.partition());
             }
             self.look().await;
-            // A clock that is moved waits until the next call has begun.
+            // Dropped last, so that a test clock waits until the next call has begun.
             drop(ended);
         }
     }
@@ -170,7 +170,7 @@ impl Reader {
         }
         told.into_iter().flatten().for_each(|partition| self.mark(partition));
         if self.calls.has_backlog() {
-            // The marks stay, and the end of a call leads here again.
+            // The partitions stay marked and are polled when a call completes.
             return;
         }
         let now = self.clock.instant();
@@ -196,11 +196,11 @@ impl Reader {
     async fn read(&mut self, partitions: Vec<u16>) -> quark_core::Result<()> {
         let store = self.store.clone();
         let Some(reminders) = store.reminders() else { return Ok(()) };
-        // In this order, so that the next look is never too late. One that is too early is repeated.
+        // In this order, so that the next poll is never late. An early one is repeated.
         let instant = self.clock.instant();
         let now = reminders.now().await? + self.clock.ahead();
         self.looks.extend(partitions.iter().map(|partition| (*partition, None)));
-        // Few partitions have something to do.
+        // Few partitions have due reminders.
         let first = reminders.next_reminders(partitions, 1).await?;
         let (due, later) = first.into_iter().partition::<Vec<_>, _>(|reminder| reminder.due <= now);
         later.iter().for_each(|reminder| self.look_when_due(reminder, now, instant));

@@ -1,4 +1,4 @@
-//! Decides when reminders are called again, and when they are set aside. Pure.
+//! Decides when failed reminders are retried, and when they are set aside (kept, but no longer called). Pure.
 
 use std::time::{Duration, SystemTime};
 
@@ -6,16 +6,16 @@ use quark_core::Text;
 
 use crate::storage::Reminder;
 
-/// The number of calls in a row that may end their silo. After that many, the reminder is set aside.
+/// The number of consecutive silo crashes during a reminder's call after which it is set aside.
 const MAX_CRASHES: u32 = 5;
 /// The time for which a reminder may fail, and the least number of attempts. A reminder that repeats may fail for ever.
 const LONGEST_FAILURE: Duration = Duration::from_secs(24 * 3600);
 const LEAST_ATTEMPTS: u32 = 10;
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-/// A reminder that is later than this may have been called already, by a silo that has ended.
+/// A reminder overdue by more than this may already have been called by a silo that then died.
 const LATE: Duration = Duration::from_secs(2);
 
-/// The calls of a reminder that its reader has made in vain.
+/// The failed attempts to deliver a reminder.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Failures {
     pub(crate) count: u32,
@@ -32,7 +32,7 @@ impl Failures {
     }
 }
 
-/// The fate of a reminder that is due.
+/// The action to take for a due reminder.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Call,
@@ -55,13 +55,13 @@ pub(crate) fn decide(reminder: &Reminder, late: Duration, failures: &Failures) -
     if crashes == reminder.crashes { Verdict::Call } else { Verdict::Count(crashes) }
 }
 
-/// Returns the number of later times that have passed, and the next one. `None` if the reminder does not repeat.
+/// Returns the number of missed occurrences and the next due time, which is `None` for a one-shot reminder.
 pub(crate) fn next(due: SystemTime, every: Option<Duration>, now: SystemTime) -> (u64, Option<SystemTime>) {
     let Some(every) = every.filter(|every| !every.is_zero()) else { return (0, None) };
     let late = now.duration_since(due).unwrap_or_default();
     let missed = late.as_millis() / every.as_millis().max(1);
     let passed = u32::try_from(missed + 1).ok().and_then(|count| every.checked_mul(count));
-    // After more than 2^32 missed intervals, the next time no longer fits the others.
+    // After more than 2^32 missed intervals, the next time is no longer aligned with the schedule.
     (missed.try_into().unwrap_or(u64::MAX), Some(passed.map_or(now + every, |passed| due + passed)))
 }
 

@@ -1,4 +1,4 @@
-//! The times of reminders as actors give them, and their conversion to what is stored.
+//! Reminder schedules as actors specify them, and their conversion to the stored form.
 
 use std::time::{Duration, SystemTime};
 
@@ -72,7 +72,7 @@ impl From<Duration> for Schedule {
     }
 }
 
-/// A change of reminders that an actor has ordered, to be stored with its turn.
+/// A reminder change that an actor requested, to be stored with its turn.
 #[derive(Clone)]
 pub(crate) enum Order {
     Set(Ordered),
@@ -145,7 +145,7 @@ impl Order {
 /// The changes of reminders that are stored with a state.
 #[derive(Clone, Default)]
 pub(crate) struct Orders {
-    /// The end or the next time of the reminder whose call was the turn.
+    /// Deletes or reschedules the reminder that triggered the turn.
     pub(crate) done: Option<ReminderChange>,
     pub(crate) orders: Vec<Order>,
 }

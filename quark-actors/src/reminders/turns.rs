@@ -1,4 +1,4 @@
-//! The turns of reminders at their actor.
+//! Runs due reminders as turns of their actor.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -16,9 +16,9 @@ use crate::storage::{Record, Reminder, ReminderChange, ReminderStore, Store, Tag
 
 /// Changes of reminders for the next save. Few actors have any.
 pub(crate) struct PendingReminders {
-    /// The reminder whose call is the running turn.
+    /// The reminder that triggered the running turn.
     called: Option<Called>,
-    /// Reminders that the start of the actor has ordered.
+    /// Reminder changes requested during activation.
     early: Vec<Order>,
 }
 
@@ -37,7 +37,7 @@ struct Called {
 }
 
 impl Called {
-    /// Returns what becomes of the reminder after its call.
+    /// Returns the change that reschedules or deletes the reminder after its call.
     fn done(self) -> Option<ReminderChange> {
         let name = self.reminder.name.clone();
         let change = match self.next {
@@ -49,7 +49,7 @@ impl Called {
 }
 
 impl<H: Host> State<H> {
-    /// Returns what a turn has to store about reminders. `is_over` is false for a save within the turn.
+    /// Returns the reminder changes to store with a turn. `is_over` is false for a save within the turn.
     pub(crate) fn orders(&mut self, orders: Vec<Order>, is_over: bool) -> Orders {
         let Some(mut pending) = self.reminders.take() else { return Orders { done: None, orders } };
         let early = std::mem::take(&mut pending.early);
@@ -65,7 +65,7 @@ impl<H: Host> State<H> {
         orders
     }
 
-    /// The turn has ended. If it was not stored, the reminder that called it is still due.
+    /// Clears the reminder that triggered the turn. It remains due unless the turn was stored.
     pub(crate) fn end_reminder(&mut self) {
         self.reminders.take_if(|pending| {
             pending.called = None;
@@ -111,7 +111,7 @@ impl<H: Host> Activation<H> {
         Ok(is_saved)
     }
 
-    /// Returns the time of the store, moved as the clock of the actor is.
+    /// Returns the store's time plus the offset of a test clock.
     async fn store_time(&self, reminders: &dyn ReminderStore) -> Result<SystemTime> {
         Ok(reminders.now().await? + self.actor_type().options.clock.ahead())
     }
@@ -149,7 +149,7 @@ impl<H: Host> Activation<H> {
         });
     }
 
-    /// Returns the reminder that is due, with the number of its missed times and the next one. `None` if there is nothing to
+    /// Loads the due reminder, with its number of missed occurrences and its next due time. `None` if there is nothing to
     /// call.
     async fn look_up(&self, request: &Request) -> Result<Option<(Reminder, u64, Option<SystemTime>)>> {
         let unreadable = |_| Error::new(ErrorKind::Protocol, "the notice of a reminder cannot be read");
@@ -158,7 +158,7 @@ impl<H: Host> Activation<H> {
         let store = self.actor_type().options.store.clone();
         let Some(reminders) = store.as_ref().and_then(|store| store.reminders()) else { return Ok(None) };
         let found = reminders.load_reminder(self.key(), notice.name.into()).await?;
-        // Otherwise it was cancelled or set anew, or another silo told the actor, too.
+        // Otherwise it was cancelled or rescheduled, or the notice is a duplicate from another silo.
         let is_due = |reminder: &Reminder| reminder.due == due && reminder.problem.is_empty();
         let Some(mut reminder) = found.filter(is_due) else { return Ok(None) };
         let now = self.store_time(reminders).await?;

@@ -68,7 +68,7 @@ impl ActorKey {
         Self { actor_type: actor_type.into(), actor_id: actor_id.into() }
     }
 
-    /// Returns the partition of the actor, a number below [`PARTITIONS`]. One silo looks after the reminders of a partition.
+    /// Returns the partition of the actor, a number below [`PARTITIONS`]. One silo polls the reminders of a partition.
     #[must_use]
     pub fn partition(&self) -> u16 {
         partitions_and_escaping::partition(self)
@@ -237,7 +237,7 @@ fn unavailable(url: &impl Display, problem: &str) -> Error {
     error.with_delivered(Delivered::No)
 }
 
-/// Remembers the id of a store, to notice that another one has taken its place.
+/// Remembers the id of a store, to detect that it was replaced.
 #[derive(Default)]
 struct KnownId(Mutex<Option<String>>);
 

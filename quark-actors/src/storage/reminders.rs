@@ -1,4 +1,4 @@
-//! Reminders in a store: calls that actors have ordered for later.
+//! Storage of reminders, the calls that actors have scheduled.
 
 use std::time::{Duration, SystemTime};
 
@@ -7,10 +7,10 @@ use quark_core::{BoxFuture, Result, Text};
 
 use super::{ActorKey, Record, Tag};
 
-/// A call that an actor has ordered for later.
+/// A call that an actor has scheduled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reminder {
-    /// Tells the reminders of an actor apart.
+    /// The name, unique per actor.
     pub name: Text,
     /// The time of the call, by the clock of the store. Stores keep whole milliseconds.
     pub due: SystemTime,
@@ -22,7 +22,7 @@ pub struct Reminder {
     pub encoding: Text,
     /// The arguments of the call.
     pub arguments: Bytes,
-    /// The number of calls in a row during which the actor's silo ended.
+    /// The number of consecutive calls during which the actor's silo died.
     pub crashes: u32,
     /// The reason for which the reminder was set aside. Empty unless it was.
     pub problem: Text,
@@ -37,7 +37,7 @@ pub enum ReminderChange {
     Cancel(Text),
 }
 
-/// Identifies a reminder at one of its times.
+/// Identifies one occurrence of a reminder.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DueReminder {
     /// The actor to call.

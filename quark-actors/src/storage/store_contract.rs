@@ -174,7 +174,7 @@ impl Check<'_> {
         }
     }
 
-    /// The answer is lost, because nobody waits for it any more.
+    /// Dropping the future simulates a lost reply.
     async fn writes_without_an_answer_are_whole_or_absent(&self) -> Checked {
         let actor = self.key("", "unanswered");
         let mut stored = self.write(&actor, None, "first").await?;
@@ -279,7 +279,7 @@ impl Check<'_> {
         Ok(())
     }
 
-    /// Lists the records of this run in parts.
+    /// Lists the records of this run page by page.
     async fn list(&self, actor_type: Option<&Text>, most: usize) -> Checked<Vec<(ActorKey, Record)>> {
         let (mut all, mut after) = (Vec::new(), None);
         loop {

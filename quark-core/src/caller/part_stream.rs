@@ -1,4 +1,4 @@
-//! The caller's side of an answer in parts.
+//! The caller's side of a streamed reply (an answer in parts).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,14 +15,14 @@ use crate::types::error::{Error, ErrorKind, Result, not_running};
 use crate::types::names::SiloId;
 use crate::types::parts_messages::{Ask, End, Opened, Parts, WANTS_PARTS, decode, encode};
 
-/// A question without an answer is repeated after this time.
+/// Request timeout. A poll that times out is repeated.
 const REPEAT: Duration = Duration::from_secs(20);
-/// The time after which a silo that cannot be asked is given up.
+/// The stream fails once polls have kept failing for this long.
 const PATIENCE: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The parts of an answer, in order, each once. A reader that does not ask makes the handler wait. If it is dropped, the handler
-/// learns that nobody reads.
+/// The parts of a streamed reply, in order, each once. A slow reader applies backpressure to the handler. Dropping the
+/// stream cancels it.
 pub struct PartStream {
     caller: Caller,
     state: State,
@@ -42,16 +42,16 @@ enum State {
     Ended(Result<Bytes>),
 }
 
-/// An answer at its silo, which is told when this is dropped.
+/// Handle to the stream on the sending silo. Dropping it closes the stream there.
 struct Source {
     caller: Caller,
     silo: SiloId,
     id: u64,
-    /// Ends the task that tells that the caller still reads.
+    /// Stops the keep-alive task on drop.
     _alive: oneshot::Sender<()>,
 }
 
-/// A call on its way. Dropping it cancels the call.
+/// A request in flight. Dropping it cancels the call.
 struct Question {
     answer: oneshot::Receiver<Result<Bytes>>,
     call: CallHandle,
@@ -79,7 +79,7 @@ impl Question {
 }
 
 impl Source {
-    /// Returns the source that an answer names; `None` if it has ended.
+    /// Creates the handle from the first reply and starts keep-alives; `None` if the stream has already ended.
     fn new(caller: &Caller, opened: &Opened) -> Result<Option<Self>> {
         if opened.id == 0 {
             return Ok(None);
@@ -103,12 +103,12 @@ impl Drop for Source {
     }
 }
 
-/// Makes a call without the context of the handler that reads, whose deadline may have passed.
+/// Runs `work` outside the context of the reading handler, whose deadline may have passed.
 fn outside_handler<T>(work: impl FnOnce() -> T) -> T {
     RequestContext::default().sync_scope(work)
 }
 
-/// Creates a question to the silo that has the answer.
+/// Creates a request to the sending silo.
 fn call(caller: &Caller, silo: &SiloId, id: u64, method: &'static str, from: u64) -> Call {
     caller.call((TYPE, "0"), method, encode(&Ask { id, from })).to_silo(silo.clone()).timeout(REPEAT)
 }
@@ -128,7 +128,7 @@ impl PartStream {
         }
     }
 
-    /// Accepts an answer in one piece from a silo that knows no parts: there are none, and [`reply`](Self::reply) has it.
+    /// Accepts a plain reply from a silo without streaming support. The stream is then empty; see [`reply`](Self::reply).
     #[must_use]
     pub fn or_whole(mut self) -> Self {
         self.takes_whole = true;
@@ -150,17 +150,17 @@ impl PartStream {
         Ok(self)
     }
 
-    /// Returns the next part; `None` after the last one. May be cancelled.
+    /// Returns the next part; `None` after the last one. Cancel-safe.
     ///
     /// # Errors
-    /// Those of any call. After the first part, the message tells how many came. `PROTOCOL` if the handler or its silo knows no
-    /// answers in parts.
+    /// Those of any call. After the first part, the message includes the number received. `PROTOCOL` if the handler or its
+    /// silo does not support streaming.
     pub async fn next(&mut self) -> Result<Option<Bytes>> {
         self.fill().await?;
         Ok(self.ready.pop_front())
     }
 
-    /// Returns all parts that are there, at least one; none after the last one. May be cancelled.
+    /// Returns all buffered parts, at least one; none after the last one. Cancel-safe.
     ///
     /// # Errors
     /// Those of [`next`](Self::next).
@@ -205,12 +205,12 @@ impl PartStream {
                 tokio::time::sleep(PAUSE).await;
             }
         }
-        // The next parts are on their way while the program reads these.
+        // Prefetches the next parts while the program reads these.
         self.ask();
         Ok(())
     }
 
-    /// Asks for the first or the next parts, unless that has happened.
+    /// Requests the first or the next parts, unless a request is in flight.
     fn ask(&mut self) {
         if self.question.is_some() {
             return;
@@ -254,7 +254,7 @@ impl PartStream {
             }
             Err(error) => error,
         };
-        // A silo that answers for another one may not be in the view yet.
+        // Transient errors. After a forwarded call, the sending silo may not be in the view yet.
         let may_pass = [
             ErrorKind::Timeout,
             ErrorKind::ConnectionLost,
@@ -263,7 +263,7 @@ impl PartStream {
             ErrorKind::NoSilo,
         ];
         let since = *self.failing_since.get_or_insert_with(Instant::now);
-        // A question whose answer takes long is no failure.
+        // A long poll that times out is not a failure.
         if error.kind() == ErrorKind::Timeout {
             self.failing_since = None;
         }

@@ -1,4 +1,4 @@
-//! Decides when a host thread should leave driving to others. A thread that runs long callbacks between drives keeps
+//! Decides when a host thread should leave driving to other threads. A thread that runs long callbacks between drives keeps
 //! the runtime waiting, so after several of them it pauses driving.
 
 use std::ops::Range;

@@ -7,7 +7,7 @@ use super::questions::{ACTOR, TYPE, to_json};
 use crate::caller::Caller;
 use crate::types::error::Result;
 
-/// The place and the state of an actor.
+/// The location and state of an actor.
 #[derive(Serialize)]
 pub(super) struct ActorReport {
     actor_type: String,

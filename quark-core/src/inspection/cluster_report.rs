@@ -23,7 +23,7 @@ pub(super) struct ClusterReport {
     pub(super) moves: Vec<Move>,
 }
 
-/// Something that an operator should look at.
+/// A problem that needs an operator's attention.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Problem {
     pub(super) silo: Option<String>,
@@ -178,7 +178,7 @@ impl Interval {
     pub(super) fn rate(&self) -> Rate {
         Rate {
             rate: self.rate,
-            // The sum of nothing is -0.0.
+            // An empty sum is -0.0.
             failed: self.failures.values().sum::<f64>() + 0.0,
             mean_ms: self.mean_ms(),
             p99_ms: 1000.0 * self.quantile(0.99),

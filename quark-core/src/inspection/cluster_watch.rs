@@ -1,4 +1,4 @@
-//! Asks all silos of a cluster, and compares their reports with the last ones.
+//! Polls all silos of a cluster, and compares their reports with the previous ones.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -20,22 +20,22 @@ use crate::silo_info::SiloInfo;
 use crate::types::error::{Error, Result, not_running};
 use crate::types::names::SiloId;
 
-/// The time for a silo to answer.
+/// The timeout of a status request.
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);
-/// Looks within this time get the same report, however many people look.
+/// The time for which a report is cached.
 const FRESH: Duration = Duration::from_millis(900);
 /// The time in seconds for which a silo that disappeared is a problem.
 const REMEMBERED: f64 = 600.0;
-/// The silos that are asked at the same time.
+/// The maximum number of concurrent status requests.
 const ASKED_AT_ONCE: usize = 64;
-/// Silos are compared over at least this time, because each of many has few requests.
+/// The minimum window for comparing silos, because in a large cluster each gets few requests.
 const TO_COMPARE: Duration = Duration::from_secs(30);
-/// The time within which several silos report the same event.
+/// Equal events from several silos within this many seconds are merged.
 const SAME_EVENT: f64 = 10.0;
 /// The most rows about methods, actors and events.
 const MAX_ROWS: usize = 50;
 
-/// Watches a cluster for people, as `quark top` and the page do: the state of its silos, its busiest actors, and problems.
+/// Monitors a cluster for `quark top` and the status page: the state of its silos, its busiest actors, and problems.
 ///
 /// Does not keep the silo or client alive.
 pub struct ClusterWatch {
@@ -43,12 +43,12 @@ pub struct ClusterWatch {
     last: Mutex<Last>,
 }
 
-/// The results of the last look.
+/// The results of the last poll.
 #[derive(Default)]
 struct Last {
     at: Option<Instant>,
     report: Arc<str>,
-    /// The last answer of each silo, with its time. A silo that misses a look keeps it.
+    /// The last report of each silo, with its time. Kept if the silo misses a poll.
     silos: HashMap<SiloId, (Instant, SiloReport)>,
     /// Two earlier answers of each silo, at least [`TO_COMPARE`] apart, the older one first.
     earlier: HashMap<SiloId, [Option<(Instant, SiloReport)>; 2]>,
@@ -57,7 +57,7 @@ struct Last {
 }
 
 impl ClusterWatch {
-    /// Watches the cluster of a silo or client. Asks nobody before the first look.
+    /// Watches the cluster of a silo or client. Sends no requests before the first poll.
     #[must_use]
     pub fn new(caller: &Caller) -> Self {
         Self { router: Arc::downgrade(&caller.0), last: Mutex::default() }
@@ -69,8 +69,8 @@ impl ClusterWatch {
         self.router.upgrade().map(Caller).ok_or_else(not_running)
     }
 
-    /// Asks all silos. Returns their answers as JSON, with the rates since the last look. Looks within
-    /// a second get the same result.
+    /// Polls all silos. Returns their reports as JSON, with the rates since the last poll. The result is cached for about a
+    /// second.
     ///
     /// # Errors
     /// `NOT_RUNNING` once the silo or client is gone.
@@ -142,7 +142,7 @@ impl ClusterWatch {
         Ok(last.report.clone())
     }
 
-    /// Returns the place and the state of an actor as JSON.
+    /// Returns the location and state of an actor as JSON.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` naming the type or the id.
@@ -152,7 +152,7 @@ impl ClusterWatch {
     }
 }
 
-/// Asks a silo. Returns `None` if its version has no answer.
+/// Requests a silo's report. Returns `None` if its version does not support that.
 async fn ask(caller: Caller, silo: Arc<SiloInfo>) -> Option<Result<SiloReport>> {
     silo.version.as_ref()?;
     let question = caller.call((TYPE, silo.silo_id.as_str()), STATUS, "").timeout(PATIENCE);
@@ -162,7 +162,7 @@ async fn ask(caller: Caller, silo: Arc<SiloInfo>) -> Option<Result<SiloReport>> 
     }))
 }
 
-/// Returns the silos that disappeared lately. One of those who report it may have missed that the silo left.
+/// Returns the silos that disappeared recently. A peer that reports one may just have missed its graceful leave.
 fn lost_silos(events: &[EventRow], time: f64) -> BTreeSet<String> {
     let is_lost = |event: &&EventRow| event.kind == "lost" && time - event.time < REMEMBERED;
     let has_left = |event: &&EventRow| {
@@ -196,7 +196,7 @@ fn merge_events(events: &mut Vec<EventRow>) {
 }
 
 impl Last {
-    /// Returns the answer of a silo with which to compare this one; `None` to compare with its start.
+    /// Returns the earlier report to use as a silo's baseline; `None` to compare with its start.
     fn earlier(&mut self, id: &SiloId, answer: &SiloReport, now: Instant) -> Option<SiloReport> {
         let [older, newer] = self.earlier.entry(id.clone()).or_default();
         if newer.as_ref().is_some_and(|(_, newer)| newer.started != answer.started) {
@@ -208,7 +208,7 @@ impl Last {
         older.as_ref().map(|(_, report)| report.clone())
     }
 
-    /// Adds the parts of the ring that have moved since the last look.
+    /// Adds the parts of the ring that have moved since the last poll.
     fn note_moves(&mut self, view: &Arc<View>, time: f64) {
         if self.at.is_none() || self.view.version() == view.version() {
             return;

@@ -1,4 +1,4 @@
-//! The HTTP server for probes, metrics and the page. It only reads, and is off unless a program sets its address.
+//! The HTTP server for probes, metrics and the status page. Read-only, and off unless a program sets its address.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -26,15 +26,15 @@ use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, ErrorKind, Result};
 use crate::types::health::Health;
 
-/// The most connections at a time. A new one ends the oldest, so that clients that never read cannot block probes.
+/// Connection limit. A new connection evicts the oldest, so that stalled clients cannot block probes.
 const MAX_CONNECTIONS: usize = 64;
-/// The time for a client to send the next request, after which its connection is closed.
+/// Timeout for reading the next request's headers, after which the connection is closed.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// The pause after a failure to accept a connection.
 const PAUSE: Duration = Duration::from_millis(100);
 
 const PAGE: &str = include_str!("page.html");
-/// The page loads nothing from other places.
+/// Content Security Policy: the page loads nothing from other origins.
 const POLICY: &str = "default-src 'none'; connect-src 'self'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; \
     form-action 'none'; frame-ancestors 'none'";
 const PATHS: &str = "Quark serves /livez, /readyz, /metrics, /status and /\n";
@@ -101,7 +101,7 @@ async fn serve(socket: TcpStream, from: SocketAddr, router: Weak<Router>, watch:
     });
     let mut server = http1::Builder::new();
     server.timer(TokioTimer::new()).header_read_timeout(PATIENCE).max_buf_size(16 * 1024);
-    // An error is the client's.
+    // Connection errors are caused by the client, and ignored.
     let _ = server.serve_connection(TokioIo::new(socket), answer).await;
 }
 
@@ -154,8 +154,8 @@ async fn report(watch: &ClusterWatch, query: Option<&str>) -> Answer {
     }
 }
 
-/// Returns the reason why others should send nothing to the silo, if there is one. Waiting for `min_silos` is none: Kubernetes
-/// may start the next silo only when this one is ready.
+/// Returns the reason why the readiness probe fails, if any. A silo waiting for `min_silos` counts as ready, because
+/// Kubernetes may start the next silo only when this one is.
 fn not_ready(router: &Router) -> Option<String> {
     let view = router.view();
     let own = view.silo(router.engine().local().as_str());
@@ -167,8 +167,8 @@ fn not_ready(router: &Router) -> Option<String> {
     }
 }
 
-/// Refuses to show actors to strangers: other machines, if the cluster uses TLS, and web pages that are open in a
-/// browser on this machine.
+/// Returns the reason for denying access to the status, if any. Denies remote clients if the cluster uses TLS, and foreign
+/// web pages in a local browser.
 fn refusal(router: &Router, from: IpAddr, request: &Request<Incoming>) -> Option<&'static str> {
     let is_local = from.to_canonical().is_loopback();
     if !is_local {
@@ -177,7 +177,7 @@ fn refusal(router: &Router, from: IpAddr, request: &Request<Incoming>) -> Option
             .then_some("the cluster uses TLS: only callers on this machine may look; see `quark web`\n");
     }
     let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-    // A name that its owner points at this machine would let a page of that name read the answer.
+    // Prevents DNS rebinding: a page whose host name resolves to this machine could otherwise read the response.
     let name =
         host.rsplit_once(':').map_or(host, |(name, port)| if port.ends_with(']') { host } else { name });
     let is_own = name == "localhost" || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();

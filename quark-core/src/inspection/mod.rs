@@ -1,7 +1,7 @@
-//! Views of a running cluster for people: the state of each silo, its busiest actors, and problems.
+//! Inspection of a running cluster: the state of each silo, its busiest actors, and problems.
 //!
-//! `silo_report` is what a silo tells about itself when another one asks. `cluster_watch` asks all silos, compares their
-//! answers with the last ones, and finds problems. `http` serves the result, probes and metrics.
+//! `silo_report` is a silo's reply to a status request. `cluster_watch` polls all silos, compares their reports with the
+//! previous ones, and finds problems. `http` serves the result, probes and metrics.
 
 mod actor_report;
 mod cluster_report;

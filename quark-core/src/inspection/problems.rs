@@ -1,16 +1,16 @@
-//! Finds what an operator should look at. Pure.
+//! Detects problems that need an operator's attention. Pure.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::cluster_report::{ActorRow, Interval, Problem, SiloRow};
 
-/// Waiting requests from which an actor or a silo is overloaded.
+/// The queue length at which an actor or a silo counts as overloaded.
 const MANY_WAITING: usize = 20;
-/// The share of its time from which an actor is overloaded.
+/// The utilization at which an actor counts as overloaded.
 const MOSTLY_BUSY: f64 = 0.9;
-/// The share of failed requests from which a method has a problem.
+/// The error rate at which a method is reported.
 const MANY_FAILED: f64 = 0.05;
-/// Requests in an interval from which durations and failures say something.
+/// The minimum number of requests per interval for meaningful latencies and error rates.
 const ENOUGH: u64 = 10;
 /// The same for one silo and half a minute.
 const ENOUGH_TO_COMPARE: u64 = 5;
@@ -86,7 +86,7 @@ fn slow_silos(method: &str, silos: &BTreeMap<String, Interval>) -> Vec<Problem> 
         silos.iter().filter(|(_, interval)| interval.answered() >= ENOUGH_TO_COMPARE).collect();
     let mut means: Vec<_> = known.iter().map(|(_, interval)| interval.work_ms()).collect();
     means.sort_by(f64::total_cmp);
-    // The lower one of two, because one of them may be the slow one.
+    // The lower median, because of two silos one may be the slow one.
     let Some(usual) = means.get(means.len().saturating_sub(1) / 2).copied().filter(|_| means.len() > 1)
     else {
         return Vec::new();

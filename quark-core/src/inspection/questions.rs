@@ -1,4 +1,4 @@
-//! Answers the questions of those who look at a silo. They only read.
+//! Handles read-only inspection requests to a silo.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::SystemTime;
@@ -10,11 +10,11 @@ use crate::requests::request::Request;
 use crate::routing::router::Router;
 use crate::types::error::{Error, ErrorKind, Result, not_running};
 
-/// The actor type of the questions. Their actor id is that of the silo.
+/// The actor type of inspection requests. Their actor id is the silo id.
 pub(crate) const TYPE: &str = "quark.silo";
 /// Asks for a [`SiloReport`].
 pub(super) const STATUS: &str = "quark.status";
-/// Asks for an actor, whose type and id are a JSON list.
+/// Requests the description of an actor. The payload is its type and id as a JSON list.
 pub(super) const ACTOR: &str = "quark.actor";
 
 /// The handler of [`TYPE`].
@@ -34,7 +34,7 @@ impl Inspector {
     }
 
     fn answer(&self, request: &Request) -> Result<String> {
-        // A question that another silo passes on does not tell who asks.
+        // The original caller of a forwarded request cannot be verified.
         if request.is_anonymous() || request.forwarder().is_some() {
             let message = "only callers with a certificate may look into a silo, and ask it directly";
             return Err(Error::new(ErrorKind::Unauthenticated, message));

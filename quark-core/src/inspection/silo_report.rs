@@ -1,4 +1,4 @@
-//! The report of a silo about itself. Numbers count from its start, so that any number of observers can compare them.
+//! A silo's status report. Counters are cumulative, so that any number of observers can compute rates.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -29,7 +29,7 @@ pub(super) struct SiloReport {
     pub(super) health: String,
     pub(super) problem: String,
     pub(super) since: Option<f64>,
-    /// The number of silos in its view, and a number that is equal for equal views.
+    /// The number of silos in its view, and the view's fingerprint.
     pub(super) silos: usize,
     pub(super) view: u32,
     /// Calls of the silo that wait for a reply.

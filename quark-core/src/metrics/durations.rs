@@ -16,7 +16,7 @@ const MAX_NAMED: usize = 100;
 const MAX_NAME: usize = 256;
 /// More than [`MAX_NAMED`], so that searches are short.
 const SLOTS: usize = 128;
-/// The name of all others.
+/// The name under which all remaining operations are counted.
 const OTHER: &str = "_OTHER";
 
 /// Counts the durations of operations. An operation gets histograms of its own when it succeeds for the first time.
@@ -57,7 +57,7 @@ impl Outcomes {
 /// Two names of an operation: the type and the method, for example.
 pub(crate) type Names = (Text, Text);
 
-/// The place of a running operation. Small, because each request has one.
+/// The histogram slot of a running operation. Small, because each request has one.
 #[derive(Clone, Copy)]
 pub(crate) enum Place {
     /// The slot of an operation with histograms of its own.

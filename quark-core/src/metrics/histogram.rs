@@ -22,7 +22,7 @@ const NANOS: [u64; BOUNDS.len()] = {
 
 /// Counts durations in buckets. Any number of threads may record at the same time.
 ///
-/// Has cache lines of its own, because threads that only read its neighbours would otherwise wait for those that record.
+/// Aligned to cache lines to avoid false sharing.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub struct Histogram {
@@ -35,7 +35,7 @@ impl Histogram {
     /// Adds a duration.
     pub fn record(&self, duration: Duration) {
         let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
-        // Most durations are in the first buckets, which a search by halves would reach last.
+        // Most durations are in the first buckets, which a binary search would reach last.
         let bucket = NANOS.iter().position(|bound| nanos <= *bound).unwrap_or(NANOS.len());
         self.buckets[bucket].fetch_add(1, Ordering::Relaxed);
         self.sum.fetch_add(nanos, Ordering::Relaxed);

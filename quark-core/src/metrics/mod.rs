@@ -40,7 +40,7 @@ pub enum InstrumentKind {
     Counter,
     /// A number that can be added up over several silos.
     UpDownCounter,
-    /// A number that cannot.
+    /// A number that cannot be added up over silos.
     Gauge,
     /// Durations in buckets.
     Histogram,

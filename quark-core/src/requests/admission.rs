@@ -59,7 +59,7 @@ impl HandlerActivity {
     }
 }
 
-/// The place of a request at its handler, until it is answered or dropped.
+/// A request's share of its handler's capacity, held until it is answered or dropped.
 pub(crate) struct Admission {
     activity: Arc<HandlerActivity>,
     share: LoadShare,
@@ -76,7 +76,7 @@ pub(crate) struct Admission {
 struct Details {
     /// The actor type and the method, if they are new.
     names: Option<Names>,
-    /// The actor, while somebody looks at the busiest ones.
+    /// The actor, while the busiest actors are being tracked.
     actor: Option<ActorName>,
     started: Option<Instant>,
     span: Option<Box<dyn Span>>,
@@ -120,7 +120,7 @@ impl Admission {
         }
     }
 
-    /// The handler gets the request.
+    /// Records that the handler has started on the request.
     pub(crate) fn start(&mut self, now: Instant) {
         if self.has_started {
             return;
@@ -132,7 +132,7 @@ impl Admission {
         }
     }
 
-    /// The request is answered.
+    /// Records that the request was answered.
     pub(crate) fn end(mut self, error: Option<&Error>) {
         if let Some(span) = self.details.as_mut().and_then(|details| details.span.take()) {
             span.end(error);
@@ -148,7 +148,7 @@ impl Admission {
         self.record(error.map(Error::kind));
     }
 
-    /// The request goes to another silo.
+    /// Undoes the admission of a request that goes to another silo.
     pub(crate) fn undo(mut self) {
         self.method = None;
     }

@@ -1,8 +1,8 @@
-//! Answers in parts: a handler sends parts before its reply, and the caller reads them as they come.
+//! Streamed replies (answers in parts): a handler sends parts before its reply, and the caller reads them as they arrive.
 //!
-//! The call itself is answered with the first part. The caller asks for the others, with ordinary requests to the silo that
-//! has them, so that everything which holds for calls holds for parts, too: order, limits, TLS and simulated faults. A reader that
-//! does not ask makes the sender wait ([`OutgoingParts`]).
+//! The call itself is answered with the first part. The caller polls the sending silo for the rest with ordinary requests,
+//! so order, limits, TLS and simulated faults apply to parts too. A slow reader applies backpressure to the sender
+//! ([`OutgoingParts`]).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -22,24 +22,24 @@ use crate::types::error::{Error, ErrorKind, Result};
 use crate::types::names::SiloId;
 use crate::types::parts_messages::{Ask, Opened, Parts, decode, encode};
 
-/// The actor type to which callers send their questions. The actor id is not used.
+/// The actor type of the requests below. The actor id is not used.
 pub(crate) const TYPE: &str = "quark.parts";
-/// Asks for the next parts. The answer comes when there is one.
+/// Long poll for the next parts.
 pub(crate) const NEXT: &str = "quark.next";
-/// Tells that the caller still reads.
+/// Keep-alive from the caller.
 pub(crate) const ALIVE: &str = "quark.alive";
-/// Tells that the caller reads no more.
+/// Closes the stream from the caller's side.
 pub(crate) const CLOSE: &str = "quark.close";
-/// The interval at which a caller is heard from.
+/// The keep-alive interval.
 pub(crate) const ALIVE_INTERVAL: Duration = Duration::from_secs(15);
-/// A caller that was not heard from for this time is gone.
+/// A caller that is silent for this long counts as gone.
 const GONE: Duration = Duration::from_secs(60);
 
 /// The answers in parts of one silo.
 pub(crate) struct PartsTable {
     silo: SiloId,
     open: Mutex<BTreeMap<u64, Arc<AnswerInParts>>>,
-    /// The number of open ones.
+    /// The number of open streams.
     count: watch::Sender<usize>,
 }
 
@@ -83,7 +83,7 @@ impl PartsTable {
             changed: watch::Sender::default(),
         });
         let waiting = Arc::downgrade(&answer);
-        // The first part answers the call, after which the route forgets this.
+        // The first part answers the call, after which the route drops this callback.
         let abandoned = move || {
             if let Some(answer) = waiting.upgrade() {
                 answer.close();
@@ -93,7 +93,7 @@ impl PartsTable {
         answer
     }
 
-    /// Gives up the answers whose callers are gone.
+    /// Closes the streams whose callers are gone.
     fn sweep(&self) {
         let gone: Vec<_> = self.open().values().filter(|answer| answer.lock().is_silent()).cloned().collect();
         gone.iter().for_each(|answer| answer.close());
@@ -159,18 +159,18 @@ impl Handler for PartsHandler {
 }
 
 impl Drop for PartsHandler {
-    /// The silo is gone. Its handlers learn that nobody reads.
+    /// Cancels the streams when the silo is gone.
     fn drop(&mut self) {
         let open = std::mem::take(&mut *self.0.open());
         open.into_values().for_each(|answer| answer.close());
     }
 }
 
-/// An answer that may have parts. It takes the place of the way back of its request.
+/// A reply that may be streamed. Replaces the reply route of its request.
 pub(crate) struct AnswerInParts {
     id: u64,
     table: Arc<PartsTable>,
-    /// The way back for the first part, or for an answer without parts.
+    /// The original reply route, for the first part or a plain reply.
     route: ReplyRoute,
     /// The time until which the caller waits for the first part.
     deadline: Instant,
@@ -184,11 +184,11 @@ struct AnswerState {
     parts: OutgoingParts,
     /// The response to the request; `None` once it was sent.
     first: Option<PooledEnvelope>,
-    /// The caller reads no more, or gets no more because the silo stops.
+    /// The stream was closed by the caller or by the silo's stop.
     is_closed: bool,
-    /// The question that waits for parts.
+    /// The pending poll.
     question: Option<(Request, u64)>,
-    /// The time of the caller's last question.
+    /// The time of the caller's last request.
     heard: Option<Instant>,
     on_closed: Vec<Box<dyn FnOnce() + Send>>,
 }
@@ -281,13 +281,13 @@ impl AnswerInParts {
         let before = state.question.replace((request, from));
         self.answer_question(state);
         self.changed.send_replace(());
-        // The caller repeats a question whose answer it did not get. The two may arrive in any order, so each is answered.
+        // The caller retries an unanswered poll. The two may arrive in any order, so each is answered.
         if let Some((mut before, _)) = before {
             let _ = before.reply(encode(&Parts::default()));
         }
     }
 
-    /// Answers the question that waits, if there is something.
+    /// Answers the pending poll, if there is anything to send.
     fn answer_question(&self, mut state: MutexGuard<'_, AnswerState>) {
         let Some((mut request, from)) = state.question.take() else { return };
         match self.next(&mut state, from) {
@@ -309,7 +309,7 @@ impl AnswerInParts {
         self.changed.send_replace(());
     }
 
-    /// The caller reads no more.
+    /// Closes the stream because the caller has stopped reading.
     fn close(&self) {
         self.table.remove(self.id);
         let mut state = self.lock();
@@ -322,7 +322,7 @@ impl AnswerInParts {
     }
 }
 
-/// The most bytes of an answer besides its part.
+/// The maximum overhead of a response with a part, in bytes.
 const OVERHEAD: usize = 512;
 
 fn closed() -> Error {

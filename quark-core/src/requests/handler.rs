@@ -31,7 +31,7 @@ pub trait Handler: Send + Sync + 'static {
     /// Called with the silo's runtime when the silo starts.
     fn start(&self, _runtime: &Handle) {}
 
-    /// Called when the silo begins to leave and others can still reach it. Hands over to them, by `deadline`.
+    /// Called when the silo begins to leave and is still reachable. Hands over to its peers by `deadline`.
     fn hand_over(&self, _deadline: Instant) -> BoxFuture<'static, ()> {
         Box::pin(std::future::ready(()))
     }
@@ -39,7 +39,7 @@ pub trait Handler: Send + Sync + 'static {
     /// Adds what the handler measures of its actors to a snapshot of the silo's metrics.
     fn collect_metrics(&self, _metrics: &mut MetricSet) {}
 
-    /// Describes an actor and its requests for people, as a JSON object; `None` if it is not there.
+    /// Describes an actor and its requests for inspection, as a JSON object; `None` if it is not live.
     fn describe_actor(&self, _actor_id: &str) -> Option<String> {
         None
     }

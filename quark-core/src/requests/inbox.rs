@@ -150,7 +150,7 @@ impl Inbox {
             let message = format!("no handler for actor type {actor_type:?}");
             return Err((request, Error::new(ErrorKind::NoHandler, message)));
         };
-        // Questions about parts take little, and wait long.
+        // Polls for parts are cheap and long-lived, so they are exempt from the limits.
         let capacity = match actor_type {
             answers_in_parts::TYPE => HandlerCapacity { requests: usize::MAX, bytes: usize::MAX },
             _ => self.capacity,

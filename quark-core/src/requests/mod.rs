@@ -1,4 +1,4 @@
-//! Received requests: their order, their limits, and the way to their handlers.
+//! Received requests: their order, their limits, and their dispatch to handlers.
 
 pub(crate) mod admission;
 pub(crate) mod answers_in_parts;

@@ -1,7 +1,7 @@
-//! The parts of one answer that its caller has not confirmed yet. Pure.
+//! The send buffer of a streamed reply: the parts that the caller has not acknowledged yet. Pure.
 //!
-//! The caller asks for parts by the number of the next one, which confirms all before it. So a lost answer is asked for again,
-//! and each part arrives once and in order.
+//! The caller polls with the sequence number of the next part, which acknowledges all earlier ones. So a lost response can
+//! be requested again, and each part arrives once and in order.
 
 use std::collections::VecDeque;
 
@@ -9,30 +9,30 @@ use bytes::Bytes;
 
 use crate::types::error::Result;
 
-/// The sender waits while more than this many bytes or parts are unconfirmed.
+/// Flow-control window: the sender waits while this many bytes or parts are unacknowledged.
 const WINDOW_BYTES: usize = 256 << 10;
 const WINDOW_PARTS: usize = 1024;
-/// The most bytes that a part needs in a message besides its own.
+/// The maximum encoding overhead of a part, in bytes.
 const PART_HEAD: usize = 8;
 
 #[derive(Default)]
 pub(crate) struct OutgoingParts {
     parts: VecDeque<Bytes>,
-    /// The number of the first of them.
+    /// The sequence number of the first buffered part.
     first: u64,
     bytes: usize,
-    /// The end of the answer, after the last part.
+    /// The final reply or error, delivered after the last part.
     end: Option<Result<Bytes>>,
 }
 
-/// The answer to a question for parts.
+/// The result of a poll for parts.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Next {
     Parts(Vec<Bytes>),
     End(Result<Bytes>),
     /// Nothing yet.
     Later,
-    /// Parts that were confirmed before, or that do not exist.
+    /// The requested part was already acknowledged, or does not exist.
     Unknown,
 }
 
@@ -52,7 +52,7 @@ impl OutgoingParts {
         self.first + self.parts.len() as u64
     }
 
-    /// Ends the answer. Only the first end counts.
+    /// Sets the final reply or error. Only the first call has an effect.
     pub(crate) fn end(&mut self, end: Result<Bytes>) {
         self.end.get_or_insert(end);
     }
@@ -61,7 +61,7 @@ impl OutgoingParts {
         self.end.is_some()
     }
 
-    /// Forgets the parts before number `from`, and returns those that follow, in at most `limit` bytes.
+    /// Drops the parts before `from` and returns the next ones, up to `limit` bytes. The first may exceed the limit.
     pub(crate) fn next(&mut self, from: u64, limit: usize) -> Next {
         if from < self.first || from > self.count() {
             return Next::Unknown;
@@ -109,7 +109,7 @@ mod tests {
     }
 
     proptest! {
-        /// A reader whose questions and answers get lost, and come twice, receives each part once, in order, and then the end.
+        /// Despite lost responses and repeated polls, the reader gets each part once, in order, and then the end.
         #[test]
         fn each_part_arrives_once_and_in_order(
             steps in proptest::collection::vec((0_u8..4, any::<bool>()), 1..300),

@@ -1,4 +1,4 @@
-//! The way back of a response: [`ReplySink`] takes it, and [`Responder`] is the right to send it, once.
+//! The return path of a response: [`ReplySink`] takes it, and [`Responder`] is the right to send it, once.
 //!
 //! This file knows neither the transport nor the inbox.
 
@@ -43,7 +43,7 @@ pub(crate) trait ReplySink: Send + Sync {
     }
 }
 
-/// The way back for one response.
+/// The return path of one response.
 #[derive(Clone)]
 pub(crate) struct ReplyRoute {
     pub(super) sink: Arc<dyn ReplySink>,

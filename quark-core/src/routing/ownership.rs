@@ -1,5 +1,5 @@
 //! Tracks the ranges that a silo gains and loses, and reports them to its host. Answers the program's
-//! questions about ownership.
+//! ownership queries.
 //!
 //! A watch keeps the ranges last reported and those lost since, instead of a queue. A slow host therefore gets several
 //! changes merged into one, in which a range that was lost and regained is reported as lost.

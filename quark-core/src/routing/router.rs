@@ -33,7 +33,7 @@ pub(crate) struct Router {
     pub(super) engine: Arc<Engine>,
     pub(super) membership: Arc<Membership>,
     pub(super) routes: ArcSwap<Routes>,
-    /// The version of the view that requests currently follow.
+    /// The version of the view currently used for routing.
     pub(super) followed: watch::Sender<u64>,
     pub(super) placements: Placements,
     pub(super) inbox: Inbox,

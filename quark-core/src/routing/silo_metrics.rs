@@ -1,4 +1,4 @@
-//! The metrics of a silo or client. Most are read from its tables when somebody asks.
+//! The metrics of a silo or client. Most are read from its tables on demand.
 
 use std::sync::atomic::Ordering;
 

@@ -9,11 +9,11 @@ use crate::membership::{Membership, MembershipEvent, View};
 use crate::silo_info::SiloStatus;
 use crate::types::error::Result;
 
-/// Maximum time that [`Router::change`] waits until requests follow the change.
+/// Maximum time that [`Router::change`] waits until routing reflects the change.
 const VIEW_UPDATE_LIMIT: Duration = Duration::from_secs(1);
 
 impl Router {
-    /// Applies a new view. Requests follow it from now on, including those not sent yet.
+    /// Applies a new view. Requests are routed by it from now on, including those not sent yet.
     pub(crate) fn set_view(&self, view: Arc<View>) {
         self.engine.set_incarnation(self.membership.incarnation());
         let before = self.routes.swap(Arc::new(Routes::new(view.clone(), self.engine.local())));
@@ -57,14 +57,14 @@ impl Router {
         }
     }
 
-    /// Changes the description that this silo publishes. When this returns, requests follow the change.
+    /// Changes the description that this silo publishes. When this returns, routing reflects the change.
     pub(crate) async fn change<'a, F: Future<Output = Result<()>>>(
         &'a self,
         change: impl FnOnce(&'a Membership) -> F,
     ) -> Result<()> {
         self.engine.check_running()?;
         let changed = change(&self.membership).await;
-        // Requests follow the new view promptly, unless the silo stops in the meantime.
+        // The router applies the new view promptly, unless the silo stops in the meantime.
         let version = self.membership.view().version();
         let mut followed = self.followed.subscribe();
         let caught_up = followed.wait_for(|followed| *followed >= version);

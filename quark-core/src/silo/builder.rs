@@ -41,7 +41,7 @@ pub struct SiloBuilder {
 /// Reads the id of the store.
 pub(super) type StorageId = Box<dyn FnOnce() -> BoxFuture<'static, Result<String>> + Send + Sync>;
 
-/// Work for the time between joining and the first request.
+/// A hook that runs after joining, before the first request.
 pub(super) type BeforeRequests = Box<dyn FnOnce(&Caller) + Send + Sync>;
 
 impl SiloBuilder {

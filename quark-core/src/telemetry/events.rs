@@ -1,4 +1,4 @@
-//! The last events of a silo or client, for people who look at it.
+//! The recent events of a silo or client, for inspection tools.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -20,14 +20,14 @@ pub(crate) struct Event {
     pub(crate) time: SystemTime,
     /// `membership`, `health`, `error`, or `lost` for a silo that disappeared.
     pub(crate) kind: &'static str,
-    /// Equal for events that are counted as one. The id of a silo that disappeared.
+    /// The deduplication key; for `lost`, the id of the silo.
     pub(crate) subject: String,
     pub(crate) text: String,
     pub(crate) count: u64,
 }
 
 impl Event {
-    /// Returns true if an equal event is counted as this one.
+    /// Returns true if a repeat of this event is still merged into it.
     fn is_recent(&self, now: SystemTime) -> bool {
         now.duration_since(self.time).unwrap_or_default() < MERGED
     }
@@ -41,7 +41,7 @@ impl EventLog {
         self.merge(kind, text.clone(), text);
     }
 
-    /// Adds the end of a silo that did not announce it.
+    /// Records that a silo disappeared without announcing it.
     pub(crate) fn lost(&self, silo: &str) {
         self.merge("lost", silo.to_owned(), format!("silo {silo} disappeared without a stop"));
     }
@@ -92,7 +92,7 @@ impl EventLog {
     }
 }
 
-/// Returns the text without what exceeds the limit. Names may come from callers.
+/// Truncates a text to the limit. Names may come from callers.
 fn shortened(text: &str) -> String {
     text.chars().take(MAX_TEXT).collect()
 }

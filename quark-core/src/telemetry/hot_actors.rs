@@ -1,4 +1,4 @@
-//! The busiest actors of a silo. They are counted only while somebody looks.
+//! The busiest actors of a silo. They are tracked only while an observer polls for them.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,9 +12,9 @@ use crate::types::envelope::Text;
 /// The type and id of an actor.
 pub(crate) type ActorName = (Text, Text);
 
-/// The length of a window. Answers cover the last whole one and the running one.
+/// The length of a window. Reports cover the last complete one and the current one.
 const WINDOW: Duration = Duration::from_secs(5);
-/// The time after the last look at which counting ends.
+/// Tracking stops this long after the last poll.
 const UNWATCHED: Duration = Duration::from_secs(15);
 /// The most actors that are counted in one window.
 const MAX_ACTORS: usize = 10_000;
@@ -26,7 +26,7 @@ pub(crate) struct HotActors {
 }
 
 struct Windows {
-    /// The last look.
+    /// The time of the last poll.
     looked: Instant,
     began: Instant,
     running: HashMap<ActorName, ActorUse>,
@@ -34,7 +34,7 @@ struct Windows {
     before: (Arc<HashMap<ActorName, ActorUse>>, Duration),
 }
 
-/// The use of one actor.
+/// The load of one actor.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct ActorUse {
     pub(crate) requests: u64,
@@ -78,8 +78,8 @@ impl HotActors {
         counted.busy += busy.min(now.saturating_duration_since(current.began) + current.before.1);
     }
 
-    /// Returns up to `most` actors with the most requests, and as many with the longest work, each with its use per
-    /// second. Begins to count if nobody has looked before.
+    /// Returns up to `most` actors by request count and as many by busy time, each with its load per second. Starts tracking
+    /// if it is off.
     pub(crate) fn look(&self, most: usize, now: Instant) -> Vec<(ActorName, f64, f64)> {
         let mut windows = self.windows.lock().expect("no panic while locked");
         self.is_counting.store(true, Ordering::Relaxed);
@@ -105,7 +105,7 @@ impl HotActors {
         });
         let mut longest = sorted.split_off(sorted.len().min(most));
         longest.sort_by_key(|(_, used)| std::cmp::Reverse(used.busy));
-        // Those with the longest work among the others.
+        // Adds the remaining actors with the most busy time.
         sorted.extend(longest.into_iter().take(most).filter(|(_, used)| !used.busy.is_zero()));
         let per_second = |(actor, used): (ActorName, ActorUse)| {
             (actor, used.requests as f64 / covered, used.busy.as_secs_f64() / covered)
@@ -135,7 +135,7 @@ mod tests {
         hot.record(cart("eve"), Duration::ZERO, at(1));
         let expected = [(cart("ann"), 5.0, 0.005), (cart("bob"), 0.5, 0.5)];
         assert_eq!(hot.look(1, at(2)), expected);
-        // A look covers the window before, so that it is never empty at the beginning of one.
+        // A report includes the previous window, so that it is not empty at the start of a new one.
         assert_eq!(hot.look(1, at(5))[0], (cart("ann"), 2.0, 0.002));
         assert!(hot.look(1, at(12)).is_empty());
         hot.record(cart("ann"), Duration::ZERO, at(40));

@@ -72,7 +72,7 @@ impl Completion {
         }
     }
 
-    /// The call ends with an error that its caller gets in another way.
+    /// Records an error that is delivered to the caller by another path.
     pub(crate) fn refuse(self, error: &Error) {
         if let Some(span) = self.span {
             span.end(Some(error));

@@ -27,11 +27,11 @@ pub(crate) struct Hello {
     pub(crate) cluster: String,
     pub(crate) silo_id: SiloId,
     pub(crate) incarnation: u64,
-    /// The peer sends returned requests again.
+    /// True if the peer resends requests that are returned to it unhandled.
     pub(crate) takes_returns: bool,
 }
 
-/// A silo's endpoint and the networks that it speaks there.
+/// A silo's endpoint and the transport protocols that it supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Address {
     pub(crate) endpoint: Endpoint,
@@ -40,10 +40,10 @@ pub(crate) struct Address {
 
 /// A message received on a stream.
 pub(crate) enum Inbound {
-    /// The peer's hello, or `None` for a plain peer. The first item of a stream that we dialled, possibly long after
-    /// dialling. Accepted streams have none, because [`Accept::accept`] gets the hello.
+    /// The peer's hello, or `None` for a plain gRPC peer. The first item of a dialled stream, possibly long after dialling.
+    /// Accepted streams have none, because [`Accept::accept`] gets the hello.
     Hello(Option<Hello>),
-    /// A message. Boxed, because envelopes are large and change hands often.
+    /// A message. Boxed, because envelopes are large and often moved.
     Envelope(PooledEnvelope),
 }
 
@@ -52,7 +52,7 @@ pub(crate) type Incoming = Pin<Box<dyn Stream<Item = Result<Inbound>> + Send>>;
 
 /// Accepts streams opened by peers. Implemented by the engine.
 pub(crate) trait Accept: Send + Sync {
-    /// Accepts or refuses a peer. `hello` is `None` for a plain peer; `proof` is the identity verified by the
+    /// Accepts or refuses a peer. `hello` is `None` for a plain gRPC peer; `proof` is the identity verified by the
     /// network.
     fn accept(&self, hello: Option<Hello>, proof: &Proof) -> Result<Box<dyn AcceptedStream>>;
     /// The hello of this end.
@@ -61,15 +61,15 @@ pub(crate) trait Accept: Send + Sync {
     fn serving(&self) -> watch::Receiver<bool>;
 }
 
-/// An accepted stream that does not run yet.
+/// An accepted stream that has not been started yet.
 pub(crate) trait AcceptedStream: Send {
     /// Reads `incoming` in a separate task and returns the outgoing half.
     fn run(self: Box<Self>, incoming: Incoming) -> Outgoing;
 }
 
-/// A network.
+/// A network backend that dials and accepts streams of envelopes.
 pub(crate) trait Carrier: Prober {
-    /// Opens a stream to `to`. With TLS, it fails unless the process there is the peer of `outgoing`.
+    /// Opens a stream to `to`. With TLS, fails unless the certificate identifies the peer that `outgoing` is for.
     /// Resolves once data can be sent, which may be before the peer's hello arrives.
     fn dial(&self, to: Address, hello: Hello, outgoing: Outgoing) -> BoxFuture<'static, Result<Incoming>>;
 

@@ -24,10 +24,10 @@ pub(crate) fn decode<M: Message + Default>(payload: Bytes) -> Result<M> {
 /// The first reply.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Opened {
-    /// The number of the answer; 0 if it has ended already.
+    /// The stream id; 0 if the stream has already ended.
     #[prost(fixed64, tag = "1")]
     pub id: u64,
-    /// The silo that has it.
+    /// The sending silo.
     #[prost(string, tag = "2")]
     pub silo: String,
     #[prost(message, optional, tag = "3")]
@@ -59,7 +59,7 @@ pub(crate) struct End {
     /// The reply, or the data of the error.
     #[prost(bytes = "bytes", tag = "1")]
     pub payload: Bytes,
-    /// The number of the error; 0 after a success.
+    /// The error code; 0 on success.
     #[prost(int32, tag = "2")]
     pub error: i32,
     #[prost(string, tag = "3")]
@@ -80,7 +80,7 @@ impl From<Result<Bytes>> for End {
 }
 
 impl End {
-    /// Returns the reply, or the error after so many parts.
+    /// Returns the reply, or the error annotated with the number of received parts.
     pub(crate) fn into_result(self, count: u64) -> Result<Bytes> {
         match self.error {
             0 => Ok(self.payload),
@@ -97,12 +97,12 @@ impl End {
     }
 }
 
-/// A question of a caller.
+/// A caller's request about a stream: poll, keep-alive or close.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Ask {
     #[prost(fixed64, tag = "1")]
     pub id: u64,
-    /// The number of the first part that it does not have.
+    /// The sequence number of the first part that the caller has not received.
     #[prost(uint64, tag = "2")]
     pub from: u64,
 }

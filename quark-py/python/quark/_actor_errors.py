@@ -12,7 +12,7 @@ class ArgumentsError(InvalidArgumentError):
 
 
 class ActorError(Exception):
-    """A refusal: an actor method raises it to say no, which is not a failure.
+    """A refusal: an actor method raises it to decline a request, which is not a failure.
 
     The changes of the turn are undone as after any exception, but there is no traceback in the log and no restart.
     The caller gets an exception of the same class with the same fields, which is also a

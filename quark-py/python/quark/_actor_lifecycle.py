@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     import asyncio
     from concurrent.futures import Executor
 
-#: The most steps in a row, and the most seconds for them, before other work of the event loop or thread.
+#: Limits on consecutive steps and their duration in seconds, before yielding the event loop or thread.
 _MAX_STEPS, _MAX_SECONDS = 64, 0.005
 
 
@@ -29,13 +29,13 @@ class Job(Protocol):
     actor_id: str
     #: The live actor; None if it has to be created.
     object: Any
-    #: The state as last stored, after its schema; None if nothing was.
+    #: Schema and data of the last stored state; None if there is none.
     state: Optional[Tuple[int, bytes]]
     #: The call, if the step is a method.
     request: Optional[_quark.Request]
     #: True if that method is interleaved.
     interleaved: bool
-    #: Why the actor ends, if that is the step; with a ticket, why there is no turn.
+    #: The reason for a deactivation or, with a ticket, for denying the turn.
     reason: Optional[str]
     #: The turn that an interleaved method asked for, if that is the step.
     ticket: Optional[Turn]
@@ -224,7 +224,7 @@ class Runner:
         return self.state.complete(state, actor._quark_unknown), end
 
     def save(self, actor: Any) -> Awaitable[None]:
-        """Stores the state of a turn that goes on."""
+        """Stores the state in the middle of a turn."""
         if has_running_loop():
             return self._save_on_loop(actor)
         state = self._unsaved(actor)
@@ -256,7 +256,7 @@ class Runner:
             actor._quark_stored = state
 
     def undo_turn(self, actor: Any) -> bool:
-        """Undoes a failed turn. Returns whether it changed the state, so that the actor has to begin anew."""
+        """Undoes a failed turn. Returns whether it changed the state, so that the actor has to restart."""
         actor._quark_turn, actor._quark_end = NO_TURN, None
         if actor._quark_stored is None:
             return True
@@ -353,7 +353,7 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
     from ._async_handlers import _mark_exception_retrieved, has_standard_tasks, schedule, start_eagerly
 
     tasks: "Set[asyncio.Task[Any]]" = set()  # Waiting tasks, to which the loop has only weak references.
-    #: The seconds for a hook and for a turn, and the reason for the cancellation after them.
+    #: The timeouts of hooks and turns in seconds, each with its cancellation message.
     hook_limit, turn_limit = (
         (getattr(runner, name), f"it took longer than {name}={getattr(runner, name)}")
         for name in ("start_timeout", "turn_timeout")
@@ -381,7 +381,7 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
             return runner.fail(job, actor, method, error)
         except BaseException as error:
             is_on_thread = method is not None and not method.is_async
-            # A cancellation is no failure, but nobody else learns of an end that took too long.
+            # A cancellation is no failure, but a timed-out deactivation has no caller, so it is logged.
             is_cut_off = job.reason is not None and bool(error.args)
             following = runner.fail(job, actor, method, error, log=is_cut_off, is_left_running=is_on_thread)
             if is_on_thread or not isinstance(error, (KeyboardInterrupt, SystemExit)):

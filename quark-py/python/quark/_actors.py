@@ -1,4 +1,4 @@
-"""The base class of actors, their state and turns, and what a silo is told about them."""
+"""The base class of actors, their state and turns, and their registration with a silo."""
 
 import contextvars
 import functools
@@ -66,7 +66,7 @@ NO_TURN: Any = object()
 
 
 def interleaved(method: Function) -> Function:
-    """Lets a method run beside the turns of its actor: it waits for none of them, and none waits for it.
+    """Lets a method run concurrently with the turns of its actor: it waits for none of them, and none waits for it.
 
     In it, ``self.state`` is a copy of the state as last stored. ``async with self.turn():``, or ``with`` in a ``def``
     method, takes a turn to change it.
@@ -114,13 +114,13 @@ class Actor(Generic[StateT]):
     on_failure: "ClassVar[Literal['resume', 'restart', 'stop']]" = "resume"
     #: The form of arguments, results and state. With ``raw``, all of them are bytes.
     encoding: "ClassVar[_Encoding]" = "json"
-    #: The version of the state's structure, stored with it. :meth:`upgrade` is asked about states with another one.
+    #: The version of the state's structure, stored with it. :meth:`upgrade` converts states with another one.
     schema: ClassVar[int] = 1
     #: With a store: seconds within which changes are stored, without making replies wait. None: replies wait.
     save_every: ClassVar[Optional[float]] = None
     #: Seconds after which a turn is cancelled. A ``def`` method runs on, but stores nothing more.
     turn_timeout: ClassVar[float] = 300.0
-    #: Seconds after which the start of an actor, or its end, is cancelled.
+    #: Seconds after which an activation or deactivation is cancelled.
     start_timeout: ClassVar[float] = 30.0
 
     def __init_subclass__(cls, **options: Any) -> None:
@@ -242,12 +242,12 @@ class Actor(Generic[StateT]):
         return Done()
 
     def deactivate(self) -> None:
-        """Ends the actor after this turn. The next call starts it anew."""
+        """Deactivates the actor after this turn. The next call starts it anew."""
         self._quark_require_turn("deactivate() works")
         self._quark_end = self._quark_end or "deactivate"
 
     def delete(self) -> None:
-        """Ends the actor after this turn, and deletes its state and its reminders."""
+        """Deactivates the actor after this turn, and deletes its state and its reminders."""
         self._quark_require_turn("delete() works")
         self._quark_end = "delete"
 
@@ -316,7 +316,7 @@ class Turn:
 
     def give(self, job: "Job", proceed: "Callable[[Optional[Job]], object]") -> "Optional[Job]":
         """Begins the turn. If the method no longer waits for it, ends it at once and returns the actor's next job. If
-        the turn fails later, `proceed` gets that job. A job with a reason is no turn, but says why there is none.
+        the turn fails later, `proceed` gets that job. A job with a reason means that the turn was denied.
         """
         if self._is_abandoned:
             return job.finish() if job.reason is None else None

@@ -33,7 +33,7 @@ class _AsyncMethods(Base):
         await _wait_for(self._native.start(_event_loop.bridge()))
 
     async def stop(self, drain: float = 10.0) -> None:
-        """Leaves the cluster: notifies the others, answers received requests and waits for running handlers.
+        """Leaves the cluster: notifies its peers, answers received requests and waits for running handlers.
 
         ``drain`` is the maximum waiting time in seconds. Stopping twice has no effect. Inside a handler this
         returns immediately, and the stop happens after the handler has returned. Cancelling the task that waits for

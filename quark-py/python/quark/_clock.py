@@ -1,4 +1,4 @@
-"""The clock by which actors live, which tests can move."""
+"""The clock of actors, which tests can advance."""
 
 import contextvars
 from datetime import datetime, timezone

@@ -1,4 +1,4 @@
-"""Answers in parts: the iterators of callers, and what handlers that yield do with their parts."""
+"""Streamed replies: iterators for callers, and senders for generator handlers."""
 
 from typing import Any, AsyncIterator, Awaitable, Callable, Generic, Iterator, List, Optional, TypeVar
 
@@ -31,7 +31,7 @@ class _AsyncIterator(AsyncIterator[T]):
         self._parts: Optional[Parts] = parts
         self._decode = decode
         self._was_cancelled = False
-        #: The parts that are there, the next one last.
+        #: Buffered parts, in reverse order.
         self._ready: List[bytes] = []
 
     async def __anext__(self) -> T:

@@ -31,7 +31,7 @@ __all__ = ["MetricProducer", "instrument", "uninstrument"]
 _PROPAGATOR = TraceContextTextMapPropagator()
 #: The span of the request that the running code handles.
 _served: "contextvars.ContextVar[Optional[Span]]" = contextvars.ContextVar("quark_span", default=None)
-#: What `instrument` has replaced.
+#: The attributes that `instrument` has patched, with their original values.
 _replaced: List[Tuple[Any, str, Any]] = []
 
 
@@ -80,7 +80,7 @@ def instrument(tracer_provider: Optional[TracerProvider] = None) -> None:
 
 
 def uninstrument() -> None:
-    """Ends what :func:`instrument` began, except for the handlers of existing silos."""
+    """Undoes :func:`instrument`, except for the handlers of existing silos."""
     while _replaced:
         owner, name, original = _replaced.pop()
         setattr(owner, name, original)

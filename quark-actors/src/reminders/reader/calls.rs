@@ -1,4 +1,4 @@
-//! The calls of reminders: one at a time for each actor, in the order of their times, and again after a pause if they fail.
+//! Delivers reminders: one at a time for each actor, in order of due time, with retries after a backoff.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::storage::{ActorKey, DueReminder};
 
 /// The most actors that are called at the same time. After a downtime, many reminders are due.
 const MOST_AT_ONCE: usize = 256;
-/// Longer than usual turns, so that no call runs beside itself.
+/// Call timeout. Longer than usual turns, so that a retry does not overlap the previous attempt.
 const LIMIT: Duration = Duration::from_secs(3600);
 
 pub(super) struct Calls {
@@ -25,9 +25,9 @@ pub(super) struct Calls {
     results: mpsc::UnboundedSender<Ended>,
     /// Reminders that are due, by partition.
     known: BTreeMap<u16, HashMap<(ActorKey, Text), Known>>,
-    /// Actors that are called or wait for that, with the reminders that follow.
+    /// The queued reminders of each actor that has a running or pending call.
     queues: HashMap<ActorKey, VecDeque<DueReminder>>,
-    /// Actors that wait until fewer are called.
+    /// Actors held back by the concurrency limit.
     waiting: VecDeque<ActorKey>,
     running: usize,
 }
@@ -35,7 +35,7 @@ pub(super) struct Calls {
 struct Known {
     due: SystemTime,
     failures: Failures,
-    /// The time of the next attempt; `None` while the reminder is called or waits for that.
+    /// The time of the next retry; `None` while the call is running or queued.
     again: Option<Instant>,
 }
 
@@ -67,14 +67,14 @@ impl Calls {
     }
 
     /// Calls the actor of a reminder that is due, unless that has begun already. Returns the time at which to try again, if the
-    /// reminder pauses.
+    /// reminder is backing off.
     pub(super) fn begin(&mut self, reminder: DueReminder, now: Instant) -> Option<Instant> {
         let of_partition = self.known.entry(reminder.actor.partition()).or_default();
         let new = || Known { due: reminder.due, failures: Failures::default(), again: Some(now) };
         let known = of_partition.entry(key(&reminder)).or_insert_with(new);
         let again = known.again?;
         if known.due != reminder.due {
-            // It was set anew.
+            // The reminder was rescheduled.
             *known = new();
         } else if again > now {
             return Some(again);
@@ -121,7 +121,7 @@ impl Calls {
                 Ok(()) => drop(of_partition.remove(&key(reminder))),
                 Err(error) => {
                     known.failures.count += 1;
-                    // A store that is away does not end a silo.
+                    // A storage outage is no sign of a silo crash.
                     known.failures.is_last_unknown = error.delivered() == Delivered::Unknown
                         && error.kind() != ErrorKind::StorageUnavailable;
                     known.failures.problem = error.message().into();
@@ -136,7 +136,7 @@ impl Calls {
         self.start();
     }
 
-    /// Forgets the reminders of a partition that pause and are not among those that are due.
+    /// Forgets a partition's reminders that await a retry but are no longer due.
     pub(super) fn forget_others<'a>(&mut self, partition: u16, due: impl Iterator<Item = &'a DueReminder>) {
         let Some(known) = self.known.get_mut(&partition) else { return };
         let due: Vec<_> = due.map(key).collect();

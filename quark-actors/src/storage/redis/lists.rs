@@ -22,7 +22,7 @@ impl Inner {
             let names = self.find("actors", actor_type, after, most).await?;
             let Some(last) = names.last().cloned() else { return Ok(Vec::new()) };
             let actors = names.iter().filter_map(|(partition, name)| {
-                // A misplaced entry would begin the list anew.
+                // An entry in the wrong partition would restart the listing.
                 let actor = keys_and_records::parse_index_entry(name.as_bytes());
                 actor.filter(|actor| actor.partition() == *partition)
             });
@@ -30,7 +30,7 @@ impl Inner {
             if !records.is_empty() {
                 return Ok(records);
             }
-            // Somebody deleted these records by hand, and their entries in the index are left.
+            // These records were deleted manually, leaving stale index entries.
             after = Some(last);
         }
     }
@@ -53,7 +53,7 @@ impl Inner {
         let mut first = after.as_ref().map_or(0, |(partition, _)| *partition);
         let mut after = after.map(|(_, name)| name).filter(|after| start[1..] <= **after);
         let mut found = Vec::new();
-        // Few partitions at first, because a full one suffices. More and more, because many may be empty.
+        // Start with few partitions, since one may fill the page; then grow the batch, since many may be empty.
         let mut count = 1;
         while found.len() < most && first < partitions_and_escaping::PARTITIONS {
             let partitions = first..(first + count).min(partitions_and_escaping::PARTITIONS);

@@ -1,12 +1,12 @@
 //! Lua scripts for atomic writes. All keys of an actor are in one slot of a Redis Cluster.
 //!
-//! `KEYS[1]` is the record of the actor. The others belong to its partition: the index of records, the reminders by time, their
-//! contents, and their names. `ARGV[1]` is the tag of the record that is
-//! replaced, empty if there must be none. `ARGV[2]` is a second tag that is accepted: after an attempt without an answer, it is
-//! the one that this attempt may have left. A refused write returns the tag that was found.
+//! `KEYS[1]` is the actor's record. `KEYS[2]` to `KEYS[5]` belong to its partition: the record index, and the reminders' due
+//! times, contents and names. Writes are compare-and-set: `ARGV[1]` is the expected tag, empty if no record may exist.
+//! `ARGV[2]` is also accepted: on a retry, it is the tag that the unanswered attempt may have written. On a mismatch, the
+//! script returns the stored tag.
 
-/// Writes a record. `ARGV[3]` is its entry in the index, `ARGV[4]` and `ARGV[5]` are its fields. Three arguments follow for each
-/// changed reminder: its name, its time unless it is set aside, and its contents, which are empty to remove it.
+/// Writes a record. `ARGV[3]` is its index entry, `ARGV[4]` and `ARGV[5]` are `meta` and `data`. Each changed reminder adds
+/// three arguments: name, due time (empty if set aside) and contents (empty to delete it).
 pub(super) const SAVE: &str = "
 local meta = redis.call('HGET', KEYS[1], 'meta')
 local tag = meta and string.match(meta, '^%d*') or ''
@@ -25,16 +25,16 @@ for i = 6, #ARGV, 3 do
 end
 return 1";
 
-/// Replaces an existing record without changing reminders, as most turns do. It has only the first key, and `ARGV[3]` and
-/// `ARGV[4]` are the fields. Redis hashes the text of a script and copies its arguments for each call.
+/// Fast path for most turns: replaces an existing record without changing reminders. Takes only `KEYS[1]`; `ARGV[3]` and
+/// `ARGV[4]` are `meta` and `data`. Kept short because Redis hashes the script and copies its arguments on each call.
 pub(super) const REPLACE: &str = "
 local tag = string.match(redis.call('HGET', KEYS[1], 'meta') or '', '^%d*')
 if tag ~= ARGV[1] and tag ~= ARGV[2] then return tag end
 redis.call('HSET', KEYS[1], 'meta', ARGV[3], 'data', ARGV[4])
 return 1";
 
-/// Deletes a record and the actor's reminders. `ARGV[3]` is its entry in the index. The names of its reminders are between
-/// `ARGV[4]` and `ARGV[5]`.
+/// Deletes a record and the actor's reminders. `ARGV[3]` is its index entry; `ARGV[4]` and `ARGV[5]` bound the lexicographic
+/// range of its reminder names.
 pub(super) const DELETE: &str = "
 local meta = redis.call('HGET', KEYS[1], 'meta')
 local tag = meta and string.match(meta, '^%d*') or ''
@@ -48,8 +48,8 @@ for _, name in ipairs(redis.call('ZRANGEBYLEX', KEYS[5], ARGV[4], ARGV[5])) do
 end
 return 1";
 
-/// Replaces a reminder if its time is still `ARGV[1]`. The other arguments are those of [`SAVE`], the keys the reminders by time
-/// and their contents.
+/// Replaces a reminder if its due time is still `ARGV[1]`. `ARGV[2]` to `ARGV[4]` are name, due time and contents, as in
+/// [`SAVE`]. `KEYS[1]` holds the due times, `KEYS[2]` the contents.
 pub(super) const UPDATE_REMINDER: &str = "
 local stored = redis.call('HGET', KEYS[2], ARGV[2])
 if not stored or string.match(stored, '^%d+') ~= ARGV[1] then return '' end

@@ -80,7 +80,7 @@ impl Inner {
 
     /// Runs a script that writes. The argument of `command` is another tag that is accepted.
     ///
-    /// An attempt without an answer is repeated, and then accepts the tag `left`, which the first attempt would have left.
+    /// An unanswered attempt is retried. The retry also accepts the tag `left`, which the first attempt may have written.
     async fn write(&self, command: impl Fn(&str) -> RedisCommand, over: &str, left: &str) -> Result<bool> {
         let run = |accepted| {
             let wait = || RedisCommand::new("WAIT").arg(self.replicas.to_string()).arg(REPLICAS_LIMIT);

@@ -15,7 +15,7 @@ use crate::storage::{KnownId, check_format, new_store_id, unavailable};
 /// Time for which an operation waits while other processes write.
 const LOCK_LIMIT: Duration = Duration::from_secs(5);
 
-/// The place of the database, which all its connections share.
+/// The location of the database, shared by all its connections.
 pub(super) struct DatabaseFile {
     pub(super) path: PathBuf,
     /// The URL as the program gave it, for errors.
@@ -32,7 +32,7 @@ pub(super) struct Database {
 
 struct OpenFile {
     connection: Connection,
-    /// Device and number of the file.
+    /// Device and inode number of the file.
     identity: (u64, u64),
 }
 
@@ -126,7 +126,7 @@ impl DatabaseFile {
         loop {
             match self.try_open() {
                 Ok(open) => return Ok(open),
-                // SQLite does not wait for some of the locks of a file that others open or close.
+                // SQLite does not wait for some locks while another connection opens or closes the file.
                 Err(OpenError::Sqlite(error)) if is_locked(&error) && began.elapsed() < LOCK_LIMIT => pause(),
                 Err(OpenError::Sqlite(error)) => return Err(problem(&error, &self.path)),
                 Err(OpenError::Unusable(problem)) => return Err(problem),
@@ -203,7 +203,7 @@ fn is_locked(error: &rusqlite::Error) -> bool {
     matches!(error.sqlite_error_code(), Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked))
 }
 
-/// Describes an error and the way out.
+/// Describes an error and its remedy.
 fn problem(error: &rusqlite::Error, path: &Path) -> String {
     let folder = path.parent().unwrap_or(path).display();
     match error.sqlite_error_code() {

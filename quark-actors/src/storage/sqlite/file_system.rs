@@ -43,7 +43,7 @@ pub(super) fn check(folder: &Path) -> Result<(), String> {
 }
 
 fn check_mounts(folder: &Path, mounts: &str) -> Result<(), String> {
-    // Of several mounts at one place, the last one is visible.
+    // Of several mounts at one mount point, the last one is visible.
     let mounts = mounts.lines().filter_map(parse_mount).filter(|(place, _)| folder.starts_with(place));
     match mounts.max_by_key(|(place, _)| place.len()) {
         Some((_, kind)) if UNSUITABLE.contains(&kind) => Err(format!(
@@ -54,7 +54,7 @@ fn check_mounts(folder: &Path, mounts: &str) -> Result<(), String> {
     }
 }
 
-/// Returns the place and the type of a mount: the fifth field, and the first one after the hyphen.
+/// Returns the mount point and file system type: the fifth field, and the first one after the hyphen.
 fn parse_mount(line: &str) -> Option<(String, &str)> {
     let (mount, source) = line.split_once(" - ")?;
     let place = mount.split(' ').nth(4)?;

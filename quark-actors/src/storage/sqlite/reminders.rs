@@ -121,7 +121,7 @@ pub(super) fn list(
     let (list, first) = match actor_type {
         None => (LIST, (of, id, name)),
         Some(actor_type) if of == actor_type => (LIST_TYPE, (of, id, name)),
-        // Types are in order, so that `after` is before or behind all reminders of this one.
+        // Rows are sorted by type, so a cursor of another type is before or after all reminders of this one.
         Some(actor_type) if of < actor_type => (LIST_TYPE, (actor_type, "", "")),
         Some(_) => return Ok(Vec::new()),
     };

@@ -1,5 +1,5 @@
-//! The two threads of a store. One writes: it commits together all writes that wait, because a commit takes much longer than a
-//! write. The other one reads.
+//! The reader and writer threads of a store. The writer commits all queued writes together (group commit), because a commit
+//! takes much longer than a write.
 
 use quark_core::Result;
 use tokio::sync::{mpsc, oneshot};
@@ -25,7 +25,7 @@ pub(super) fn run_reads(mut database: Database, mut reads: mpsc::Receiver<Read>)
 pub(super) fn run_writes(mut database: Database, mut writes: mpsc::Receiver<QueuedWrite>) {
     let mut batch = Vec::with_capacity(MAX_BATCH);
     while writes.blocking_recv_many(&mut batch, MAX_BATCH) > 0 {
-        // Nobody waits for the others any more.
+        // Skips writes whose callers have given up.
         batch.retain(|(_, answer)| !answer.is_closed());
         if batch.is_empty() {
             continue;

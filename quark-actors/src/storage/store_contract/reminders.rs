@@ -202,7 +202,7 @@ impl CheckReminders<'_> {
         Ok(())
     }
 
-    /// Lists the reminders of this run in parts.
+    /// Lists the reminders of this run page by page.
     async fn list(&self, actor_type: Option<&Text>, most: usize) -> Checked<Vec<(ActorKey, Reminder)>> {
         let (mut all, mut after) = (Vec::new(), None);
         loop {

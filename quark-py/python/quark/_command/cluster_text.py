@@ -5,7 +5,7 @@ from typing import Any, Dict, List, Sequence
 
 from . import output
 
-#: What the core reports; ``quark-core/src/inspection/cluster_report.rs`` describes it.
+#: The core's cluster report; ``quark-core/src/inspection/cluster_report.rs`` describes it.
 Report = Dict[str, Any]
 
 

@@ -28,7 +28,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
 
 
 def run(options: Options) -> int:
-    """Looks at the cluster and shows it."""
+    """Polls the cluster and shows it."""
     options.check_discovery()
     is_screen = sys.stdout.isatty() and not options.once
     with options.client(Client) as client:
