@@ -328,7 +328,7 @@ impl<H: Host> Drop for ActorType<H> {
     fn drop(&mut self) {
         self.0.is_leaving.store(true, Ordering::Release);
         for table in &self.0.tables {
-            let actors = std::mem::take(&mut *table.lock().expect("no panic while locked"));
+            let actors: Vec<_> = table.lock().expect("no panic while locked").drain().collect();
             drop(actors);
         }
         self.0.alarm.end();
