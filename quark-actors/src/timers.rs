@@ -152,7 +152,7 @@ impl<H: Host> Activation<H> {
         let mut state = self.lock();
         let is_alive = matches!(state.life.phase(), Phase::Idle | Phase::Turn);
         let timer = state.timers.as_mut().and_then(|timers| timers.find(method));
-        // Otherwise the timer was cancelled or set anew, or the actor has ended.
+        // Ignores the tick if its timer was cancelled or reset, or the actor has ended.
         let Some(running) = timer.filter(|running| running.due == due && is_alive) else { return };
         running.due = next_time(due, running.timer.every, now);
         let (next, waits) = (running.due, std::mem::replace(&mut running.waits, true));

@@ -313,7 +313,7 @@ impl<T: Send + 'static> WorkerPool<T> {
             }
             let mut state = self.lock();
             let absence = begun.elapsed();
-            // During a pause, workers compete with the I/O thread. The long batches that this causes must not extend it.
+            // During a backoff, competing with the I/O thread slows batches down. Those must not extend the backoff.
             if absence <= MAX_ABSENCE || !state.drive_backoff.is_active() {
                 state.drive_backoff.record(absence, MAX_ABSENCE);
             }

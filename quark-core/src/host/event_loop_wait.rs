@@ -1,5 +1,5 @@
 //! Lets a host's event loop drive the runtime while it waits, as workers do;
-//! [`runtime_driver`](super::runtime_driver) explains why. `async def` handlers get 1.07 to 1.24 × the messages.
+//! [`runtime_driver`](super::runtime_driver) explains why. This raises the throughput of `async def` handlers by 7 to 24 %.
 //!
 //! The loop also waits for its own descriptors, timers, signals and other threads. While it drives, the runtime watches
 //! the descriptor of the loop's epoll, which is readable if any descriptor of the loop is ready. The loop drives only

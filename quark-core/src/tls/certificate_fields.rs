@@ -85,7 +85,7 @@ impl<'a> Subject<'a> {
         Some(Self { name, key, key_identifier, is_authority })
     }
 
-    /// Returns the kind of the key if Quark's TLS does not support it, otherwise `None`. The limit for RSA is higher
+    /// Returns the kind of the key if Quark's TLS does not support it, otherwise `None`. Callers pass a higher `max_rsa_bits`
     /// for keys that only verify than for keys that sign.
     pub(super) fn unusable_key(&self, max_rsa_bits: usize) -> Option<String> {
         let mut key = elements(elements(self.key).next()?.content);

@@ -21,7 +21,7 @@ pub(crate) struct Peer {
     pub(crate) outbox: Arc<Outbox>,
     /// False while the silo is known only by streams that it opened.
     has_endpoint: AtomicBool,
-    /// No new links are made.
+    /// True once no new links may be made.
     retired: AtomicBool,
     state: Mutex<PeerState>,
     changed: Notify,

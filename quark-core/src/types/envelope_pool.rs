@@ -1,6 +1,6 @@
 //! A pool of envelopes. Bursts of messages allocate and free envelopes faster than the allocator's thread caches
-//! handle, and often on different threads, which contends for the allocator's locks. With the pool, Rust programs
-//! exchange 1.11 × the messages at depth 256.
+//! handle, and often on different threads, which contends for the allocator's locks. The pool raises the throughput
+//! of Rust programs by 11 % with 256 calls in flight.
 
 use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};

@@ -387,8 +387,8 @@ class State:
     def load(
         self, stored: Optional[Tuple[int, bytes]], upgrade: Callable[[int, Any], Any]
     ) -> Tuple[Any, bytes, Dict[str, Any]]:
-        """Reads a state stored with its schema, like :meth:`read`. Also returns the stored fields that its class does
-        not have.
+        """Decodes ``(schema, data)``, upgrading it if needed. Returns the state, its encoding, and the stored fields that its
+        class lacks.
         """
         if stored is None:
             return (*self.read(None), _NO_FIELDS)
@@ -425,7 +425,7 @@ class State:
         return state, self.default if encoded == self.default else encoded
 
     def changed(self, state: Any, before: Optional[bytes]) -> Optional[bytes]:
-        """Returns the encoded state if it differs from `before`. Raises ``TypeError`` if it could not be read back."""
+        """Returns the encoded state if it differs from `before`. Raises ``TypeError`` unless it can be encoded and decoded."""
         try:
             encoded = self.encode(state)
             if encoded == before:

@@ -261,7 +261,7 @@ class Silo(SiloBase, _AsyncMethods):
         change; other silos follow shortly after. Draining twice has no effect.
 
         Raises ``InvalidArgumentError`` if there are more ranges than gossip can carry, and
-        ``MembershipUnavailableError`` if Redis is unreachable; it then gets the change later.
+        ``MembershipUnavailableError`` if Redis is unreachable; the change still applies.
         """
         await _wait_for(self._native.drain(_event_loop.bridge()))
 
@@ -275,7 +275,7 @@ class Silo(SiloBase, _AsyncMethods):
         When this returns, the silo's own view and calls follow the change; other silos follow shortly after.
 
         Raises ``IncompatibleError`` for a number other than 150 if there are silos of the original Quark or of a
-        ``static://`` list, and ``MembershipUnavailableError`` if Redis is unreachable; it then gets the change later.
+        ``static://`` list, and ``MembershipUnavailableError`` if Redis is unreachable; the change still applies.
         """
         await _wait_for(self._native.set_virtual_nodes(_event_loop.bridge(), virtual_nodes))
 
@@ -316,7 +316,7 @@ class Transport(TransportBase):
     """Exchanges envelopes with silos at known endpoints, without membership. Listens if ``listen`` is given."""
 
     async def start(self) -> None:
-        """Starts listening."""
+        """Starts the transport, which listens if ``listen`` was given."""
         _logging.install()
         self._context.capture()
         await _wait_for(self._native.start(_event_loop.bridge()))

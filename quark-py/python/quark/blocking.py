@@ -249,7 +249,7 @@ class Transport(TransportBase):
     """Exchanges envelopes with silos at known endpoints, without membership; see :class:`quark.Transport`."""
 
     def start(self) -> None:
-        """Starts listening."""
+        """Starts the transport, which listens if ``listen`` was given."""
         _logging.install()
         self._context.capture()
         self._native.start(None)

@@ -116,7 +116,7 @@ pub(super) trait Store: Clone + Send + Sync + 'static {
     fn withdraw_vote(&self, voter: &SiloId, silo: &SiloInfo) -> impl Future<Output = StoreResult<()>> + Send;
 
     /// Asks peers to probe this incarnation of a silo, and the silo to write to the store. Uses a channel of its own,
-    /// because original silos read the membership channel.
+    /// because silos of the original Quark also read the membership channel.
     fn publish_suspicion(
         &self,
         id: &SiloId,

@@ -19,7 +19,7 @@ use crate::types::error::Error;
 const RESEND_PAUSE: Duration = Duration::from_millis(50);
 
 impl Engine {
-    /// Sends a returned request again after a pause in which views can change, in order with others. If the deadline is
+    /// Resends a returned request after a pause that lets the view update. Such requests keep their order. If the deadline is
     /// near, the caller gets `refusal`.
     pub(crate) fn send_again(&self, ticket: Ticket, envelope: PooledEnvelope, refusal: Error) {
         let Some(deadline) = self.calls.take_back(ticket) else { return };

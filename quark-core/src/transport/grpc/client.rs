@@ -179,7 +179,7 @@ impl tower_service::Service<http::Request<Body>> for Channel {
     }
 }
 
-/// The timer that hyper uses for pings. It does not fire until the peer is announced.
+/// The timer that hyper uses for pings. It does not fire until the peer has sent its hello.
 struct PingTimer(Arc<AtomicBool>);
 
 struct PingSleep {
@@ -208,7 +208,7 @@ impl Future for PingSleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        /// The interval at which to check again whether the peer is announced.
+        /// The interval at which to check again whether the peer has sent its hello.
         const RETRY: Duration = Duration::from_secs(1);
         loop {
             ready!(self.sleep.as_mut().poll(cx));
