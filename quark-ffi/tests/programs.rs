@@ -46,7 +46,11 @@ fn run(program: &Path) {
     check(Command::new("timeout").arg(HANG_LIMIT).arg(program), "the program");
 }
 
+/// Runs a program under valgrind. CI does so with the published library only, because the debug build takes far longer.
 fn run_under_valgrind(program: &Path) {
+    if std::env::var_os("QUARK_TEST_DIST").is_some() && tree_under_test().is_none() {
+        return run(program);
+    }
     if Command::new("valgrind").arg("--version").output().is_err() {
         let name = program.file_stem().expect("a name").to_string_lossy();
         return report_skip(&format!("{name}: valgrind is not installed"));
