@@ -16,7 +16,12 @@ ActorT = TypeVar("ActorT", bound=Actor[Any])
 
 
 def proxy(
-    caller: Any, actor: Any, actor_id: str, timeout: Optional[float], one_way: bool, encoding: "Optional[_Encoding]"
+    caller: Any,
+    actor: Any,
+    actor_id: str,
+    timeout: Optional[float] = None,
+    one_way: bool = False,
+    encoding: "Optional[_Encoding]" = None,
 ) -> Any:
     """Returns an object whose methods call an actor through a silo or client.
 
