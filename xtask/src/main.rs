@@ -60,7 +60,7 @@ cargo xtask COMMAND
                                  pyzmq, grpc.aio and others, as ratios, and checks the goals; --only selects
                                  measurements whose name contains WORD, or both of WORD+WORD; --list prints the
                                  selection; --publish writes docs/SPEED.md
-  bench --goals [--quick] [--publish]
+  bench --goals [--quick] [--only WORDS] [--publish]
                                  measures what the goals need in three runs, and checks each goal in each run
   bench --growth [--quick] [--only …] [--publish]
                                  the same load on more silos, and more concurrent callers

@@ -53,15 +53,15 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     if (copies || memory) && (list || growth || lossy) || copies && (memory || publishing) {
         return Err(Failure::new("--copies goes alone, --memory with --quick and --publish only"));
     }
-    if goals && (list || copies || memory || growth || lossy || only.is_some()) {
-        return Err(Failure::new("--goals goes with --quick and --publish only"));
-    }
-    if goals {
-        return hold_against_goals(quick, publishing);
+    if goals && (list || copies || memory || growth || lossy) {
+        return Err(Failure::new("--goals goes with --quick, --only and --publish only"));
     }
     let selection = Selection::new(quick, only.as_deref());
     if publishing && selection.is_partial() {
         return Err(Failure::new("--publish is for whole runs, not for --only"));
+    }
+    if goals {
+        return hold_against_goals(&selection.within(goals::places()), publishing);
     }
     if copies {
         return count_copies();
@@ -87,12 +87,11 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
 }
 
 /// Measures what the goals need, in several runs.
-fn hold_against_goals(quick: bool, publishing: bool) -> Result<()> {
-    let selection = Selection::of_places(quick, goals::places());
+fn hold_against_goals(selection: &Selection, publishing: bool) -> Result<()> {
     let (mut all, mut text) = (Vec::new(), String::new());
     for number in 1..=RUNS {
         println!("\n## Run {number} of {RUNS}");
-        let run = measure_all(&selection, GROUPS, None, GOAL_ROUNDS)?;
+        let run = measure_all(selection, GROUPS, None, GOAL_ROUNDS)?;
         text += &format!("Run {number}: {}.\n", run.how);
         text += &run.failures.iter().map(|failed| format!("Not measured, {failed}.\n")).collect::<String>();
         all.push(run.all);

@@ -19,8 +19,8 @@ impl Selection {
         Self { quick, only: only.map(|only| only.split(',').map(words).collect()), places: None }
     }
 
-    pub(super) fn of_places(quick: bool, places: Vec<Place>) -> Self {
-        Self { quick, only: None, places: Some(places) }
+    pub(super) fn within(self, places: Vec<Place>) -> Self {
+        Self { places: Some(places), ..self }
     }
 
     pub(super) fn is_partial(&self) -> bool {
