@@ -24,10 +24,10 @@ use crate::telemetry::{HANDLER, LogThrottle};
 use crate::types::error::{Error, Result};
 use crate::wakeups::{self, PendingWakeups, Wake};
 
-/// Time after which a batch ends, so that the wake-ups for its replies are delivered.
-const LONGEST_BATCH: Duration = Duration::from_micros(25);
+/// Time after which a batch ends, so that the wake-ups for its replies are delivered. Each batch costs several system calls.
+const LONGEST_BATCH: Duration = Duration::from_micros(60);
 /// Callbacks are short if a batch has time for this many.
-const SHORT_PER_BATCH: u32 = 3;
+const SHORT_PER_BATCH: u32 = 4;
 /// Batches longer than this count as long absences from driving.
 const MAX_ABSENCE: Duration = Duration::from_micros(400);
 

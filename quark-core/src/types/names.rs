@@ -104,7 +104,8 @@ pub(crate) fn check_name(argument: &str, value: &str, max: usize) -> Result<()> 
             &format!("is {} bytes long, the limit is {max}", value.len()),
         ));
     }
-    if value.chars().any(char::is_control) {
+    // The test of the bytes is faster, and enough for ASCII.
+    if !value.bytes().all(|byte| matches!(byte, b' '..=b'~')) && value.chars().any(char::is_control) {
         return Err(Error::invalid(argument, value, "must not contain control characters"));
     }
     Ok(())

@@ -5,9 +5,7 @@ use std::fmt;
 
 use bytes::{Buf, BufMut, Bytes};
 use prost::DecodeError;
-use prost::encoding::{
-    DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field,
-};
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use tonic::Status;
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
@@ -67,22 +65,38 @@ pub(super) fn encode(envelope: &Envelope, buffer: &mut impl BufMut) {
 }
 
 /// Appends a field of text or bytes; nothing if it is empty.
-#[inline]
+#[inline(always)]
 fn put_bytes(buffer: &mut impl BufMut, tag: u32, value: &[u8]) {
     if !value.is_empty() {
-        encode_key(tag, WireType::LengthDelimited, buffer);
-        encode_varint(value.len() as u64, buffer);
+        put_key_and_varint(buffer, tag << 3 | WireType::LengthDelimited as u32, value.len() as u64);
         buffer.put_slice(value);
     }
 }
 
 /// Appends a number; nothing if it is 0.
-#[inline]
+#[inline(always)]
 fn put_number(buffer: &mut impl BufMut, tag: u32, value: u64) {
     if value != 0 {
-        encode_key(tag, WireType::Varint, buffer);
-        encode_varint(value, buffer);
+        put_key_and_varint(buffer, tag << 3 | WireType::Varint as u32, value);
     }
+}
+
+/// Appends both with one write; prost makes one for each byte.
+#[inline(always)]
+fn put_key_and_varint(buffer: &mut impl BufMut, key: u32, value: u64) {
+    if key < 0x80 && value < 0x80 {
+        return buffer.put_slice(&[key as u8, value as u8]);
+    }
+    let (mut bytes, mut length) = ([0; 15], 0);
+    for mut number in [key.into(), value] {
+        while number >= 0x80 {
+            bytes[length] = number as u8 | 0x80;
+            (number, length) = (number >> 7, length + 1);
+        }
+        bytes[length] = number as u8;
+        length += 1;
+    }
+    buffer.put_slice(&bytes[..length]);
 }
 
 /// The payloads of messages up to this size are copied. Sharing the receive buffer would keep it from being
