@@ -9,6 +9,7 @@ use std::hash::{DefaultHasher, Hasher as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::dist_wheel;
 use crate::interpreter::Interpreter;
 use crate::process::{self, Failure, Result, step};
 
@@ -108,8 +109,12 @@ impl Venv {
         self.folder.join("bin").join(name)
     }
 
-    /// Builds the wheel and installs it if it has changed.
+    /// Builds the wheel and installs it if it has changed. With `QUARK_TEST_DIST`, installs the published wheel instead, which
+    /// CI builds during the Rust tests.
     pub(crate) fn install_wheel(&self, profile: Profile) -> Result<()> {
+        if std::env::var_os("QUARK_TEST_DIST").is_some() {
+            return step("the published wheel", || self.install_built(&dist_wheel::awaited()?));
+        }
         step("Python wheel", || {
             let wheel = self.build_wheel(profile, &process::target().join("wheels"))?;
             self.install_built(&wheel)

@@ -9,7 +9,6 @@ use std::process::{Command, ExitStatus};
 
 use crate::args::Args;
 use crate::dist;
-use crate::dist_wheel;
 use crate::process::{self, Failure, Result, cargo, relative, run_and_see, step, target};
 use crate::python::{Needs, Profile, Venv};
 use crate::redis;
@@ -173,12 +172,7 @@ fn see_all(
 }
 
 fn python_tests(venv: &Venv, filter: Option<&str>, counts: &mut TestCounts) -> Result<()> {
-    // In CI, this is the published wheel, which is built during the Rust tests.
-    if std::env::var_os("QUARK_TEST_DIST").is_some() {
-        step("the published wheel", || venv.install_built(&dist_wheel::awaited()?))?;
-    } else {
-        venv.install_wheel(Profile::Debug)?;
-    }
+    venv.install_wheel(Profile::Debug)?;
     programs_beside()?;
     pytest(venv, &[], filter, counts)
 }
