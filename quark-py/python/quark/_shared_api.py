@@ -28,12 +28,15 @@ SiloT = TypeVar("SiloT", bound="SiloBase")
 ClientT = TypeVar("ClientT", bound="ClientBase")
 
 
-@functools.lru_cache(maxsize=None)
-def _proxy_function() -> Callable[..., Any]:
+def _import_proxy() -> Callable[..., Any]:
     """Imports the proxies on first use, because programs without actors do not need msgspec."""
     from ._proxies import proxy
 
     return proxy
+
+
+#: Cached, because an import statement would slow each call down.
+_proxy_function: Callable[[], Callable[..., Any]] = functools.lru_cache(maxsize=None)(_import_proxy)
 
 
 class Base:

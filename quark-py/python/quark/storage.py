@@ -30,7 +30,7 @@ class Record(NamedTuple):
 
 
 class Store(abc.ABC):
-    """Keeps one record for each actor of one cluster. It keeps no reminders.
+    """Keeps one record for each actor of one cluster. An actor is a pair of type and id. There are no reminders.
 
     The methods run on up to 32 threads at once, and may block. An exception, or 20 seconds without a result, makes the store
     count as unavailable. The text of the exception reaches the actor's caller and the log.
