@@ -86,7 +86,6 @@ async def parts(load: Load, caller: Any) -> None:
             assert await stream.__anext__() == content
 
     await measure(load, window, 1, at_once=load.depth)
-    await stream.aclose()
 
 
 def call_from_threads(load: Load) -> None:
