@@ -34,6 +34,8 @@ struct Observed {
 pub(crate) struct Rules {
     replies: HashMap<Caller, u64>,
     pub(crate) errors: BTreeMap<&'static str, u64>,
+    /// The messages of the calls that failed with `CONNECTION_LOST`.
+    lost: Vec<String>,
     pub(crate) broken: Vec<String>,
     counters: HashMap<usize, Observed>,
 }
@@ -58,6 +60,9 @@ impl Rules {
     /// Records a call that ended with an error after `took`.
     pub(crate) fn failed(&mut self, counter: usize, error: &Error, took: Duration, timeout: Duration) {
         *self.errors.entry(error.kind().code()).or_default() += 1;
+        if error.kind() == ErrorKind::ConnectionLost {
+            self.lost.push(error.message().to_owned());
+        }
         if error.delivered() != Delivered::No {
             self.counters.entry(counter).or_default().unknown += 1;
         }
@@ -78,6 +83,11 @@ impl Rules {
                 "counter {counter}: ended {took:?} after it was made, its timeout was {timeout:?}"
             ));
         }
+    }
+
+    /// Returns the number of calls that were lost with the link to a silo.
+    pub(crate) fn lost_with(&self, silo: &str) -> u64 {
+        self.lost.iter().filter(|message| message.contains(silo)).count() as u64
     }
 
     /// Compares the counts with the calls, after all of them have ended.

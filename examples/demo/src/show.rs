@@ -62,7 +62,9 @@ async fn course(c_silo: &str, python: &str, python_silo: &str, url: Option<&str>
     let away = watch_return(&screen, &load, &orphans, "silo-py-2", killed_at).await?;
 
     screen.heading("4  A new silo joins");
-    let failures = load.rules.borrow().failures();
+    // On a busy machine, the C silo's reports of the kill may still be unread.
+    let other_failures = || load.rules.borrow().failures() - load.rules.borrow().lost_with("silo-py-2");
+    let failures = other_failures();
     let joining_at = Instant::now();
     let _joined = SiloProcess::start("silo-new", &py, &mut meeting).await?;
     let started = joining_at.elapsed();
@@ -91,7 +93,7 @@ async fn course(c_silo: &str, python: &str, python_silo: &str, url: Option<&str>
     leaving.dismiss();
     watch_return(&screen, &load, &moving, "silo-py-1", leaving_at).await?;
     until("its process ends", || leaving.has_ended()).await?;
-    let failures = load.rules.borrow().failures() - failures;
+    let failures = other_failures() - failures;
     if failures > 0 {
         let broken = format!("{failures} calls failed while silos joined and left");
         load.rules.borrow_mut().broken.push(broken);
