@@ -4,7 +4,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use crate::interpreter::Interpreter;
 use crate::process::{self, Failure, Result, cargo, root, step, target};
+use crate::python::{Needs, Venv, wheels};
 
 pub(crate) struct Earlier {
     /// The full hash.
@@ -49,6 +51,22 @@ impl Earlier {
         step(&format!("cargo {} at {short}", arguments.join(" ")), || {
             process::run(&mut self.command(arguments))
         })
+    }
+
+    /// Builds the commit's wheel in the published profile, once, and returns an environment that has it.
+    pub(crate) fn install_wheel(&self) -> Result<Venv> {
+        let venv = Venv::at(self.build.join("venv"), &Interpreter::find()?)?;
+        venv.fill(Needs::Tests)?;
+        let folder = self.build.join("wheel");
+        if wheels(&folder).is_empty() {
+            let mut maturin = process::command(venv.program("maturin"));
+            maturin.current_dir(self.tree.join("quark-py")).env("CARGO_TARGET_DIR", &self.build);
+            maturin.args(["build", "--locked", "--profile", "dist", "--compatibility", "linux"]);
+            maturin.arg("--interpreter").arg(venv.python()).arg("--out").arg(&folder);
+            step(&format!("Python wheel at {}", &self.commit[..7]), || process::run(&mut maturin))?;
+        }
+        wheels(&folder).iter().try_for_each(|wheel| venv.install_built(wheel))?;
+        Ok(venv)
     }
 
     fn command(&self, arguments: &[&str]) -> Command {

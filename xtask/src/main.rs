@@ -62,6 +62,8 @@ cargo xtask COMMAND
                                  selection; --publish writes docs/SPEED.md
   bench --goals [--quick] [--only WORDS] [--publish]
                                  measures what the goals need in three runs, and checks each goal in each run
+  bench --released [--quick] [--only WORDS] [--publish]
+                                 measures the goals for handlers in turns with the released version
   bench --growth [--quick] [--only …] [--publish]
                                  the same load on more silos, and more concurrent callers
   bench --lossy [--quick] [--only …]

@@ -61,11 +61,11 @@ const KEYS: &str = "10,000 keys";
 const ACTORS: &str = "actors, depth 256";
 const STORED: &str = "actors, depth 256, 300 B";
 
-const RATE: &str = "msgs_per_s";
-const MIDDLE: &str = "p50_us";
-const TAIL: &str = "p99_us";
-const CPU: &str = "cpu_s_per_100k";
-const EACH: &str = "us_per_msg";
+pub(super) const RATE: &str = "msgs_per_s";
+pub(super) const MIDDLE: &str = "p50_us";
+pub(super) const TAIL: &str = "p99_us";
+pub(super) const CPU: &str = "cpu_s_per_100k";
+pub(super) const EACH: &str = "us_per_msg";
 
 const RUST: &str = "Quark, Rust";
 const C: &str = "Quark, C";
@@ -77,6 +77,7 @@ const NO_FUTURE: &str = "Quark, Rust, no future per request";
 const BATCHES: &str = "Quark, C, batches";
 const DEF_ACTOR: &str = "actor, Python, def";
 const ASYNC_ACTOR: &str = "actor, Python, async def";
+const PYTHON_PARTS: &str = "parts of one answer, Python";
 const OWN_RUST: &str = "own silo, Rust";
 const OWN_C: &str = "own silo, C";
 const OWN_DEF: &str = "own silo, Python, def";
@@ -244,7 +245,7 @@ const GOALS: &[Goal] = &[
     ratio(
         "parts in Python: one-way calls",
         RATE,
-        ("parts of one answer, Python", DEEP),
+        (PYTHON_PARTS, DEEP),
         ("one-way calls, Python", DEEP),
         AtLeast(0.7),
     ),
@@ -262,6 +263,13 @@ const ELSEWHERE: &str = "Not in this run: memory, which `cargo xtask bench --mem
 pub(super) fn places() -> Vec<Place> {
     let of_goals = GOALS.iter().flat_map(|goal| [Some(goal.of), goal.peer()]).flatten();
     of_goals.chain([(TOKIO_TCP, DEEP)]).collect()
+}
+
+/// The figures of Quark in the goals for handlers and the ring, which the released version has too. A figure that
+/// several goals share is repeated.
+pub(super) fn released_figures() -> impl Iterator<Item = (Place, &'static str)> {
+    let is_released = |goal: &&Goal| !matches!(goal.of, (_, ACTORS | STORED) | (PYTHON_PARTS, _));
+    GOALS.iter().filter(is_released).map(|goal| (goal.of, goal.figure))
 }
 
 /// For a missed goal, the table also counts the runs that reached this fraction of it.

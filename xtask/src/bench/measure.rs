@@ -18,7 +18,7 @@ pub(super) struct Times {
 }
 
 /// The time allowed for starting and stopping on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A process that is ended on drop.
 pub(super) struct Running(Child);
@@ -51,13 +51,13 @@ pub(super) fn serve(mut command: Command) -> Result<(Running, String)> {
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut running = Running(command.spawn().map_err(|error| failed(&error.to_string(), &command))?);
     let stdout = running.0.stdout.take().expect("piped above");
-    let (told, line) = mpsc::channel();
+    let (sender, line) = mpsc::channel();
     std::thread::spawn(move || {
         let mut line = String::new();
         let _ = BufReader::new(stdout).read_line(&mut line);
-        let _ = told.send(line);
+        let _ = sender.send(line);
     });
-    let line = line.recv_timeout(PATIENCE).unwrap_or_default();
+    let line = line.recv_timeout(START_TIMEOUT).unwrap_or_default();
     match line.trim().strip_prefix("ready ") {
         Some(address) => Ok((running, address.to_owned())),
         None => Err(failed("did not get ready", &command)),
@@ -94,11 +94,11 @@ pub(crate) fn call(mut command: Command, limit: Duration) -> Result<Figures> {
 
 /// Reads all output on another thread.
 fn collect(mut from: impl Read + Send + 'static) -> mpsc::Receiver<String> {
-    let (told, text) = mpsc::channel();
+    let (sender, text) = mpsc::channel();
     std::thread::spawn(move || {
         let mut all = Vec::new();
         let _ = from.read_to_end(&mut all);
-        let _ = told.send(String::from_utf8_lossy(&all).into_owned());
+        let _ = sender.send(String::from_utf8_lossy(&all).into_owned());
     });
     text
 }
@@ -126,7 +126,7 @@ pub(super) fn measure(drivers: &Drivers, subject: &Subject, load: &Load, times: 
         command.arg(number.to_string());
     }
     command.args([times.measured.to_string(), times.warm_up.to_string(), pids]);
-    call(command, PATIENCE + Duration::from_secs_f64(2.0 * (times.warm_up + times.measured)))
+    call(command, START_TIMEOUT + Duration::from_secs_f64(2.0 * (times.warm_up + times.measured)))
 }
 
 /// The first core that this process may use.
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_caller_that_fails_says_why() {
-        let failure = call(sh("echo broken >&2; exit 3"), PATIENCE).unwrap_err().to_string();
+        let failure = call(sh("echo broken >&2; exit 3"), START_TIMEOUT).unwrap_err().to_string();
         assert!(failure.contains("exit status: 3") && failure.contains("broken"), "{failure}");
     }
 

@@ -5,8 +5,9 @@
 //! - `subjects_and_loads` defines the measurements, and `selection` chooses among them.
 //! - `programs` builds the programs, and `measure` runs a client against servers.
 //! - `report`, `goals`, `chart` and `publish` present the results.
-//! - `memory` is a different kind of measurement.
+//! - `memory` and `against_release` are different kinds of measurement.
 
+mod against_release;
 mod chart;
 mod goals;
 mod measure;
@@ -47,14 +48,14 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     let publishing = args.flag("--publish");
     let [list, copies, memory, growth, lossy] =
         ["--list", "--copies", "--memory", "--growth", "--lossy"].map(|name| args.flag(name));
-    let goals = args.flag("--goals");
+    let [goals, released] = ["--goals", "--released"].map(|name| args.flag(name));
     let only = args.value("--only")?;
     args.finish()?;
     if (copies || memory) && (list || growth || lossy) || copies && (memory || publishing) {
         return Err(Failure::new("--copies goes alone, --memory with --quick and --publish only"));
     }
-    if goals && (list || copies || memory || growth || lossy) {
-        return Err(Failure::new("--goals goes with --quick, --only and --publish only"));
+    if (goals || released) && (list || copies || memory || growth || lossy || goals == released) {
+        return Err(Failure::new("--goals and --released go with --quick, --only and --publish only"));
     }
     let selection = Selection::new(quick, only.as_deref());
     if publishing && selection.is_partial() {
@@ -62,6 +63,9 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     }
     if goals {
         return hold_against_goals(&selection.within(goals::places()), publishing);
+    }
+    if released {
+        return against_release::run(selection, publishing);
     }
     if copies {
         return count_copies();
@@ -117,13 +121,7 @@ fn measure_all(
     network: Option<&Network>,
     rounds: usize,
 ) -> Result<Run> {
-    let chosen: Vec<&Subject> = groups
-        .iter()
-        .flat_map(|group| group.loads.iter().flat_map(|load| selection.subjects(group, load)))
-        .collect();
-    if chosen.is_empty() {
-        return Err(Failure::new("nothing matches").hint("`cargo xtask bench --list` shows what there is"));
-    }
+    let chosen: Vec<_> = selection.measurements(groups)?.into_iter().map(|(subject, _)| subject).collect();
     let drivers = Drivers::ready(&chosen, network)?;
     let times = if selection.quick {
         Times { warm_up: 0.1, measured: 0.25, rounds }

@@ -7,6 +7,7 @@ use std::process::Command;
 use super::measure::{Running, serve};
 use super::network::Network;
 use super::subjects_and_loads::{Driver, Subject};
+use crate::earlier_commit::Earlier;
 use crate::process::{self, Failure, Result, cargo, step, target};
 use crate::python::{Needs, Profile, Venv};
 use crate::redis;
@@ -45,6 +46,8 @@ const PROGRAMS: [Program; 6] = [
 ];
 
 pub(super) struct Drivers {
+    /// The source tree of the drivers and of the header.
+    sources: PathBuf,
     binaries: PathBuf,
     /// The prefix that runs a command in the network namespace.
     inside: Vec<OsString>,
@@ -59,18 +62,39 @@ pub(super) struct Drivers {
 }
 
 impl Drivers {
+    fn new(sources: PathBuf, build: &Path) -> Self {
+        Self {
+            sources,
+            binaries: build.join("dist"),
+            inside: Vec::new(),
+            python: None,
+            secluded: None,
+            redis: None,
+            missing: Vec::new(),
+        }
+    }
+
+    /// Builds the programs of an earlier commit for these subjects, which must be Quark's own.
+    pub(super) fn of_earlier(earlier: &Earlier, subjects: &[&Subject]) -> Result<Self> {
+        let wanted = |driver| subjects.iter().any(|subject| subject.uses(driver));
+        let mut drivers = Self::new(earlier.tree.clone(), &earlier.build);
+        earlier.cargo(BUILD_RUST)?;
+        for program in PROGRAMS.iter().filter(|program| wanted(program.driver)) {
+            drivers.build_program(program)?;
+        }
+        if wanted(Driver::Python) {
+            drivers.python = Some(earlier.install_wheel()?.python());
+        }
+        Ok(drivers)
+    }
+
     /// Builds the programs of these subjects.
     ///
     /// They run in `network`; without one, in the host's network.
     pub(super) fn ready(subjects: &[&Subject], network: Option<&Network>) -> Result<Self> {
-        let wanted = |driver: Driver| {
-            let has = |(one, _): (Driver, &str)| one == driver;
-            subjects.iter().any(|subject| has(subject.call) || subject.serve.is_some_and(has))
-        };
-        let binaries = target().join("dist");
-        let inside = network.map(|network| network.words().to_vec()).unwrap_or_default();
-        let mut drivers =
-            Self { binaries, inside, python: None, secluded: None, redis: None, missing: Vec::new() };
+        let wanted = |driver| subjects.iter().any(|subject| subject.uses(driver));
+        let mut drivers = Self::new(process::root(), &target());
+        drivers.inside = network.map(|network| network.words().to_vec()).unwrap_or_default();
         build_rust()?;
         drivers.make_certificates()?;
         for program in PROGRAMS.iter().filter(|program| wanted(program.driver)) {
@@ -125,7 +149,7 @@ impl Drivers {
             | Driver::Kameo => vec![self.program(driver).into_os_string()],
             Driver::Python | Driver::Secluded => vec![
                 python.unwrap_or("python3".as_ref()).to_owned(),
-                process::root().join("python-tests/bench/echo.py").into_os_string(),
+                self.sources.join("python-tests/bench/echo.py").into_os_string(),
             ],
         };
         let pinned = core.map(|core| ["taskset".into(), "--cpu-list".into(), core.into()]);
@@ -157,7 +181,7 @@ impl Drivers {
         let mut compile = process::command(std::env::var_os(variable).unwrap_or_else(|| compiler.into()));
         compile.args([standard, "-O2", "-Wall", "-Wextra", "-Iinclude", program.source, "-o"]);
         compile.arg(self.program(program.driver)).arg("-L").arg(&self.binaries);
-        compile.args(program.libraries).arg("-pthread");
+        compile.args(program.libraries).arg("-pthread").current_dir(&self.sources);
         compile.arg(format!("-Wl,-rpath,{}", self.binaries.display()));
         match (step(program.source, || process::run_quietly(&mut compile)), program.debian) {
             (Ok(_), _) => Ok(()),
@@ -250,10 +274,10 @@ fn certificates() -> PathBuf {
     target().join("bench/certificates")
 }
 
-/// Builds the Rust drivers, and the library for the C drivers.
+/// The arguments of cargo that build the Rust drivers, and the library for the C drivers.
+const BUILD_RUST: &[&str] =
+    &["build", "--locked", "--profile=dist", "-pquark-bench", "-pquark-ffi", "--bin=quark-bench", "--lib"];
+
 pub(super) fn build_rust() -> Result<()> {
-    step("Rust and C, in the published profile", || {
-        let build = ["build", "--locked", "--profile", "dist", "-p", "quark-bench", "-p", "quark-ffi"];
-        process::run(cargo(&build).args(["--bin", "quark-bench", "--lib"]))
-    })
+    step("Rust and C, in the published profile", || process::run(&mut cargo(BUILD_RUST)))
 }

@@ -2,6 +2,7 @@
 
 use super::goals::Place;
 use super::subjects_and_loads::{Group, Load, Subject};
+use crate::process::{Failure, Result};
 
 pub(super) struct Selection {
     pub(super) quick: bool,
@@ -41,6 +42,25 @@ impl Selection {
                 && self.only.as_ref().is_none_or(|only| only.iter().any(matches))
         };
         group.subjects.iter().filter(wanted).collect()
+    }
+
+    /// Returns the selected measurements. Fails if there are none.
+    pub(super) fn measurements(
+        &self,
+        groups: &'static [Group],
+    ) -> Result<Vec<(&'static Subject, &'static Load)>> {
+        let mut chosen = Vec::new();
+        for group in groups {
+            for load in group.loads {
+                chosen.extend(self.subjects(group, load).into_iter().map(|subject| (subject, load)));
+            }
+        }
+        if chosen.is_empty() {
+            return Err(
+                Failure::new("nothing matches").hint("`cargo xtask bench --list` shows what there is")
+            );
+        }
+        Ok(chosen)
     }
 
     /// Prints the selected measurements.

@@ -77,6 +77,11 @@ impl Subject {
         self.is_pace = true;
         self
     }
+
+    /// Returns true if `driver` is the server or the client.
+    pub(super) fn uses(&self, driver: Driver) -> bool {
+        self.call.0 == driver || self.serve.is_some_and(|(server, _)| server == driver)
+    }
 }
 
 /// The load of a measurement.
