@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::questions::{ACTOR, TYPE, to_json};
+use super::questions::{ACTOR_METHOD, TYPE, to_json};
 use crate::caller::Caller;
 use crate::types::error::Result;
 
@@ -34,8 +34,8 @@ pub(super) async fn find(caller: &Caller, actor_type: &str, actor_id: &str) -> R
     let explanation = caller.explain(actor_type, actor_id)?;
     let (mut live, mut error) = (None, None);
     if let Some(owner) = explanation.owner.as_ref().filter(|owner| owner.version.is_some()) {
-        let question = caller.call((TYPE, owner.silo_id.as_str()), ACTOR, to_json(&(actor_type, actor_id)));
-        match question.to_silo(owner.silo_id.clone()).timeout(super::cluster_watch::PATIENCE).await {
+        let request = caller.call((TYPE, owner.silo_id.as_str()), ACTOR_METHOD, to_json(&(actor_type, actor_id)));
+        match request.to_silo(owner.silo_id.clone()).timeout(super::cluster_watch::REQUEST_TIMEOUT).await {
             Ok(answer) => live = serde_json::from_slice::<Option<Box<RawValue>>>(&answer).ok().flatten(),
             Err(problem) => error = Some(problem.to_string()),
         }

@@ -14,18 +14,18 @@ pub(super) struct ClusterReport {
     pub(super) cluster: String,
     /// In Unix seconds.
     pub(super) time: f64,
-    pub(super) problems: Vec<Problem>,
-    pub(super) silos: Vec<SiloRow>,
-    pub(super) methods: Vec<MethodRow>,
-    pub(super) actors: Vec<ActorRow>,
-    pub(super) events: Vec<EventRow>,
+    pub(super) problems: Vec<ClusterProblem>,
+    pub(super) silos: Vec<SiloSummary>,
+    pub(super) methods: Vec<MethodSummary>,
+    pub(super) actors: Vec<ActorSummary>,
+    pub(super) events: Vec<EventSummary>,
     /// The last changes of the ring.
-    pub(super) moves: Vec<Move>,
+    pub(super) moves: Vec<RingMove>,
 }
 
 /// A problem that needs an operator's attention.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub(super) struct Problem {
+pub(super) struct ClusterProblem {
     pub(super) silo: Option<String>,
     /// The silo does not answer, is not healthy, or sees other silos than most do.
     pub(super) is_unhealthy: bool,
@@ -33,7 +33,7 @@ pub(super) struct Problem {
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
-pub(super) struct SiloRow {
+pub(super) struct SiloSummary {
     pub(super) id: String,
     pub(super) endpoint: String,
     pub(super) zone: Option<String>,
@@ -61,7 +61,7 @@ pub(super) struct SiloRow {
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct MethodRow {
+pub(super) struct MethodSummary {
     pub(super) name: String,
     pub(super) requests: Rate,
     /// The rates of errors by code.
@@ -69,7 +69,7 @@ pub(super) struct MethodRow {
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct ActorRow {
+pub(super) struct ActorSummary {
     pub(super) actor_type: String,
     pub(super) actor_id: String,
     pub(super) silo: String,
@@ -80,7 +80,7 @@ pub(super) struct ActorRow {
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct EventRow {
+pub(super) struct EventSummary {
     pub(super) time: f64,
     pub(super) silo: String,
     pub(super) kind: String,
@@ -92,7 +92,7 @@ pub(super) struct EventRow {
 
 /// A part of the ring that went from one silo to another.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Move {
+pub(super) struct RingMove {
     pub(super) time: f64,
     pub(super) from: Option<String>,
     pub(super) to: Option<String>,
@@ -113,7 +113,7 @@ pub(super) struct Rate {
 
 /// The requests between two reports. Sums may cover intervals of different length.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Interval {
+pub(super) struct RequestStats {
     answered: Vec<u64>,
     busy: f64,
     /// The mean time in milliseconds that requests of the method's type waited for their start.
@@ -124,7 +124,7 @@ pub(super) struct Interval {
     pub(super) failures: BTreeMap<String, f64>,
 }
 
-impl Interval {
+impl RequestStats {
     /// Returns the requests of a method since an earlier report or, without one, since the start.
     pub(super) fn between(before: Option<&MethodReport>, now: &MethodReport, seconds: f64) -> Self {
         let empty = MethodReport::default();
@@ -202,7 +202,7 @@ impl Interval {
     }
 }
 
-impl SiloRow {
+impl SiloSummary {
     /// Describes a silo of the view, without its own report.
     pub(super) fn of(info: &SiloInfo) -> Self {
         Self {
@@ -252,19 +252,19 @@ mod tests {
     #[test]
     fn rates_are_those_between_two_reports() {
         let (before, now) = (report(&[5, 0, 0], 1.0, 2), report(&[15, 0, 10], 1.05, 4));
-        let interval = Interval::between(Some(&before), &now, 2.0);
+        let interval = RequestStats::between(Some(&before), &now, 2.0);
         let rate = interval.rate();
         assert_eq!((rate.rate, rate.failed, interval.answered()), (11.0, 1.0, 20));
         assert!((rate.mean_ms - 2.5).abs() < 1e-9, "{rate:?}");
         // The third bucket ends at 0.5 ms.
         assert!((0.45..=0.5).contains(&rate.p99_ms), "{rate:?}");
-        assert_eq!(Interval::between(None, &now, 10.0).answered(), 25);
+        assert_eq!(RequestStats::between(None, &now, 10.0).answered(), 25);
     }
 
     #[test]
     fn intervals_of_several_silos_are_added_up() {
-        let mut both = Interval::between(None, &report(&[1], 0.001, 0), 1.0);
-        both.add(&Interval::between(None, &report(&[0, 0, 3], 0.003, 1), 1.0));
+        let mut both = RequestStats::between(None, &report(&[1], 0.001, 0), 1.0);
+        both.add(&RequestStats::between(None, &report(&[0, 0, 3], 0.003, 1), 1.0));
         assert_eq!((both.answered(), both.mean_ms(), both.rate().rate), (4, 1.0, 5.0));
     }
 }

@@ -9,9 +9,9 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::actor_report::{self, ActorReport};
-use super::cluster_report::{ActorRow, ClusterReport, EventRow, Interval, MethodRow, Move, SiloRow};
-use super::problems::{self, Intervals};
-use super::questions::{STATUS, TYPE, to_json};
+use super::cluster_report::{ActorSummary, ClusterReport, EventSummary, RequestStats, MethodSummary, RingMove, SiloSummary};
+use super::problems::{self, StatsByMethod};
+use super::questions::{STATUS_METHOD, TYPE, to_json};
 use super::silo_report::{SiloReport, unix_seconds};
 use crate::caller::Caller;
 use crate::membership::View;
@@ -21,17 +21,17 @@ use crate::types::error::{Error, Result, not_running};
 use crate::types::names::SiloId;
 
 /// The timeout of a status request.
-pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time for which a report is cached.
-const FRESH: Duration = Duration::from_millis(900);
+const REPORT_TTL: Duration = Duration::from_millis(900);
 /// The time in seconds for which a silo that disappeared is a problem.
-const REMEMBERED: f64 = 600.0;
+const LOST_SILO_RETENTION_SECS: f64 = 600.0;
 /// The maximum number of concurrent status requests.
-const ASKED_AT_ONCE: usize = 64;
+const MAX_CONCURRENT_REQUESTS: usize = 64;
 /// The minimum window for comparing silos, because in a large cluster each gets few requests.
-const TO_COMPARE: Duration = Duration::from_secs(30);
+const COMPARISON_WINDOW: Duration = Duration::from_secs(30);
 /// Equal events from several silos within this many seconds are merged.
-const SAME_EVENT: f64 = 10.0;
+const EVENT_MERGE_WINDOW_SECS: f64 = 10.0;
 /// The most rows about methods, actors and events.
 const MAX_ROWS: usize = 50;
 
@@ -40,20 +40,20 @@ const MAX_ROWS: usize = 50;
 /// Does not keep the silo or client alive.
 pub struct ClusterWatch {
     router: Weak<Router>,
-    last: Mutex<Last>,
+    last: Mutex<LastPoll>,
 }
 
 /// The results of the last poll.
 #[derive(Default)]
-struct Last {
+struct LastPoll {
     at: Option<Instant>,
     report: Arc<str>,
     /// The last report of each silo, with its time. Kept if the silo misses a poll.
     silos: HashMap<SiloId, (Instant, SiloReport)>,
-    /// Two earlier answers of each silo, at least [`TO_COMPARE`] apart, the older one first.
+    /// Two earlier answers of each silo, at least [`COMPARISON_WINDOW`] apart, the older one first.
     earlier: HashMap<SiloId, [Option<(Instant, SiloReport)>; 2]>,
     view: Arc<View>,
-    moves: VecDeque<Move>,
+    moves: VecDeque<RingMove>,
 }
 
 impl ClusterWatch {
@@ -76,16 +76,16 @@ impl ClusterWatch {
     /// `NOT_RUNNING` once the silo or client is gone.
     pub async fn look(&self) -> Result<Arc<str>> {
         let mut last = self.last.lock().await;
-        if last.at.is_some_and(|at| at.elapsed() < FRESH) {
+        if last.at.is_some_and(|at| at.elapsed() < REPORT_TTL) {
             return Ok(last.report.clone());
         }
         let caller = self.caller()?;
         let view = caller.view();
         let silos: Vec<_> = view.silos().cloned().collect();
-        let questions = stream::iter(silos).map(|silo| ask(caller.clone(), silo));
-        let answers: Vec<_> = questions.buffered(ASKED_AT_ONCE).collect().await;
+        let requests = stream::iter(silos).map(|silo| request_report(caller.clone(), silo));
+        let answers: Vec<_> = requests.buffered(MAX_CONCURRENT_REQUESTS).collect().await;
         let (now, time) = (Instant::now(), unix_seconds(SystemTime::now()));
-        last.note_moves(&view, time);
+        last.record_moves(&view, time);
         let mut report = ClusterReport {
             cluster: caller.0.engine().config().cluster.clone(),
             time,
@@ -93,11 +93,11 @@ impl ClusterWatch {
             ..ClusterReport::default()
         };
         let (mut intervals, mut long_intervals, mut views) =
-            (Intervals::new(), Intervals::new(), BTreeMap::new());
+            (StatsByMethod::new(), StatsByMethod::new(), BTreeMap::new());
         last.silos.retain(|id, _| view.silo(id.as_str()).is_some());
         last.earlier.retain(|id, _| view.silo(id.as_str()).is_some());
         for (silo, answer) in view.silos().zip(answers) {
-            let mut row = SiloRow::of(silo);
+            let mut row = SiloSummary::of(silo);
             match answer {
                 None => {}
                 Some(Err(error)) => row.error = Some(error.to_string()),
@@ -127,7 +127,7 @@ impl ClusterWatch {
             &long_intervals,
             &report.actors,
         );
-        report.methods = method_rows(intervals);
+        report.methods = method_summaries(intervals);
         report.actors.sort_by(|one, other| {
             (other.waiting, other.busy)
                 .partial_cmp(&(one.waiting, one.busy))
@@ -153,21 +153,21 @@ impl ClusterWatch {
 }
 
 /// Requests a silo's report. Returns `None` if its version does not support that.
-async fn ask(caller: Caller, silo: Arc<SiloInfo>) -> Option<Result<SiloReport>> {
+async fn request_report(caller: Caller, silo: Arc<SiloInfo>) -> Option<Result<SiloReport>> {
     silo.version.as_ref()?;
-    let question = caller.call((TYPE, silo.silo_id.as_str()), STATUS, "").timeout(PATIENCE);
-    let answer = question.to_silo(silo.silo_id.clone()).await;
+    let request = caller.call((TYPE, silo.silo_id.as_str()), STATUS_METHOD, "").timeout(REQUEST_TIMEOUT);
+    let answer = request.to_silo(silo.silo_id.clone()).await;
     Some(answer.and_then(|answer| {
         serde_json::from_slice(&answer).map_err(|error| Error::invalid("report", "", &error.to_string()))
     }))
 }
 
 /// Returns the silos that disappeared recently. A peer that reports one may just have missed its graceful leave.
-fn lost_silos(events: &[EventRow], time: f64) -> BTreeSet<String> {
-    let is_lost = |event: &&EventRow| event.kind == "lost" && time - event.time < REMEMBERED;
-    let has_left = |event: &&EventRow| {
+fn lost_silos(events: &[EventSummary], time: f64) -> BTreeSet<String> {
+    let is_lost = |event: &&EventSummary| event.kind == "lost" && time - event.time < LOST_SILO_RETENTION_SECS;
+    let has_left = |event: &&EventSummary| {
         let text = format!("silo {} leaves", event.subject);
-        events.iter().any(|other| other.text == text && event.time - other.time < REMEMBERED)
+        events.iter().any(|other| other.text == text && event.time - other.time < LOST_SILO_RETENTION_SECS)
     };
     events
         .iter()
@@ -178,11 +178,11 @@ fn lost_silos(events: &[EventRow], time: f64) -> BTreeSet<String> {
 }
 
 /// Merges what several silos report of the same event.
-fn merge_events(events: &mut Vec<EventRow>) {
-    let mut merged = Vec::<(EventRow, usize)>::new();
+fn merge_events(events: &mut Vec<EventSummary>) {
+    let mut merged = Vec::<(EventSummary, usize)>::new();
     for event in events.drain(..) {
-        let is_same = |(other, _): &&mut (EventRow, usize)| {
-            other.kind == event.kind && other.text == event.text && other.time - event.time < SAME_EVENT
+        let is_same = |(other, _): &&mut (EventSummary, usize)| {
+            other.kind == event.kind && other.text == event.text && other.time - event.time < EVENT_MERGE_WINDOW_SECS
         };
         match merged.iter_mut().rev().find(is_same) {
             Some((_, others)) => *others += 1,
@@ -191,29 +191,29 @@ fn merge_events(events: &mut Vec<EventRow>) {
     }
     events.extend(merged.into_iter().map(|(event, others)| match others {
         0 => event,
-        _ => EventRow { silo: format!("{} and {others} more", event.silo), ..event },
+        _ => EventSummary { silo: format!("{} and {others} more", event.silo), ..event },
     }));
 }
 
-impl Last {
+impl LastPoll {
     /// Returns the earlier report to use as a silo's baseline; `None` to compare with its start.
     fn earlier(&mut self, id: &SiloId, answer: &SiloReport, now: Instant) -> Option<SiloReport> {
         let [older, newer] = self.earlier.entry(id.clone()).or_default();
         if newer.as_ref().is_some_and(|(_, newer)| newer.started != answer.started) {
             (*older, *newer) = (None, None);
         }
-        if newer.as_ref().is_none_or(|(at, _)| now.saturating_duration_since(*at) >= TO_COMPARE) {
+        if newer.as_ref().is_none_or(|(at, _)| now.saturating_duration_since(*at) >= COMPARISON_WINDOW) {
             *older = newer.replace((now, answer.clone()));
         }
         older.as_ref().map(|(_, report)| report.clone())
     }
 
     /// Adds the parts of the ring that have moved since the last poll.
-    fn note_moves(&mut self, view: &Arc<View>, time: f64) {
+    fn record_moves(&mut self, view: &Arc<View>, time: f64) {
         if self.at.is_none() || self.view.version() == view.version() {
             return;
         }
-        let shown = shown_type(view);
+        let shown = representative_type(view);
         let ring = |view: &View| match &shown {
             Some(actor_type) => view.ring(actor_type).clone(),
             None => view.general_ring().clone(),
@@ -222,7 +222,7 @@ impl Last {
         for ((from, to), share) in before.moves(&after) {
             if from != to && share > 0.0 {
                 let name = |silo: Option<SiloId>| silo.map(|silo| silo.to_string());
-                self.moves.push_front(Move { time, from: name(from), to: name(to), share });
+                self.moves.push_front(RingMove { time, from: name(from), to: name(to), share });
             }
         }
         self.moves.truncate(MAX_ROWS);
@@ -231,7 +231,7 @@ impl Last {
 
 /// Returns the actor type whose ring stands for all, because it has the most silos; `None` for the ring of all types that no silo
 /// declares.
-fn shown_type(view: &View) -> Option<String> {
+fn representative_type(view: &View) -> Option<String> {
     let types = view.silos().filter_map(|silo| silo.actor_types.as_ref()).flatten();
     let rings = types.map(|actor_type| (view.ring(actor_type).len(), Some(actor_type)));
     rings.chain([(view.general_ring().len(), None)]).max()?.1.cloned()
@@ -239,16 +239,16 @@ fn shown_type(view: &View) -> Option<String> {
 
 /// Adds the requests of a silo's methods. Returns their sum.
 fn add_methods(
-    intervals: &mut Intervals,
+    intervals: &mut StatsByMethod,
     silo: &SiloInfo,
     before: Option<&SiloReport>,
     now: &SiloReport,
     seconds: f64,
-) -> Interval {
-    let mut all = Interval::default();
+) -> RequestStats {
+    let mut all = RequestStats::default();
     for method in &now.methods {
         let earlier = before.and_then(|before| before.methods.iter().find(|it| it.name == method.name));
-        let mut interval = Interval::between(earlier, method, seconds);
+        let mut interval = RequestStats::between(earlier, method, seconds);
         interval.wait_ms = mean_wait_ms(before, now, &method.name);
         all.add(&interval);
         intervals.entry(method.name.clone()).or_default().insert(silo.silo_id.to_string(), interval);
@@ -268,13 +268,13 @@ fn mean_wait_ms(before: Option<&SiloReport>, now: &SiloReport, method: &str) -> 
     1000.0 * (waited - waited_before).max(0.0) / started.saturating_sub(started_before).max(1) as f64
 }
 
-fn method_rows(intervals: Intervals) -> Vec<MethodRow> {
+fn method_summaries(intervals: StatsByMethod) -> Vec<MethodSummary> {
     let mut rows: Vec<_> = intervals
         .into_iter()
         .map(|(name, silos)| {
-            let mut all = Interval::default();
+            let mut all = RequestStats::default();
             silos.values().for_each(|interval| all.add(interval));
-            MethodRow { name, requests: all.rate(), errors: all.failures }
+            MethodSummary { name, requests: all.rate(), errors: all.failures }
         })
         .filter(|row| row.requests.rate > 0.0)
         .collect();
@@ -284,7 +284,7 @@ fn method_rows(intervals: Intervals) -> Vec<MethodRow> {
 }
 
 fn add_actors_and_events(report: &mut ClusterReport, silo: &str, answer: &SiloReport) {
-    let row = |actor_type: &str, actor_id: &str| ActorRow {
+    let row = |actor_type: &str, actor_id: &str| ActorSummary {
         actor_type: actor_type.to_owned(),
         actor_id: actor_id.to_owned(),
         silo: silo.to_owned(),
@@ -293,26 +293,26 @@ fn add_actors_and_events(report: &mut ClusterReport, silo: &str, answer: &SiloRe
         waiting: 0,
     };
     // Requests of plain handlers overlap, so that the time says little about one id.
-    let has_turns = |name: &str| answer.types.iter().any(|kind| kind.name == name && kind.actors.is_some());
+    let is_actor_type = |name: &str| answer.types.iter().any(|kind| kind.name == name && kind.actors.is_some());
     let mut actors: Vec<_> = answer
         .busy_actors
         .iter()
-        .map(|actor| ActorRow {
+        .map(|actor| ActorSummary {
             rate: actor.rate,
-            busy: if has_turns(&actor.actor_type) { actor.busy } else { 0.0 },
+            busy: if is_actor_type(&actor.actor_type) { actor.busy } else { 0.0 },
             ..row(&actor.actor_type, &actor.actor_id)
         })
         .collect();
     for kind in &answer.types {
         let Some((actor_id, waiting)) = &kind.longest_queue else { continue };
-        let is_it = |actor: &&mut ActorRow| actor.actor_type == kind.name && actor.actor_id == *actor_id;
-        match actors.iter_mut().find(is_it) {
+        let is_same_actor = |actor: &&mut ActorSummary| actor.actor_type == kind.name && actor.actor_id == *actor_id;
+        match actors.iter_mut().find(is_same_actor) {
             Some(actor) => actor.waiting = *waiting,
-            None => actors.push(ActorRow { waiting: *waiting, ..row(&kind.name, actor_id) }),
+            None => actors.push(ActorSummary { waiting: *waiting, ..row(&kind.name, actor_id) }),
         }
     }
     report.actors.extend(actors);
-    report.events.extend(answer.events.iter().map(|event| EventRow {
+    report.events.extend(answer.events.iter().map(|event| EventSummary {
         time: event.time,
         silo: silo.to_owned(),
         kind: event.kind.clone(),

@@ -29,15 +29,15 @@ use crate::types::health::Health;
 /// Connection limit. A new connection evicts the oldest, so that stalled clients cannot block probes.
 const MAX_CONNECTIONS: usize = 64;
 /// Timeout for reading the next request's headers, after which the connection is closed.
-const PATIENCE: Duration = Duration::from_secs(20);
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// The pause after a failure to accept a connection.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 const PAGE: &str = include_str!("page.html");
 /// Content Security Policy: the page loads nothing from other origins.
-const POLICY: &str = "default-src 'none'; connect-src 'self'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; \
+const PAGE_CSP: &str = "default-src 'none'; connect-src 'self'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; \
     form-action 'none'; frame-ancestors 'none'";
-const PATHS: &str = "Quark serves /livez, /readyz, /metrics, /status and /\n";
+const NOT_FOUND_BODY: &str = "Quark serves /livez, /readyz, /metrics, /status and /\n";
 
 /// A listening HTTP server.
 pub(crate) struct HttpServer {
@@ -73,7 +73,7 @@ impl HttpServer {
         let (mut connections, mut open) = (JoinSet::new(), VecDeque::<AbortHandle>::new());
         loop {
             let Ok((socket, from)) = self.listener.accept().await else {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             };
             while connections.try_join_next().is_some() {}
@@ -100,43 +100,43 @@ async fn serve(socket: TcpStream, from: SocketAddr, router: Weak<Router>, watch:
         }
     });
     let mut server = http1::Builder::new();
-    server.timer(TokioTimer::new()).header_read_timeout(PATIENCE).max_buf_size(16 * 1024);
+    server.timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT).max_buf_size(16 * 1024);
     // Connection errors are caused by the client, and ignored.
     let _ = server.serve_connection(TokioIo::new(socket), answer).await;
 }
 
-type Answer = Response<Full<Bytes>>;
+type HttpResponse = Response<Full<Bytes>>;
 
 async fn answer(
     router: &Arc<Router>,
     watch: &ClusterWatch,
     from: IpAddr,
     request: &Request<Incoming>,
-) -> Answer {
+) -> HttpResponse {
     if request.method() != Method::GET && request.method() != Method::HEAD {
-        return typed(StatusCode::METHOD_NOT_ALLOWED, "text/plain; charset=utf-8", "only GET is served\n");
+        return response(StatusCode::METHOD_NOT_ALLOWED, "text/plain; charset=utf-8", "only GET is served\n");
     }
     match request.uri().path() {
         "/livez" => text(StatusCode::OK, "alive\n"),
-        "/readyz" => match not_ready(router) {
+        "/readyz" => match not_ready_reason(router) {
             None => text(StatusCode::OK, "ready\n"),
             Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
         },
         "/metrics" => {
             let metrics = metrics::to_text(&router.collect_metrics());
-            typed(StatusCode::OK, metrics::CONTENT_TYPE, metrics)
+            response(StatusCode::OK, metrics::CONTENT_TYPE, metrics)
         }
-        path @ ("/status" | "/") => match refusal(router, from, request) {
+        path @ ("/status" | "/") => match denial_reason(router, from, request) {
             Some(reason) => text(StatusCode::FORBIDDEN, reason),
-            None if path == "/" => typed(StatusCode::OK, "text/html; charset=utf-8", PAGE),
+            None if path == "/" => response(StatusCode::OK, "text/html; charset=utf-8", PAGE),
             None => report(watch, request.uri().query()).await,
         },
-        _ => text(StatusCode::NOT_FOUND, PATHS),
+        _ => text(StatusCode::NOT_FOUND, NOT_FOUND_BODY),
     }
 }
 
 /// Describes the cluster or, with `actor=TYPE/ID`, an actor.
-async fn report(watch: &ClusterWatch, query: Option<&str>) -> Answer {
+async fn report(watch: &ClusterWatch, query: Option<&str>) -> HttpResponse {
     let key = query.and_then(|query| query.strip_prefix("actor="));
     let report = match key.map(|key| percent_decode_str(key).decode_utf8_lossy()) {
         None => watch.look().await.map(|report| report.to_string()),
@@ -146,7 +146,7 @@ async fn report(watch: &ClusterWatch, query: Option<&str>) -> Answer {
         },
     };
     match report {
-        Ok(report) => typed(StatusCode::OK, "application/json", report),
+        Ok(report) => response(StatusCode::OK, "application/json", report),
         Err(error) if error.kind() == ErrorKind::InvalidArgument => {
             text(StatusCode::BAD_REQUEST, format!("{}\n", error.message()))
         }
@@ -156,7 +156,7 @@ async fn report(watch: &ClusterWatch, query: Option<&str>) -> Answer {
 
 /// Returns the reason why the readiness probe fails, if any. A silo waiting for `min_silos` counts as ready, because
 /// Kubernetes may start the next silo only when this one is.
-fn not_ready(router: &Router) -> Option<String> {
+fn not_ready_reason(router: &Router) -> Option<String> {
     let view = router.view();
     let own = view.silo(router.engine().local().as_str());
     match router.membership().health() {
@@ -169,7 +169,7 @@ fn not_ready(router: &Router) -> Option<String> {
 
 /// Returns the reason for denying access to the status, if any. Denies remote clients if the cluster uses TLS, and foreign
 /// web pages in a local browser.
-fn refusal(router: &Router, from: IpAddr, request: &Request<Incoming>) -> Option<&'static str> {
+fn denial_reason(router: &Router, from: IpAddr, request: &Request<Incoming>) -> Option<&'static str> {
     let is_local = from.to_canonical().is_loopback();
     if !is_local {
         let has_tls = router.engine().config().tls.is_some();
@@ -184,17 +184,17 @@ fn refusal(router: &Router, from: IpAddr, request: &Request<Incoming>) -> Option
     (!is_own).then_some("use localhost or an IP address\n")
 }
 
-fn text(status: StatusCode, body: impl Into<Bytes>) -> Answer {
-    typed(status, "text/plain; charset=utf-8", body)
+fn text(status: StatusCode, body: impl Into<Bytes>) -> HttpResponse {
+    response(status, "text/plain; charset=utf-8", body)
 }
 
-fn typed(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Answer {
+fn response(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> HttpResponse {
     Response::builder()
         .status(status)
         .header(header::CONTENT_TYPE, content_type)
         .header(header::CACHE_CONTROL, "no-store")
         .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff")
-        .header(header::CONTENT_SECURITY_POLICY, POLICY)
+        .header(header::CONTENT_SECURITY_POLICY, PAGE_CSP)
         .body(Full::new(body.into()))
         .expect("the headers are constants")
 }

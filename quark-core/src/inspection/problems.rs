@@ -2,53 +2,53 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use super::cluster_report::{ActorRow, Interval, Problem, SiloRow};
+use super::cluster_report::{ActorSummary, RequestStats, ClusterProblem, SiloSummary};
 
 /// The queue length at which an actor or a silo counts as overloaded.
-const MANY_WAITING: usize = 20;
+const OVERLOAD_QUEUE_LENGTH: usize = 20;
 /// The utilization at which an actor counts as overloaded.
-const MOSTLY_BUSY: f64 = 0.9;
+const OVERLOAD_UTILIZATION: f64 = 0.9;
 /// The error rate at which a method is reported.
-const MANY_FAILED: f64 = 0.05;
+const ERROR_RATE_THRESHOLD: f64 = 0.05;
 /// The minimum number of requests per interval for meaningful latencies and error rates.
-const ENOUGH: u64 = 10;
+const MIN_ERROR_RATE_SAMPLES: u64 = 10;
 /// The same for one silo and half a minute.
-const ENOUGH_TO_COMPARE: u64 = 5;
+const MIN_LATENCY_SAMPLES: u64 = 5;
 /// A silo is slow if a method takes so many times as long as on the others,
-const SLOWER: f64 = 3.0;
+const SLOW_FACTOR: f64 = 3.0;
 /// and at least so many milliseconds longer.
-const NOTICEABLE_MS: f64 = 5.0;
+const SLOW_MARGIN_MS: f64 = 5.0;
 
 /// The requests of each method on each silo.
-pub(super) type Intervals = BTreeMap<String, BTreeMap<String, Interval>>;
+pub(super) type StatsByMethod = BTreeMap<String, BTreeMap<String, RequestStats>>;
 
 /// Returns the problems, the most urgent ones first.
 pub(super) fn find(
     lost: &BTreeSet<String>,
-    silos: &[SiloRow],
+    silos: &[SiloSummary],
     views: &BTreeMap<String, u32>,
-    methods: &Intervals,
-    of_half_a_minute: &Intervals,
-    actors: &[ActorRow],
-) -> Vec<Problem> {
+    methods: &StatsByMethod,
+    comparison_window: &StatsByMethod,
+    actors: &[ActorSummary],
+) -> Vec<ClusterProblem> {
     let mut problems = Vec::new();
     let is_back = |id: &&String| silos.iter().any(|silo| silo.id == **id);
-    let disappeared = |id: &String| of(id, true, "disappeared without a stop".to_owned());
+    let disappeared = |id: &String| silo_problem(id, true, "disappeared without a stop".to_owned());
     problems.extend(lost.iter().filter(|id| !is_back(id)).map(disappeared));
     problems.extend(silos.iter().filter_map(health_problem));
     problems.extend(differing_views(silos, views));
-    problems.extend(of_half_a_minute.iter().flat_map(|(name, silos)| slow_silos(name, silos)));
+    problems.extend(comparison_window.iter().flat_map(|(name, silos)| slow_silos(name, silos)));
     problems.extend(actors.iter().filter_map(busy_actor));
     problems.extend(silos.iter().filter_map(waiting_requests));
     problems.extend(methods.iter().filter_map(|(name, silos)| failures(name, silos)));
     problems
 }
 
-fn of(silo: &str, is_unhealthy: bool, text: String) -> Problem {
-    Problem { silo: Some(silo.to_owned()), is_unhealthy, text }
+fn silo_problem(silo: &str, is_unhealthy: bool, text: String) -> ClusterProblem {
+    ClusterProblem { silo: Some(silo.to_owned()), is_unhealthy, text }
 }
 
-fn health_problem(silo: &SiloRow) -> Option<Problem> {
+fn health_problem(silo: &SiloSummary) -> Option<ClusterProblem> {
     // A silo that leaves answers no new callers.
     if silo.status == "leaving" {
         return None;
@@ -59,20 +59,20 @@ fn health_problem(silo: &SiloRow) -> Option<Problem> {
         (None, health) if silo.problem.is_empty() => format!("is {health}"),
         (None, health) => format!("is {health}: {}", silo.problem),
     };
-    Some(of(&silo.id, true, text))
+    Some(silo_problem(&silo.id, true, text))
 }
 
 /// Names the silos whose view differs from that of most others.
 fn differing_views<'a>(
-    silos: &'a [SiloRow],
+    silos: &'a [SiloSummary],
     views: &'a BTreeMap<String, u32>,
-) -> impl Iterator<Item = Problem> + 'a {
+) -> impl Iterator<Item = ClusterProblem> + 'a {
     let mut counts = HashMap::<u32, usize>::new();
     views.values().for_each(|view| *counts.entry(*view).or_default() += 1);
     let usual = counts.into_iter().max_by_key(|(view, count)| (*count, *view)).map(|(view, _)| view);
-    let differs = move |silo: &&SiloRow| views.get(&silo.id).is_some_and(|view| Some(*view) != usual);
+    let differs = move |silo: &&SiloSummary| views.get(&silo.id).is_some_and(|view| Some(*view) != usual);
     silos.iter().filter(differs).map(|silo| {
-        of(
+        silo_problem(
             &silo.id,
             true,
             format!("sees other silos than most do: {}, instead of {}", silo.sees, silos.len()),
@@ -81,9 +81,9 @@ fn differing_views<'a>(
 }
 
 /// Names the silos on which a method takes much longer than on the others.
-fn slow_silos(method: &str, silos: &BTreeMap<String, Interval>) -> Vec<Problem> {
+fn slow_silos(method: &str, silos: &BTreeMap<String, RequestStats>) -> Vec<ClusterProblem> {
     let known: Vec<_> =
-        silos.iter().filter(|(_, interval)| interval.answered() >= ENOUGH_TO_COMPARE).collect();
+        silos.iter().filter(|(_, interval)| interval.answered() >= MIN_LATENCY_SAMPLES).collect();
     let mut means: Vec<_> = known.iter().map(|(_, interval)| interval.work_ms()).collect();
     means.sort_by(f64::total_cmp);
     // The lower median, because of two silos one may be the slow one.
@@ -91,10 +91,10 @@ fn slow_silos(method: &str, silos: &BTreeMap<String, Interval>) -> Vec<Problem> 
     else {
         return Vec::new();
     };
-    let is_slow = |mean: f64| mean > SLOWER * usual && mean > usual + NOTICEABLE_MS;
+    let is_slow = |mean: f64| mean > SLOW_FACTOR * usual && mean > usual + SLOW_MARGIN_MS;
     let slow = known.iter().filter(|(_, interval)| is_slow(interval.work_ms()));
     slow.map(|(silo, interval)| {
-        of(
+        silo_problem(
             silo,
             false,
             format!("is slow: {method} takes {:.0} ms, on others {usual:.1} ms", interval.mean_ms()),
@@ -103,22 +103,22 @@ fn slow_silos(method: &str, silos: &BTreeMap<String, Interval>) -> Vec<Problem> 
     .collect()
 }
 
-fn busy_actor(actor: &ActorRow) -> Option<Problem> {
+fn busy_actor(actor: &ActorSummary) -> Option<ClusterProblem> {
     let name = format!("{}/{}", actor.actor_type, actor.actor_id);
-    if actor.waiting >= MANY_WAITING {
-        return Some(of(&actor.silo, false, format!("{} requests wait for the actor {name}", actor.waiting)));
+    if actor.waiting >= OVERLOAD_QUEUE_LENGTH {
+        return Some(silo_problem(&actor.silo, false, format!("{} requests wait for the actor {name}", actor.waiting)));
     }
     let text = || format!("the actor {name} is busy {:.0} % of the time", 100.0 * actor.busy);
-    (actor.busy >= MOSTLY_BUSY).then(|| of(&actor.silo, false, text()))
+    (actor.busy >= OVERLOAD_UTILIZATION).then(|| silo_problem(&actor.silo, false, text()))
 }
 
-fn waiting_requests(silo: &SiloRow) -> Option<Problem> {
-    (silo.queued >= MANY_WAITING * 10)
-        .then(|| of(&silo.id, false, format!("{} requests wait for handlers", silo.queued)))
+fn waiting_requests(silo: &SiloSummary) -> Option<ClusterProblem> {
+    (silo.queued >= OVERLOAD_QUEUE_LENGTH * 10)
+        .then(|| silo_problem(&silo.id, false, format!("{} requests wait for handlers", silo.queued)))
 }
 
-fn failures(method: &str, silos: &BTreeMap<String, Interval>) -> Option<Problem> {
-    let mut all = Interval::default();
+fn failures(method: &str, silos: &BTreeMap<String, RequestStats>) -> Option<ClusterProblem> {
+    let mut all = RequestStats::default();
     silos.values().for_each(|interval| all.add(interval));
     let (failed, answered) = (all.failed.values().sum::<u64>(), all.answered());
     let share = failed as f64 / (failed + answered).max(1) as f64;
@@ -130,7 +130,7 @@ fn failures(method: &str, silos: &BTreeMap<String, Interval>) -> Option<Problem>
             failed + answered
         )
     };
-    (failed + answered >= ENOUGH && share >= MANY_FAILED).then(|| Problem {
+    (failed + answered >= MIN_ERROR_RATE_SAMPLES && share >= ERROR_RATE_THRESHOLD).then(|| ClusterProblem {
         silo: None,
         is_unhealthy: false,
         text: text(),
@@ -142,29 +142,29 @@ mod tests {
     use super::*;
     use crate::inspection::silo_report::MethodReport;
 
-    fn silo(id: &str) -> SiloRow {
-        SiloRow { id: id.to_owned(), health: "healthy".to_owned(), sees: 3, ..SiloRow::default() }
+    fn silo(id: &str) -> SiloSummary {
+        SiloSummary { id: id.to_owned(), health: "healthy".to_owned(), sees: 3, ..SiloSummary::default() }
     }
 
     /// The requests of a method that takes this long.
-    fn taking(ms: f64, failed: u64) -> Interval {
+    fn taking(ms: f64, failed: u64) -> RequestStats {
         let failed = [("TIMEOUT".to_owned(), failed)].into();
         let report =
             MethodReport { answered: vec![100], seconds: ms / 10.0, failed, ..MethodReport::default() };
-        Interval::between(None, &report, 1.0)
+        RequestStats::between(None, &report, 1.0)
     }
 
-    fn texts(problems: Vec<Problem>) -> Vec<String> {
+    fn texts(problems: Vec<ClusterProblem>) -> Vec<String> {
         problems.into_iter().map(|it| format!("{}: {}", it.silo.unwrap_or_default(), it.text)).collect()
     }
 
     #[test]
-    fn a_well_cluster_has_no_problems() {
+    fn a_healthy_cluster_has_no_problems() {
         let silos = ["a", "b", "c"].map(silo);
         let views = ["a", "b", "c"].map(|id| (id.to_owned(), 7)).into();
         let methods =
             [("Cart/add".to_owned(), ["a", "b", "c"].map(|id| (id.to_owned(), taking(2.0, 1))).into())];
-        assert_eq!(find(&BTreeSet::new(), &silos, &views, &Intervals::new(), &methods.into(), &[]), []);
+        assert_eq!(find(&BTreeSet::new(), &silos, &views, &StatsByMethod::new(), &methods.into(), &[]), []);
     }
 
     #[test]
@@ -175,7 +175,7 @@ mod tests {
         let views = [("b".to_owned(), 5), ("c".to_owned(), 7), ("d".to_owned(), 7)].into();
         let times = [("a", 2.0), ("b", 2.5), ("c", 80.0)].map(|(id, ms)| (id.to_owned(), taking(ms, 0)));
         let methods = [("Cart/add".to_owned(), times.into())].into();
-        let hot = ActorRow {
+        let hot = ActorSummary {
             actor_type: "Cart".to_owned(),
             actor_id: "ann".to_owned(),
             silo: "b".to_owned(),
@@ -191,7 +191,7 @@ mod tests {
             "c: is slow: Cart/add takes 80 ms, on others 2.5 ms",
             "b: the actor Cart/ann is busy 99 % of the time",
         ];
-        assert_eq!(texts(find(&lost, &silos, &views, &Intervals::new(), &methods, &[hot])), expected);
+        assert_eq!(texts(find(&lost, &silos, &views, &StatsByMethod::new(), &methods, &[hot])), expected);
     }
 
     #[test]
@@ -201,7 +201,7 @@ mod tests {
         let times = [("a".to_owned(), taking(2.0, 0)), ("b".to_owned(), queued)];
         let methods = [("Cart/add".to_owned(), times.into())].into();
         assert_eq!(
-            find(&BTreeSet::new(), &["a", "b"].map(silo), &BTreeMap::new(), &Intervals::new(), &methods, &[]),
+            find(&BTreeSet::new(), &["a", "b"].map(silo), &BTreeMap::new(), &StatsByMethod::new(), &methods, &[]),
             []
         );
     }
@@ -210,7 +210,7 @@ mod tests {
     fn a_method_that_often_fails_is_named() {
         let methods = [("Cart/add".to_owned(), [("a".to_owned(), taking(1.0, 25))].into())].into();
         let problems =
-            texts(find(&BTreeSet::new(), &[silo("a")], &BTreeMap::new(), &methods, &Intervals::new(), &[]));
+            texts(find(&BTreeSet::new(), &[silo("a")], &BTreeMap::new(), &methods, &StatsByMethod::new(), &[]));
         assert_eq!(problems, [": Cart/add fails in 20 % of 125 requests, mostly with TIMEOUT"]);
     }
 }

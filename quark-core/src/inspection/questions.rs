@@ -13,9 +13,9 @@ use crate::types::error::{Error, ErrorKind, Result, not_running};
 /// The actor type of inspection requests. Their actor id is the silo id.
 pub(crate) const TYPE: &str = "quark.silo";
 /// Asks for a [`SiloReport`].
-pub(super) const STATUS: &str = "quark.status";
+pub(super) const STATUS_METHOD: &str = "quark.status";
 /// Requests the description of an actor. The payload is its type and id as a JSON list.
-pub(super) const ACTOR: &str = "quark.actor";
+pub(super) const ACTOR_METHOD: &str = "quark.actor";
 
 /// The handler of [`TYPE`].
 pub(crate) struct Inspector {
@@ -41,8 +41,8 @@ impl Inspector {
         }
         let router = self.router.get().and_then(Weak::upgrade).ok_or_else(not_running)?;
         match request.method_name() {
-            STATUS => Ok(to_json(&SiloReport::of(&Caller(router), self.started))),
-            ACTOR => {
+            STATUS_METHOD => Ok(to_json(&SiloReport::of(&Caller(router), self.started))),
+            ACTOR_METHOD => {
                 let (actor_type, actor_id) = serde_json::from_slice::<(String, String)>(request.payload())
                     .map_err(|_| Error::invalid("payload", "", "must be a type and an id"))?;
                 Ok(router.inbox().describe_actor(&actor_type, &actor_id).unwrap_or_else(|| "null".to_owned()))

@@ -39,12 +39,12 @@ struct MemoryCluster {
 type SubscriberId = u64;
 
 /// All silos after a change, and its version.
-type Change = (u64, Vec<Arc<SiloInfo>>);
+type VersionedSilos = (u64, Vec<Arc<SiloInfo>>);
 
 struct Subscriber {
     views: OrderedViews,
     /// Publishes changes later.
-    delayed: Option<mpsc::UnboundedSender<Change>>,
+    delayed: Option<mpsc::UnboundedSender<VersionedSilos>>,
 }
 
 /// Publishes no change after a later one.
@@ -55,7 +55,7 @@ struct OrderedViews {
 }
 
 impl OrderedViews {
-    fn publish(&self, (version, silos): Change) {
+    fn publish(&self, (version, silos): VersionedSilos) {
         if self.latest.fetch_max(version, Ordering::AcqRel) < version {
             self.views.publish(silos);
         }
@@ -68,7 +68,7 @@ impl Subscriber {
         if lag.is_zero() {
             return Self { views, delayed: None };
         }
-        let (sender, mut receiver) = mpsc::unbounded_channel::<Change>();
+        let (sender, mut receiver) = mpsc::unbounded_channel::<VersionedSilos>();
         let later = views.clone();
         // Ends when the subscriber is removed.
         tokio::spawn(async move {
@@ -80,7 +80,7 @@ impl Subscriber {
         Self { views, delayed: Some(sender) }
     }
 
-    fn notify(&self, change: Change) {
+    fn notify(&self, change: VersionedSilos) {
         match &self.delayed {
             None => self.views.publish(change),
             Some(task) => drop(task.send(change)),
@@ -130,7 +130,7 @@ impl MemoryCluster {
         }
     }
 
-    fn latest(&self) -> Change {
+    fn latest(&self) -> VersionedSilos {
         (self.version, self.silos.values().cloned().collect())
     }
 }

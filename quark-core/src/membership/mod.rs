@@ -78,18 +78,18 @@ pub struct Membership {
     /// The operations on the store of the membership.
     store_durations: Arc<Durations>,
     views: ViewPublisher,
-    lifecycle: Mutex<Lifecycle>,
-    session: Mutex<Option<Session>>,
+    lifecycle: Mutex<MembershipPhase>,
+    session: Mutex<Option<MembershipSession>>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Lifecycle {
+enum MembershipPhase {
     New,
     Started,
     Stopped,
 }
 
-struct Session {
+struct MembershipSession {
     /// `None` for a client.
     silo: Option<SiloId>,
     /// Updates the drained ranges. Started by the first drain; dropping the set aborts the task.
@@ -150,7 +150,7 @@ impl Membership {
             start_timeout,
             store_durations,
             views: ViewPublisher::default(),
-            lifecycle: Mutex::new(Lifecycle::New),
+            lifecycle: Mutex::new(MembershipPhase::New),
             session: Mutex::default(),
         })
     }
@@ -175,10 +175,10 @@ impl Membership {
         }
         {
             let mut lifecycle = self.lifecycle.lock().expect("no panic while locked");
-            if *lifecycle != Lifecycle::New {
+            if *lifecycle != MembershipPhase::New {
                 return Err(Error::new(ErrorKind::NotRunning, "membership was started before"));
             }
-            *lifecycle = Lifecycle::Started;
+            *lifecycle = MembershipPhase::Started;
         }
         let silo = match &mut role {
             Role::Member(info) => {
@@ -211,7 +211,7 @@ impl Membership {
             }
         }
         *self.session() =
-            Some(Session { silo, drain_updates: None, _waiting: waiting, fork_guard: RunningGuard::new() });
+            Some(MembershipSession { silo, drain_updates: None, _waiting: waiting, fork_guard: RunningGuard::new() });
         Ok(incarnation)
     }
 
@@ -222,10 +222,10 @@ impl Membership {
     pub async fn stop(&self) -> Result<()> {
         {
             let mut lifecycle = self.lifecycle.lock().expect("no panic while locked");
-            if *lifecycle != Lifecycle::Started {
+            if *lifecycle != MembershipPhase::Started {
                 return Ok(());
             }
-            *lifecycle = Lifecycle::Stopped;
+            *lifecycle = MembershipPhase::Stopped;
         }
         let _fork_guard = self.session().take().map(|session| session.fork_guard);
         match self.provider() {
@@ -234,7 +234,7 @@ impl Membership {
         }
     }
 
-    fn session(&self) -> MutexGuard<'_, Option<Session>> {
+    fn session(&self) -> MutexGuard<'_, Option<MembershipSession>> {
         self.session.lock().expect("no panic while locked")
     }
 

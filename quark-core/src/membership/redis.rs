@@ -41,7 +41,7 @@ pub use self::storage_client::{RedisClient, RedisCommand, RedisConnection, Redis
 
 use self::agent::{RedisAgent, RedisAgentCommand};
 use self::keys_and_commands::RedisBackend;
-use self::store::{Store, StoreBackend};
+use self::store::{MembershipStore, StoreBackend};
 use self::store_error::{StoreError, StoreResult};
 use self::subscription::ChannelBuffer;
 use super::failure_detector::{FailureDetector, SiloRow};
@@ -334,7 +334,7 @@ const RECENT_ENTRIES: usize = 8;
 ///
 /// If a native silo is running, returns none: it adds them to the index sooner or later, and their rows are read then.
 /// Otherwise, and always if `exhaustive`, also scans the keys.
-async fn find_originals<S: Store>(store: &S, exhaustive: bool) -> StoreResult<Vec<SiloRow>> {
+async fn find_originals<S: MembershipStore>(store: &S, exhaustive: bool) -> StoreResult<Vec<SiloRow>> {
     let is_original = |row: &SiloRow| matches!(row, SiloRow::Readable(info) if info.is_original());
     let mut known = store.index().await?;
     if !exhaustive {

@@ -16,7 +16,7 @@ use crate::types::names::SiloId;
 const TYPES: [&str; 3] = ["A", "B", "Other"];
 
 #[derive(Clone, Debug)]
-enum Step {
+enum MembershipChange {
     /// Silo, virtual nodes, and indexes into [`TYPES`] of the declared types. Without any the silo serves all types.
     Join(u8, u32, Vec<usize>),
     Leave(u8),
@@ -25,15 +25,15 @@ enum Step {
     Weight(u8, u32),
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+fn steps() -> impl Strategy<Value = Vec<MembershipChange>> {
     let (silo, nodes) = (|| 0u8..7, || 1u32..40);
     let types = prop::option::of(prop::collection::vec(0usize..2, 1..3)).prop_map(Option::unwrap_or_default);
     let step = prop_oneof![
-        4 => (silo(), nodes(), types).prop_map(|(silo, nodes, types)| Step::Join(silo, nodes, types)),
-        2 => silo().prop_map(Step::Leave),
-        3 => silo().prop_map(Step::Drain),
-        1 => silo().prop_map(Step::Resume),
-        1 => (silo(), nodes()).prop_map(|(silo, nodes)| Step::Weight(silo, nodes)),
+        4 => (silo(), nodes(), types).prop_map(|(silo, nodes, types)| MembershipChange::Join(silo, nodes, types)),
+        2 => silo().prop_map(MembershipChange::Leave),
+        3 => silo().prop_map(MembershipChange::Drain),
+        1 => silo().prop_map(MembershipChange::Resume),
+        1 => (silo(), nodes()).prop_map(|(silo, nodes)| MembershipChange::Weight(silo, nodes)),
     ];
     prop::collection::vec(step, 1..25)
 }
@@ -44,9 +44,9 @@ fn id(silo: u8) -> SiloId {
 
 /// The rows of all silos.
 #[derive(Default)]
-struct Cluster(BTreeMap<SiloId, SiloInfo>);
+struct ClusterModel(BTreeMap<SiloId, SiloInfo>);
 
-impl Cluster {
+impl ClusterModel {
     fn view(&self) -> View {
         View::new(1, self.0.values().cloned().map(Arc::new))
     }
@@ -61,7 +61,7 @@ impl Cluster {
     }
 
     /// Applies a step.
-    fn apply_step(&mut self, step: &Step) {
+    fn apply_step(&mut self, step: &MembershipChange) {
         let before = self.view();
         let mut change = |silo: &u8, change: SiloUpdate| {
             if let Some(info) = self.0.get_mut(&id(*silo)) {
@@ -69,7 +69,7 @@ impl Cluster {
             }
         };
         match step {
-            Step::Join(silo, nodes, types) => {
+            MembershipChange::Join(silo, nodes, types) => {
                 if self.0.contains_key(&id(*silo)) {
                     return;
                 }
@@ -80,15 +80,15 @@ impl Cluster {
                 info.actor_types = (!types.is_empty()).then_some(types);
                 self.0.insert(id(*silo), info);
             }
-            Step::Leave(silo) => drop(self.0.remove(&id(*silo))),
-            Step::Drain(silo) => {
+            MembershipChange::Leave(silo) => drop(self.0.remove(&id(*silo))),
+            MembershipChange::Drain(silo) => {
                 let drains = before.silo(id(*silo).as_str()).is_some_and(|info| info.is_draining());
                 if !drains {
                     change(silo, SiloUpdate::Drain(Some(before.owned_by(&id(*silo)))));
                 }
             }
-            Step::Resume(silo) => change(silo, SiloUpdate::Drain(None)),
-            Step::Weight(silo, nodes) => change(silo, SiloUpdate::VirtualNodes(*nodes)),
+            MembershipChange::Resume(silo) => change(silo, SiloUpdate::Drain(None)),
+            MembershipChange::Weight(silo, nodes) => change(silo, SiloUpdate::VirtualNodes(*nodes)),
         }
     }
 
@@ -112,12 +112,12 @@ fn is_within(inner: &HashRanges, outer: &HashRanges) -> bool {
 }
 
 /// Returns true if the step allows ranges to move from one silo to the other. `None` stands for no owner.
-fn may_move(step: &Step, from: Option<&SiloId>, to: Option<&SiloId>) -> bool {
+fn may_move(step: &MembershipChange, from: Option<&SiloId>, to: Option<&SiloId>) -> bool {
     match step {
-        Step::Join(silo, ..) | Step::Resume(silo) => to == Some(&id(*silo)),
-        Step::Leave(silo) => from == Some(&id(*silo)),
-        Step::Drain(_) => false,
-        Step::Weight(silo, _) => [from, to].contains(&Some(&id(*silo))),
+        MembershipChange::Join(silo, ..) | MembershipChange::Resume(silo) => to == Some(&id(*silo)),
+        MembershipChange::Leave(silo) => from == Some(&id(*silo)),
+        MembershipChange::Drain(_) => false,
+        MembershipChange::Weight(silo, _) => [from, to].contains(&Some(&id(*silo))),
     }
 }
 
@@ -126,7 +126,7 @@ proptest! {
 
     #[test]
     fn observers_agree_on_owners_and_changes_move_few_ranges(steps in steps()) {
-        let mut cluster = Cluster::default();
+        let mut cluster = ClusterModel::default();
         for (round, step) in steps.iter().enumerate() {
             let before = cluster.view();
             cluster.apply_step(step);

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::point_index::{Point, RingSnapshot};
+use super::point_index::{RingPoint, RingSnapshot};
 use super::{HashRanges, HashRing};
 use crate::types::names::SiloId;
 
@@ -69,7 +69,7 @@ struct DrainingSilo {
 
 /// Computes points that express the ownership. Each owns the positions after the previous point, up to and including
 /// its own.
-fn resolve(undrained: &RingSnapshot, kept: &BTreeMap<SiloId, HashRanges>) -> Vec<Point> {
+fn resolve(undrained: &RingSnapshot, kept: &BTreeMap<SiloId, HashRanges>) -> Vec<RingPoint> {
     let points = &undrained.points;
     let mut draining_at: Vec<Option<usize>> = vec![None; undrained.silos.len()];
     let mut draining_silos = Vec::with_capacity(kept.len());
@@ -120,14 +120,14 @@ fn resolve(undrained: &RingSnapshot, kept: &BTreeMap<SiloId, HashRanges>) -> Vec
             (next, points[next % points.len()].silo)
         });
         let silo = keeping.chain(accepting).min().map_or(points[at % points.len()].silo, |(_, silo)| silo);
-        resolved.push(Point { hash: end, silo });
+        resolved.push(RingPoint { hash: end, silo });
     }
     resolved
 }
 
 /// Finds, for each point, the first point of a silo that does not drain, beginning with the point itself. Past the last
 /// point, the indices continue with the first point of the ring. `None` if all silos drain.
-fn next_accepting(points: &[Point], is_accepting: impl Fn(u32) -> bool) -> Option<Vec<usize>> {
+fn next_accepting(points: &[RingPoint], is_accepting: impl Fn(u32) -> bool) -> Option<Vec<usize>> {
     let first = points.iter().position(|point| is_accepting(point.silo))?;
     let mut next = first + points.len();
     let mut found: Vec<usize> = (0..points.len())
@@ -155,15 +155,15 @@ mod tests {
         let points = &ring.undrained().points;
         let begin = points.partition_point(|point| point.hash < position);
         let along = || points[begin..].iter().chain(&points[..begin]);
-        let may_own = |point: &&Point| {
+        let may_own = |point: &&RingPoint| {
             let silo = &ring.undrained().silos[point.silo as usize].0;
             kept.get(silo).is_none_or(|kept| kept.contains(position))
         };
         along().find(may_own).or(along().next()).map(|point| point.silo)
     }
 
-    fn places(ring: &HashRing, kept: &BTreeMap<SiloId, HashRanges>, more: &[u32]) -> Vec<u32> {
-        let near = |place: u32| [place.wrapping_sub(1), place, place.wrapping_add(1)];
+    fn positions(ring: &HashRing, kept: &BTreeMap<SiloId, HashRanges>, more: &[u32]) -> Vec<u32> {
+        let near = |position: u32| [position.wrapping_sub(1), position, position.wrapping_add(1)];
         let points = ring.undrained().points.iter().map(|point| point.hash);
         let ends = kept.values().flat_map(|kept| kept.iter().flat_map(|range| [range.first, range.last]));
         points.chain(ends).flat_map(near).chain(more.iter().copied()).chain([0, u32::MAX]).collect()
@@ -191,27 +191,27 @@ mod tests {
             let kept: BTreeMap<_, _> =
                 silos.iter().filter_map(|(silo, (_, kept))| Some((id(silo), kept.clone()?))).collect();
             let ring = undrained.clone().draining(kept.clone());
-            for place in places(&ring, &kept, &more) {
-                let owner = ring.place_at(place).unwrap();
-                prop_assert_eq!(Some(owner as u32), owner_by_the_rule(&ring, &kept, place), "{}", place);
+            for position in positions(&ring, &kept, &more) {
+                let owner = ring.place_at(position).unwrap();
+                prop_assert_eq!(Some(owner as u32), owner_by_the_rule(&ring, &kept, position), "{}", position);
 
-                let order: Vec<_> = ring.owner_order_at(place).collect();
+                let order: Vec<_> = ring.owner_order_at(position).collect();
                 prop_assert_eq!(order.len(), ring.len());
-                prop_assert_eq!(&order[1..], ring.next_owners_at(place, 9));
+                prop_assert_eq!(&order[1..], ring.next_owners_at(position, 9));
                 let mut without = ring.clone();
                 for id in order {
-                    prop_assert_eq!(without.owner_at(place), Some(id), "{}", place);
+                    prop_assert_eq!(without.owner_at(position), Some(id), "{}", position);
                     without.remove(id.as_str());
                 }
-                prop_assert_eq!(without.owner_at(place), None);
+                prop_assert_eq!(without.owner_at(position), None);
             }
             let shares = ring.shares();
             prop_assert_eq!(shares.iter().sum::<f64>(), 1.0);
             for (silo, share) in ring.silos().zip(shares) {
                 let owned = ring.ranges(silo.as_str());
                 prop_assert_eq!(owned.share(), share);
-                for place in places(&ring, &kept, &more) {
-                    prop_assert_eq!(owned.contains(place), ring.owner_at(place) == Some(silo), "{} {}", silo, place);
+                for position in positions(&ring, &kept, &more) {
+                    prop_assert_eq!(owned.contains(position), ring.owner_at(position) == Some(silo), "{} {}", silo, position);
                 }
             }
             // The result does not depend on the order of changes.

@@ -24,7 +24,7 @@ use std::fmt;
 use std::sync::Arc;
 
 pub use hash::{hash, hash_actor};
-use point_index::{Point, RingSnapshot};
+use point_index::{RingPoint, RingSnapshot};
 pub use ranges::{HashRange, HashRanges};
 
 use crate::types::error::{Error, Result};
@@ -169,14 +169,14 @@ impl HashRing {
     /// an empty ring have no owner.
     #[must_use]
     pub fn moves(&self, after: &Self) -> BTreeMap<(Option<SiloId>, Option<SiloId>), f64> {
-        let mut places: Vec<u32> =
+        let mut positions: Vec<u32> =
             [self, after].iter().flat_map(|ring| &ring.0.points).map(|p| p.hash).collect();
-        places.sort_unstable();
-        places.dedup();
+        positions.sort_unstable();
+        positions.dedup();
         let mut moved = BTreeMap::new();
         // No point of either ring lies inside such an arc, so an arc has a single owner on each ring.
-        for (arc, place) in arcs(places.iter().copied()).zip(&places) {
-            let (from, to) = (self.owner_at(*place), after.owner_at(*place));
+        for (arc, position) in arcs(positions.iter().copied()).zip(&positions) {
+            let (from, to) = (self.owner_at(*position), after.owner_at(*position));
             if from != to {
                 *moved.entry((from.cloned(), to.cloned())).or_default() += arc;
             }
@@ -185,7 +185,7 @@ impl HashRing {
     }
 
     /// Returns the points of the silo at this place, sorted, as if no silo drained.
-    fn points_of(&self, place: usize) -> Vec<Point> {
+    fn points_of(&self, place: usize) -> Vec<RingPoint> {
         let (id, virtual_nodes) = &self.0.silos[place];
         points_of(id, *virtual_nodes, u32::try_from(place).expect("fewer silos than points"))
     }
@@ -252,8 +252,8 @@ const CIRCLE: i64 = 1 << 32;
 
 /// Returns the fraction of the circle that a number of positions covers. The result is exact, because dividing a 33-bit
 /// number by a power of two loses no digits.
-fn fraction_of_circle(places: u64) -> f64 {
-    places as f64 / CIRCLE as f64
+fn fraction_of_circle(positions: u64) -> f64 {
+    positions as f64 / CIRCLE as f64
 }
 
 /// # Errors
@@ -273,10 +273,10 @@ fn with_added(ring: &RingSnapshot, place: usize, id: SiloId, virtual_nodes: u32)
 }
 
 /// Computes a silo's points, sorted.
-fn points_of(id: &SiloId, virtual_nodes: u32, silo: u32) -> Vec<Point> {
+fn points_of(id: &SiloId, virtual_nodes: u32, silo: u32) -> Vec<RingPoint> {
     let mut points = Vec::with_capacity(virtual_nodes as usize);
     let texts = (0..virtual_nodes).map(|i| format!("{id}:{i}"));
-    hash::hash_each(texts, |hash| points.push(Point { hash, silo }));
+    hash::hash_each(texts, |hash| points.push(RingPoint { hash, silo }));
     points.sort_unstable();
     points
 }
@@ -327,15 +327,15 @@ mod tests {
         ring.add("c", 300).unwrap();
         let shares = ring.shares();
         assert_eq!(shares.iter().sum::<f64>(), 1.0);
-        let places = 1_000_000_u32;
+        let positions = 1_000_000_u32;
         let mut seen = vec![0; ring.len()];
-        for place in 0..places {
-            let owner = ring.owner_at(place * 4294).unwrap();
+        for position in 0..positions {
+            let owner = ring.owner_at(position * 4294).unwrap();
             seen[ring.silos().position(|silo| silo == owner).unwrap()] += 1;
         }
         for (share, seen) in shares.iter().zip(seen) {
-            let looked = f64::from(seen) / f64::from(places);
-            assert!((share - looked).abs() < 1e-3, "{share} {looked}");
+            let sampled = f64::from(seen) / f64::from(positions);
+            assert!((share - sampled).abs() < 1e-3, "{share} {sampled}");
         }
     }
 

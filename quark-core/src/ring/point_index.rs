@@ -9,21 +9,21 @@ use crate::types::names::SiloId;
 
 /// A silo's point on the circle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Point {
+pub(super) struct RingPoint {
     pub(super) hash: u32,
     /// The silo's place.
     pub(super) silo: u32,
 }
 
 /// Iterates over all points, once around the circle.
-pub(super) type PointsFrom<'a> = Chain<slice::Iter<'a, Point>, slice::Iter<'a, Point>>;
+pub(super) type PointsFrom<'a> = Chain<slice::Iter<'a, RingPoint>, slice::Iter<'a, RingPoint>>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RingSnapshot {
     /// Silos with their numbers of virtual nodes, sorted by id, so that comparing places compares ids.
     pub(super) silos: Vec<(SiloId, u32)>,
     /// All points, sorted by (hash, place): at a shared hash the smallest id comes first and wins.
-    pub(super) points: Vec<Point>,
+    pub(super) points: Vec<RingPoint>,
     /// For each value of the top bits of a hash (a slot): the index of the first point in that slot or a later one.
     index: Vec<u32>,
     /// Right shift that leaves the top bits of a hash.
@@ -39,7 +39,7 @@ impl Default for RingSnapshot {
 }
 
 impl RingSnapshot {
-    pub(super) fn new(silos: Vec<(SiloId, u32)>, points: Vec<Point>) -> Self {
+    pub(super) fn new(silos: Vec<(SiloId, u32)>, points: Vec<RingPoint>) -> Self {
         let shift = shift_for(points.len());
         let slots = 1usize << (32 - shift);
         let mut index = Vec::with_capacity(slots);
@@ -58,9 +58,9 @@ impl RingSnapshot {
     }
 
     /// Returns a snapshot with another silo, whose sorted points are `new`.
-    pub(super) fn with(&self, place: usize, silo: (SiloId, u32), new: &[Point]) -> Self {
+    pub(super) fn with(&self, place: usize, silo: (SiloId, u32), new: &[RingPoint]) -> Self {
         let place_u32 = u32::try_from(place).expect("fewer silos than points");
-        let moved = |p: &Point| Point { silo: p.silo + u32::from(p.silo >= place_u32), ..*p };
+        let moved = |p: &RingPoint| RingPoint { silo: p.silo + u32::from(p.silo >= place_u32), ..*p };
         let mut points = Vec::with_capacity(self.points.len() + new.len());
         let mut copied = 0;
         for point in new {
@@ -76,9 +76,9 @@ impl RingSnapshot {
     }
 
     /// Returns a snapshot without the silo at `place`, whose sorted points are `old`.
-    pub(super) fn without(&self, place: usize, old: &[Point]) -> Self {
+    pub(super) fn without(&self, place: usize, old: &[RingPoint]) -> Self {
         let place_u32 = u32::try_from(place).expect("fewer silos than points");
-        let moved = |p: &Point| Point { silo: p.silo - u32::from(p.silo > place_u32), ..*p };
+        let moved = |p: &RingPoint| RingPoint { silo: p.silo - u32::from(p.silo > place_u32), ..*p };
         let mut points = Vec::with_capacity(self.points.len() - old.len());
         let mut copied = 0;
         for point in old {
@@ -97,7 +97,7 @@ impl RingSnapshot {
     pub(super) fn with_silos(
         &self,
         silos: Vec<(SiloId, u32)>,
-        points_of: impl Fn(&SiloId, u32, u32) -> Vec<Point>,
+        points_of: impl Fn(&SiloId, u32, u32) -> Vec<RingPoint>,
     ) -> Self {
         let mut before = (0usize..).zip(&self.silos).peekable();
         // New place of each old silo, if it stays.
@@ -112,7 +112,7 @@ impl RingSnapshot {
         }
         new.sort_unstable();
         // Still sorted, because the silos that stay keep their order.
-        let moved = |p: &Point| Some(Point { silo: places[p.silo as usize]?, ..*p });
+        let moved = |p: &RingPoint| Some(RingPoint { silo: places[p.silo as usize]?, ..*p });
         let mut kept = self.points.iter().filter_map(moved).peekable();
         let mut points = Vec::with_capacity(self.points.len() + new.len());
         for point in new {
@@ -130,8 +130,8 @@ impl RingSnapshot {
     fn with_adjusted_index<'a>(
         &self,
         silos: Vec<(SiloId, u32)>,
-        points: Vec<Point>,
-        changed_points: impl Iterator<Item = &'a Point>,
+        points: Vec<RingPoint>,
+        changed_points: impl Iterator<Item = &'a RingPoint>,
         adjust: impl Fn(u32, u32) -> u32,
     ) -> Self {
         if shift_for(points.len()) != self.shift {
@@ -150,7 +150,7 @@ impl RingSnapshot {
 
     /// Returns the index of the first point, starting at `from`, for which `is_earlier` is false. `hash` lets it skip
     /// whole slots.
-    fn skip_earlier(&self, from: usize, hash: u32, is_earlier: impl Fn(&Point) -> bool) -> usize {
+    fn skip_earlier(&self, from: usize, hash: u32, is_earlier: impl Fn(&RingPoint) -> bool) -> usize {
         let from = from.max(self.first_in_slot(hash));
         from + self.points[from..].iter().take_while(|point| is_earlier(point)).count()
     }
@@ -176,7 +176,7 @@ impl RingSnapshot {
 
     /// Returns the first point at or after a position, starting at index `from`, around the circle.
     #[cold]
-    fn scan_from(&self, from: usize, position: u32) -> &Point {
+    fn scan_from(&self, from: usize, position: u32) -> &RingPoint {
         self.points[from..].iter().find(|point| point.hash >= position).unwrap_or(&self.points[0])
     }
 
@@ -199,7 +199,7 @@ const WINDOW: usize = 4;
 
 /// Counts the points before a position without branching. A branch would depend on points still being loaded from
 /// memory, and half of the predictions would be wrong, stalling everything after the lookup.
-fn count_before<const N: usize>(points: &[Point; N], position: u32) -> usize {
+fn count_before<const N: usize>(points: &[RingPoint; N], position: u32) -> usize {
     points.iter().map(|point| usize::from(point.hash < position)).sum()
 }
 

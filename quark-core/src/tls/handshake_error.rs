@@ -36,7 +36,7 @@ impl HandshakeError {
             return Self::Broken(Error::new(ErrorKind::Unreachable, message));
         };
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-            Some(TlsError::InvalidCertificate(problem)) if is_about_time(problem) => {
+            Some(TlsError::InvalidCertificate(problem)) if is_validity_period_error(problem) => {
                 Self::Expired(error_text)
             }
             _ => Self::Untrusted(error_text),
@@ -45,18 +45,18 @@ impl HandshakeError {
 }
 
 impl HandshakeError {
-    /// Creates the error from an alert number and an optional text, which is all that QUIC reports. `ours` is true if
+    /// Creates the error from an alert number and an optional text, which is all that QUIC reports. `is_local` is true if
     /// this side sent the alert.
-    pub(super) fn of_alert(alert: u8, ours: bool, words: &str) -> Self {
+    pub(super) fn of_alert(alert: u8, is_local: bool, details: &str) -> Self {
         let alert = AlertDescription::from(alert);
-        if !ours {
+        if !is_local {
             return Self::Untrusted(Error::new(ErrorKind::Unauthenticated, alert_text(alert)));
         }
         let text = match alert {
-            AlertDescription::CertificateExpired => certificate(&out_of_date(words)),
+            AlertDescription::CertificateExpired => certificate(&parse_validity_error(details)),
             AlertDescription::UnknownCA => certificate(&CertificateError::UnknownIssuer),
             AlertDescription::CertificateRequired => text(&TlsError::NoCertificatesPresented),
-            _ => unacceptable(words),
+            _ => unacceptable(details),
         };
         let error = Error::new(ErrorKind::Unauthenticated, text);
         match alert {
@@ -77,7 +77,7 @@ impl From<HandshakeError> for Error {
     }
 }
 
-fn is_about_time(problem: &CertificateError) -> bool {
+fn is_validity_period_error(problem: &CertificateError) -> bool {
     matches!(
         problem,
         CertificateError::Expired
@@ -125,13 +125,13 @@ fn certificate(problem: &CertificateError) -> String {
 }
 
 /// Explains errors for which rustls has only internal names.
-fn unacceptable(words: &str) -> String {
+fn unacceptable(details: &str) -> String {
     let reasons = [
         ("EndEntityUsedAsCa", "it is signed by one that may not sign others (that has no CA flag)"),
         ("CaUsedAsEndEntity", "it is that of an authority"),
         ("UnsupportedSignatureAlgorithm", "it is signed in a way that cannot be checked here"),
     ];
-    let reason = reasons.iter().find(|(name, _)| words.contains(name)).map_or(words, |(_, reason)| reason);
+    let reason = reasons.iter().find(|(name, _)| details.contains(name)).map_or(details, |(_, reason)| reason);
     format!("the peer's certificate cannot be accepted: {reason}")
 }
 
@@ -144,9 +144,9 @@ fn date(time: UnixTime) -> String {
 
 /// Parses the text of a rustls error back into the error, because QUIC passes on only the text. Its dates are in
 /// seconds since 1970.
-fn out_of_date(words: &str) -> CertificateError {
+fn parse_validity_error(details: &str) -> CertificateError {
     let seconds = |before: &str| {
-        let number = words.split_once(before)?.1.split(' ').next()?.parse().ok()?;
+        let number = details.split_once(before)?.1.split(' ').next()?.parse().ok()?;
         Some(UnixTime::since_unix_epoch(Duration::from_secs(number)))
     };
     match (seconds("verification time "), seconds("not valid after "), seconds("not valid before ")) {

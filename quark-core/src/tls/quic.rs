@@ -53,9 +53,9 @@ fn certificates(identity: Option<Box<dyn Any>>) -> Option<Vec<CertificateDer<'st
 
 impl HandshakeError {
     /// Converts the code of a QUIC error; `None` if it is not about TLS.
-    pub(crate) fn of_quic(code: u64, ours: bool, words: &str) -> Option<Self> {
+    pub(crate) fn of_quic(code: u64, is_local: bool, details: &str) -> Option<Self> {
         // RFC 9001, 4.8: TLS alerts are offset by 0x100.
         let alert = code.checked_sub(0x100).and_then(|alert| u8::try_from(alert).ok())?;
-        Some(Self::of_alert(alert, ours, words))
+        Some(Self::of_alert(alert, is_local, details))
     }
 }

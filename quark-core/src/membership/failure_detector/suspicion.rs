@@ -23,7 +23,7 @@ const MAX_CONFIRMING_SILOS: usize = 16;
 const TIMEOUTS_TO_FAIL: u32 = 2;
 /// If no peer is left to confirm a failure: the time within which a silo that refuses connections must write
 /// to Redis to remain a member.
-const SIGN_OF_LIFE_TIMEOUT: Duration = Duration::from_secs(1);
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time without an answer until the health reports a silo. Most are evicted earlier.
 const HEALTH_REPORT_DELAY: Duration = Duration::from_secs(1);
 
@@ -142,7 +142,7 @@ impl FailureDetector {
         let Some(member) = self.members.get_mut(id) else { return };
         // A refused probe suffices if no other silo is left to confirm the failure.
         let refusal_suffices =
-            can_vote && (cluster_of_two || is_alone && member.absent_for(SIGN_OF_LIFE_TIMEOUT / 2));
+            can_vote && (cluster_of_two || is_alone && member.absent_for(LIVENESS_TIMEOUT / 2));
         if member.absent_for(self.missing_row_grace) || refusal_suffices && probe == Probe::Refused {
             self.evict(now, id);
         } else if can_vote && !cluster_of_two {
@@ -190,7 +190,7 @@ impl FailureDetector {
             return;
         }
         let is_dead = |(id, member): &(&SiloId, &Member)| match member.failure {
-            Some(ProbeFailure { refused: true, .. }) => now >= since + SIGN_OF_LIFE_TIMEOUT,
+            Some(ProbeFailure { refused: true, .. }) => now >= since + LIVENESS_TIMEOUT,
             // Original silos do not write to the index.
             Some(_) if !member.info.is_original() => ages
                 .get(*id)

@@ -26,7 +26,7 @@ use crate::types::names::SiloId;
 const SILO_KEY: &str = "silo";
 /// The keys with the suspected and the evicted incarnations as JSON, `[[id, incarnation], …]`.
 const SUSPECTS_KEY: &str = "suspects";
-const OUT_KEY: &str = "out";
+const EVICTED_KEY: &str = "out";
 /// The key that marks a client.
 const OBSERVER_KEY: &str = "observer";
 /// Maximum number of peers that are contacted directly after a change. Gossip reaches the others.
@@ -152,7 +152,7 @@ impl GossipNode {
         self.chitchat()
             .with_chitchat(|chitchat| {
                 chitchat.self_node_state().set(SUSPECTS_KEY, &suspects);
-                chitchat.self_node_state().set(OUT_KEY, &evicted);
+                chitchat.self_node_state().set(EVICTED_KEY, &evicted);
             })
             .await;
     }
@@ -244,16 +244,16 @@ impl GossipNode {
                 has_data: state.max_version() > 0,
                 silo,
                 suspects: parse_instances(state.get(SUSPECTS_KEY)),
-                evicted: parse_instances(state.get(OUT_KEY)),
+                evicted: parse_instances(state.get(EVICTED_KEY)),
             })
         });
         peer_states.collect()
     }
 
-    /// Updates the list of silent addresses. `is_well` is true for a silo that is live or has left.
-    fn track_silent(&self, address: SocketAddr, is_well: bool) {
+    /// Updates the list of silent addresses. `is_live_or_left` is true for a silo that is live or has left.
+    fn track_silent(&self, address: SocketAddr, is_live_or_left: bool) {
         let mut silent = self.silent.lock().expect("no panic while locked");
-        if is_well {
+        if is_live_or_left {
             silent.remove(&address);
         } else if silent.len() < MAX_SILENT {
             silent.entry(address).or_insert_with(Instant::now);

@@ -20,7 +20,7 @@ use crate::types::error::{Error, ErrorKind, Result};
 /// The label with a silo's gossip address, `host:port`.
 const GOSSIP_LABEL: &str = "quark.gossip";
 /// Time within which an earlier incarnation whose endpoint answers must send a heartbeat to count as alive.
-const SIGN_OF_LIFE_TIMEOUT: Duration = Duration::from_secs(2);
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl GossipMembership {
     /// Takes over the silo id from earlier incarnations and announces the local silo.
@@ -83,7 +83,7 @@ impl GossipMembership {
             return Ok(());
         }
         // Another process may use the endpoint by now, so the heartbeat decides.
-        let deadline = Instant::now() + SIGN_OF_LIFE_TIMEOUT;
+        let deadline = Instant::now() + LIVENESS_TIMEOUT;
         let mut ticks = tokio::time::interval(CONTACT_INTERVAL);
         while Instant::now() < deadline {
             let peers = node.peers().await;

@@ -21,7 +21,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use self::original_silos::SCAN_INTERVAL;
 use self::reconnect::StoreConnection;
-use super::store::{Store, StoreBackend};
+use super::store::{MembershipStore, StoreBackend};
 use super::store_error::StoreError;
 use super::subscription::ChannelBuffer;
 use crate::membership::failure_detector::SiloRow;
@@ -41,13 +41,13 @@ const EVENT_DELAY_FACTOR: u32 = 10;
 /// The part named in [`Health::Degraded`].
 const STORE_PART: &str = "membership store";
 
-type Reply = oneshot::Sender<Result<(), StoreError>>;
+type ResultSender = oneshot::Sender<Result<(), StoreError>>;
 
 /// A request from the provider's handle.
 pub(super) enum RedisAgentCommand {
-    Announce(SiloUpdate, Reply),
-    Refresh(Reply),
-    Stop(Reply),
+    Announce(SiloUpdate, ResultSender),
+    Refresh(ResultSender),
+    Stop(ResultSender),
     Suspect(SiloId, u64),
 }
 
@@ -76,7 +76,7 @@ pub(super) struct RedisAgent<V: StoreBackend> {
     /// The last silo whose row was verified.
     last_verified: Option<SiloId>,
     /// Position and time of the next step of the scan for original silos. `None` if no scan is running.
-    scan: Option<(<V::Store as Store>::Cursor, Instant)>,
+    scan: Option<(<V::Store as MembershipStore>::Cursor, Instant)>,
 }
 
 impl<V: StoreBackend> RedisAgent<V> {

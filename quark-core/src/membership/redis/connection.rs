@@ -55,7 +55,7 @@ impl Connector {
     }
 
     /// Connects for commands. In a cluster, commands without a key are sent to the node that holds the key `home`.
-    pub(super) async fn connect(&self, home: &str) -> StoreResult<RedisConnection> {
+    pub(super) async fn connect(&self, home: &str) -> StoreResult<CommandConnection> {
         let ConnectionSettings { url, dialer, .. } = &*self.0;
         let connecting = async {
             match &url.form {
@@ -63,14 +63,14 @@ impl Connector {
                     let login = self.0.login().await?;
                     let opened =
                         dialer.connect(&url.hosts[0], login.as_ref(), url.database, RESPONSE_TIMEOUT).await;
-                    opened.map(RedisConnection::Single)
+                    opened.map(CommandConnection::Single)
                 }
                 RedisForm::Sentinel { service, login } => {
                     let found = sentinel::primary(&self.0, service, login.as_ref()).await;
-                    found.map(|(_, connection)| RedisConnection::Single(connection))
+                    found.map(|(_, connection)| CommandConnection::Single(connection))
                 }
                 RedisForm::Cluster => {
-                    ClusterConnection::connect(self.0.clone(), home).await.map(RedisConnection::Cluster)
+                    ClusterConnection::connect(self.0.clone(), home).await.map(CommandConnection::Cluster)
                 }
             }
         };
@@ -144,12 +144,12 @@ impl SeedServers {
 
 /// A connection for commands. Cheap to clone; clones share the connection.
 #[derive(Clone)]
-pub(super) enum RedisConnection {
+pub(super) enum CommandConnection {
     Single(ServerConnection),
     Cluster(ClusterConnection),
 }
 
-impl RedisConnection {
+impl CommandConnection {
     /// One step of a scan for keys that match `pattern`. Returns the keys and the next position, or `None` at the end.
     pub(super) async fn scan(
         &self,
@@ -185,7 +185,7 @@ impl RedisConnection {
     }
 
     /// Sends a command to each server that holds keys. Leaves out cluster nodes that do not answer.
-    pub(super) async fn ask_all(&self, command: Cmd) -> StoreResult<Vec<Value>> {
+    pub(super) async fn query_all_servers(&self, command: Cmd) -> StoreResult<Vec<Value>> {
         let mut pipeline = ::redis::pipe();
         pipeline.add_command(command);
         let responses = match self {
@@ -225,7 +225,7 @@ impl RedisConnection {
     }
 }
 
-impl ConnectionLike for RedisConnection {
+impl ConnectionLike for CommandConnection {
     fn req_packed_command<'a>(&'a mut self, command: &'a Cmd) -> RedisFuture<'a, Value> {
         match self {
             Self::Single(connection) => connection.req_packed_command(command),

@@ -14,9 +14,9 @@ use ::redis::{Pipeline, Value};
 use futures_util::StreamExt as _;
 
 use super::change_log::{self, ChangeRecord, ChangeSet};
-use super::connection::{Connector, RESPONSE_TIMEOUT, RedisConnection, ScanCursor};
-use super::lua_scripts::{CLAIM_ROW, DELETE_ROW, RAISE, VOTE, WRITE_ROW};
-use super::store::{Announcement, Store, StoreBackend, StoreState, Subscription, WriteOutcome};
+use super::connection::{Connector, RESPONSE_TIMEOUT, CommandConnection, ScanCursor};
+use super::lua_scripts::{CLAIM_ROW, DELETE_ROW, RAISE_COUNTER, VOTE, WRITE_ROW};
+use super::store::{Announcement, MembershipStore, StoreBackend, StoreState, Subscription, WriteOutcome};
 use super::store_error::StoreResult;
 use crate::membership::failure_detector::SiloRow;
 use crate::membership::{RedisCredentials, RedisUrl};
@@ -104,12 +104,12 @@ impl fmt::Display for RedisBackend {
 }
 
 impl StoreBackend for RedisBackend {
-    type Store = RedisStore;
+    type Store = RedisMembershipStore;
     type Subscription = RedisSubscription;
 
-    async fn connect(&self) -> StoreResult<RedisStore> {
+    async fn connect(&self) -> StoreResult<RedisMembershipStore> {
         let connection = self.0.connector.connect(&self.index_key()).await?;
-        let store = RedisStore { backend: self.clone(), connection };
+        let store = RedisMembershipStore { backend: self.clone(), connection };
         // Detects a cluster that is down, whose nodes still accept connections, and a cluster node that was taken for a
         // single server.
         store.version().await?;
@@ -160,12 +160,12 @@ fn first_command(pipe: &Pipeline) -> String {
 pub(super) struct RedisTime(i64);
 
 #[derive(Clone)]
-pub(super) struct RedisStore {
+pub(super) struct RedisMembershipStore {
     backend: RedisBackend,
-    connection: RedisConnection,
+    connection: CommandConnection,
 }
 
-impl RedisStore {
+impl RedisMembershipStore {
     async fn run<T: ::redis::FromRedisValue>(&self, pipe: Pipeline) -> StoreResult<T> {
         let began = Instant::now();
         let result = pipe.query_async(&mut self.connection.clone()).await;
@@ -211,7 +211,7 @@ impl RedisStore {
     /// Returns true if the counter was lower.
     async fn raise_counter(&self, id: &SiloId, counter: u64) -> StoreResult<bool> {
         let mut pipe = ::redis::pipe();
-        eval(&mut pipe, RAISE, &self.backend.counter_key(id)).arg(counter);
+        eval(&mut pipe, RAISE_COUNTER, &self.backend.counter_key(id)).arg(counter);
         Ok(self.run::<(bool,)>(pipe).await?.0)
     }
 
@@ -231,7 +231,7 @@ impl RedisStore {
     }
 
     fn unreadable(&self, id: &SiloId, reason: &str) -> SiloRow {
-        self.backend.0.unreadable.note(id, reason);
+        self.backend.0.unreadable.record(id, reason);
         SiloRow::Unreadable
     }
 
@@ -258,7 +258,7 @@ fn eval<'a>(pipe: &'a mut Pipeline, text: &str, key: &str) -> &'a mut Pipeline {
     pipe.cmd("EVAL").arg(text).arg(1).arg(key)
 }
 
-impl Store for RedisStore {
+impl MembershipStore for RedisMembershipStore {
     type Time = RedisTime;
     type RowContent = Vec<u8>;
     type Cursor = ScanCursor;
@@ -292,7 +292,7 @@ impl Store for RedisStore {
         eval(&mut pipe, WRITE_ROW, &backend.row_key(&info.silo_id)).arg(info.to_json()).arg(info.incarnation);
         pipe.arg(info.endpoint.host()).arg(info.endpoint.port()).arg(millis(ttl));
         pipe.cmd("ZADD").arg(backend.index_key()).arg(now.0).arg(info.silo_id.as_str());
-        eval(&mut pipe, RAISE, &backend.counter_key(&info.silo_id)).arg(info.incarnation).ignore();
+        eval(&mut pipe, RAISE_COUNTER, &backend.counter_key(&info.silo_id)).arg(info.incarnation).ignore();
         pipe.cmd("SET").arg(backend.version_key()).arg(now.0).arg("NX").ignore();
         let (outcome, new_in_index): (Value, i64) = self.run(pipe).await?;
         Ok(match outcome {
@@ -498,7 +498,7 @@ struct UnreadableRows {
 }
 
 impl UnreadableRows {
-    fn note(&self, id: &SiloId, reason: &str) {
+    fn record(&self, id: &SiloId, reason: &str) {
         let count = self.count.fetch_add(1, Ordering::Relaxed) + 1;
         let mut logged = self.logged.lock().expect("no panic while locked");
         if logged.len() < MAX_LOGGED_IDS && logged.insert(id.clone()) {

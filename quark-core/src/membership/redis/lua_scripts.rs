@@ -30,7 +30,7 @@ if redis.pcall('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1])
 return 0";
 
 /// Raises a number, but never lowers it. Returns 1 if it was lower.
-pub(super) const RAISE: &str = "
+pub(super) const RAISE_COUNTER: &str = "
 local now = tonumber(redis.call('GET', KEYS[1])) or 0
 if now >= tonumber(ARGV[1]) then return 0 end
 redis.call('SET', KEYS[1], ARGV[1])

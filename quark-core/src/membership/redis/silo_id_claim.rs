@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::store::{Announcement, Store};
+use super::store::{Announcement, MembershipStore};
 use super::store_error::StoreError;
 use crate::membership::MembershipConfig;
 use crate::membership::failure_detector::SiloRow;
@@ -40,7 +40,7 @@ pub(super) fn max_write_interval(config: &MembershipConfig) -> Duration {
 /// If the previous owner does not answer, it may be alive behind a broken network. The claim then waits until its row
 /// expires, at most until the deadline.
 pub(super) async fn claim(
-    store: &impl Store,
+    store: &impl MembershipStore,
     info: &mut SiloInfo,
     config: &MembershipConfig,
     prober: &dyn Prober,
@@ -88,7 +88,7 @@ pub(super) async fn claim(
 }
 
 async fn wrote_recently(
-    store: &impl Store,
+    store: &impl MembershipStore,
     silo: &SiloInfo,
     config: &MembershipConfig,
 ) -> Result<bool, StoreError> {

@@ -4,7 +4,7 @@ use ::redis::aio::ConnectionLike as _;
 use ::redis::{Cmd, RedisResult, Value};
 use bytes::Bytes;
 
-use super::connection::{Connector, RedisConnection as Connection};
+use super::connection::{Connector, CommandConnection};
 use super::store_error::{StoreError, StoreResult};
 use crate::membership::{RedisCredentials, RedisUrl};
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
@@ -39,7 +39,7 @@ impl RedisClient {
 
 /// A connection for commands. Cheap to clone; clones share the connection.
 #[derive(Clone)]
-pub struct RedisConnection(Connection);
+pub struct RedisConnection(CommandConnection);
 
 impl RedisConnection {
     /// Sends commands without waiting in between, and returns their results. This is no transaction. In a cluster, each
@@ -66,7 +66,7 @@ impl RedisConnection {
     /// # Errors
     /// Those of [`run`](Self::run).
     pub async fn run_on_all_servers(&self, command: RedisCommand) -> Result<Vec<RedisValue>> {
-        values(self.0.ask_all(command.0).await)
+        values(self.0.query_all_servers(command.0).await)
     }
 }
 

@@ -19,7 +19,7 @@ use crate::types::names::SiloId;
 
 /// The address of a store, which creates connections and subscriptions. Cheap to clone.
 pub(super) trait StoreBackend: fmt::Display + Clone + Send + Sync + 'static {
-    type Store: Store;
+    type Store: MembershipStore;
     type Subscription: Subscription;
 
     fn connect(&self) -> impl Future<Output = StoreResult<Self::Store>> + Send;
@@ -41,7 +41,7 @@ pub(super) trait Subscription: Send {
 
 /// A connection to the store. Cheap to clone; clones share the connection. An operation that returns an error may still
 /// have taken effect.
-pub(super) trait Store: Clone + Send + Sync + 'static {
+pub(super) trait MembershipStore: Clone + Send + Sync + 'static {
     type Time: Copy + Send + Sync;
     /// The content of a row when it was read, for compare-and-swap operations.
     type RowContent: Send + Sync;

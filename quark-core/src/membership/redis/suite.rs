@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::find_originals;
 use super::keys_and_commands::RedisBackend;
-use super::store::{Announcement, Store, StoreBackend, Subscription as _, WriteOutcome};
+use super::store::{Announcement, MembershipStore, StoreBackend, Subscription as _, WriteOutcome};
 use crate::membership::MembershipUrl;
 use crate::membership::failure_detector::SiloRow;
 use crate::silo_info::SiloInfo;
@@ -34,16 +34,16 @@ fn shown(row: &SiloRow) -> String {
     }
 }
 
-async fn ids_in_index(store: &impl Store) -> Vec<SiloId> {
+async fn ids_in_index(store: &impl MembershipStore) -> Vec<SiloId> {
     store.index().await.unwrap().into_iter().map(|(id, _)| id).collect()
 }
 
-async fn row(store: &impl Store, name: &str) -> String {
+async fn row(store: &impl MembershipStore, name: &str) -> String {
     shown(&store.rows(vec![id(name)]).await.unwrap()[name])
 }
 
 /// Writes a row. Returns `refreshed`, `created`, or the conflicting row.
-async fn write(store: &impl Store, info: &SiloInfo) -> String {
+async fn write(store: &impl MembershipStore, info: &SiloInfo) -> String {
     let state = store.read_state(Some(&info.silo_id), TTL).await.unwrap();
     match store.write_row(info, state.now, TTL).await.unwrap() {
         WriteOutcome::Refreshed => "refreshed".to_owned(),

@@ -66,7 +66,7 @@ impl fmt::Debug for RedisUrl {
 }
 
 /// The reason why a URL is invalid. Must not contain any part that may be a password.
-type Problem = String;
+type InvalidUrlReason = String;
 
 const ENCODING_HINT: &str =
     "an @ / ? # : or % in a user or password must be written as %40 %2F %3F %23 %3A %25";
@@ -94,7 +94,7 @@ impl RedisUrl {
     }
 
     /// Parses the text after `scheme://`.
-    fn parse(scheme: &str, rest: &str) -> Result<Self, Problem> {
+    fn parse(scheme: &str, rest: &str) -> Result<Self, InvalidUrlReason> {
         if let Some((_, fragment)) = rest.split_once('#') {
             return Err(match fragment {
                 "insecure" => "#insecure is refused: a server's certificate is always verified; \
@@ -114,7 +114,7 @@ impl RedisUrl {
         };
         let login = userinfo.map(parse_login).transpose()?;
         let tls = scheme.starts_with("rediss");
-        let mut options = Options::parse(query)?;
+        let mut options = QueryOptions::parse(query)?;
         let ca = options.take("ca")?.map(PathBuf::from);
         let certificate = match (options.take("cert")?, options.take("key")?) {
             (Some(certificate), Some(key)) => Some((PathBuf::from(certificate), PathBuf::from(key))),
@@ -179,7 +179,7 @@ fn redacted(scheme: &str, userinfo: Option<&str>, hosts: &str, path: &str, query
     redacted
 }
 
-fn parse_login(userinfo: &str) -> Result<Login, Problem> {
+fn parse_login(userinfo: &str) -> Result<Login, InvalidUrlReason> {
     let (user, password) = userinfo
         .split_once(':')
         .ok_or("has a user without a password; write user:password@, or :password@ for the default user")?;
@@ -190,7 +190,7 @@ fn parse_login(userinfo: &str) -> Result<Login, Problem> {
     Ok(Login { user: Some(user).filter(|user| !user.is_empty()), password })
 }
 
-fn single_host(text: &str) -> Result<Endpoint, Problem> {
+fn single_host(text: &str) -> Result<Endpoint, InvalidUrlReason> {
     if text.contains(',') {
         return Err("names several hosts, which is for redis+sentinel:// and redis+cluster://".to_owned());
     }
@@ -201,13 +201,13 @@ fn single_host(text: &str) -> Result<Endpoint, Problem> {
     parse_host(&format!("{text}:{DEFAULT_PORT}"), "the host must be a name or an address, IPv6 in brackets")
 }
 
-fn host_list(text: &str) -> Result<Vec<Endpoint>, Problem> {
+fn host_list(text: &str) -> Result<Vec<Endpoint>, InvalidUrlReason> {
     text.split(',')
         .map(|text| parse_host(text, "must be host:port, or several of them separated by commas"))
         .collect()
 }
 
-fn parse_host(text: &str, problem: &str) -> Result<Endpoint, Problem> {
+fn parse_host(text: &str, problem: &str) -> Result<Endpoint, InvalidUrlReason> {
     let endpoint = Endpoint::parse("host", text).map_err(|_| problem.to_owned())?;
     if endpoint.port() == 0 || endpoint.is_wildcard() {
         return Err("must be an address to connect to, with a port other than 0".to_owned());
@@ -216,14 +216,14 @@ fn parse_host(text: &str, problem: &str) -> Result<Endpoint, Problem> {
 }
 
 /// The options after the `?`. [`take`](Self::take) removes them, so that unknown ones remain.
-struct Options {
+struct QueryOptions {
     remaining: Vec<(String, String)>,
     /// There is an option with a password. An unknown option may be a part of that password, after an `&` in it.
     has_password: bool,
 }
 
-impl Options {
-    fn parse(query: &str) -> Result<Self, Problem> {
+impl QueryOptions {
+    fn parse(query: &str) -> Result<Self, InvalidUrlReason> {
         let mut options: Vec<(String, String)> = Vec::new();
         for option in query.split('&').filter(|option| !option.is_empty()) {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
@@ -237,13 +237,13 @@ impl Options {
         Ok(Self { remaining: options, has_password })
     }
 
-    fn take(&mut self, name: &str) -> Result<Option<String>, Problem> {
+    fn take(&mut self, name: &str) -> Result<Option<String>, InvalidUrlReason> {
         let Some(at) = self.remaining.iter().position(|(other, _)| other == name) else { return Ok(None) };
         let value = self.remaining.remove(at).1;
         if value.is_empty() { Err(format!("{name}= is empty")) } else { Ok(Some(value)) }
     }
 
-    fn reject_unknown(self) -> Result<(), Problem> {
+    fn reject_unknown(self) -> Result<(), InvalidUrlReason> {
         match self.remaining.first() {
             None => Ok(()),
             Some((name, _)) if self.has_password && name != SENTINEL_PASSWORD => {
@@ -258,7 +258,7 @@ impl Options {
 }
 
 /// Decodes percent-encoding. A plus sign is not a space.
-fn decode(text: &str) -> Result<String, Problem> {
+fn decode(text: &str) -> Result<String, InvalidUrlReason> {
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {

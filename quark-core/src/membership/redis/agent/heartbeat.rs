@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::RedisAgent;
 use super::row_reads::RowPresence;
 use crate::membership::failure_detector::SiloRow;
-use crate::membership::redis::store::{Announcement, Store, StoreBackend, WriteOutcome};
+use crate::membership::redis::store::{Announcement, MembershipStore, StoreBackend, WriteOutcome};
 use crate::membership::redis::store_error::StoreError;
 use crate::types::names::SiloId;
 
@@ -71,7 +71,7 @@ impl<V: StoreBackend> RedisAgent<V> {
     async fn write_row(
         &mut self,
         store: &V::Store,
-        now: <V::Store as Store>::Time,
+        now: <V::Store as MembershipStore>::Time,
     ) -> Result<(), StoreError> {
         let Some(local) = self.local.as_mut().filter(|_| !self.monitor.detector.is_evicted()) else {
             return Ok(());

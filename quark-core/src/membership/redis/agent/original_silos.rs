@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::RedisAgent;
-use crate::membership::redis::store::{Announcement, Store, StoreBackend};
+use crate::membership::redis::store::{Announcement, MembershipStore, StoreBackend};
 use crate::membership::redis::store_error::StoreError;
 use crate::types::names::SiloId;
 

@@ -9,7 +9,7 @@ use super::RedisAgent;
 use crate::membership::failure_detector::SiloRow;
 use crate::membership::redis::change_log::ChangeSet;
 use crate::membership::redis::silo_id_claim::max_write_interval;
-use crate::membership::redis::store::{Store, StoreBackend};
+use crate::membership::redis::store::{MembershipStore, StoreBackend};
 use crate::membership::redis::store_error::StoreError;
 use crate::telemetry::MEMBERSHIP;
 use crate::types::backoff::Backoff;

@@ -323,8 +323,8 @@ async fn fetch_slots(settings: &ConnectionSettings) -> StoreResult<SlotMap> {
 async fn fetch_slots_from(settings: &ConnectionSettings, seed: &Endpoint) -> StoreResult<SlotMap> {
     let login = settings.login().await?;
     let mut connection = settings.dialer.connect(seed, login.as_ref(), 0, NODE_TIMEOUT).await?;
-    let mut ask = ::redis::cmd("CLUSTER");
-    let ranges = tokio::time::timeout(NODE_TIMEOUT, ask.arg("SLOTS").query_async(&mut connection)).await;
+    let mut query = ::redis::cmd("CLUSTER");
+    let ranges = tokio::time::timeout(NODE_TIMEOUT, query.arg("SLOTS").query_async(&mut connection)).await;
     let slots = SlotMap::parse(ranges.map_err(|_| StoreError::timed_out())??, seed);
     match slots.primaries().is_empty() {
         true => Err(StoreError::with_message("this node knows no node that holds keys".to_owned(), false)),

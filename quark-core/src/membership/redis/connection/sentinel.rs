@@ -48,9 +48,9 @@ async fn query_primary(
     login: Option<&Login>,
 ) -> StoreResult<Endpoint> {
     let mut connection = dialer.connect(sentinel, login, 0, NODE_TIMEOUT).await?;
-    let mut ask = ::redis::cmd("SENTINEL");
-    ask.arg("GET-MASTER-ADDR-BY-NAME").arg(service);
-    let address: Option<(String, u16)> = ask.query_async(&mut connection).await?;
+    let mut command = ::redis::cmd("SENTINEL");
+    command.arg("GET-MASTER-ADDR-BY-NAME").arg(service);
+    let address: Option<(String, u16)> = command.query_async(&mut connection).await?;
     let (host, port) = address.ok_or_else(|| {
         StoreError::with_message(format!("this sentinel knows no service {service:?}"), true)
     })?;

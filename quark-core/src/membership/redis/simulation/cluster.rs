@@ -23,25 +23,25 @@ use crate::types::names::SiloId;
 
 /// The connections between silos, and the silos that listen.
 #[derive(Clone, Default)]
-pub(super) struct Network(Arc<Mutex<NetworkState>>);
+pub(super) struct SimulatedNetwork(Arc<Mutex<SimulatedNetworkState>>);
 
 #[derive(Default)]
-struct NetworkState {
-    listening: BTreeMap<Endpoint, Host>,
+struct SimulatedNetworkState {
+    listening: BTreeMap<Endpoint, ListeningSilo>,
     cuts: BTreeSet<(SiloId, SiloId)>,
     refused: BTreeSet<SiloId>,
 }
 
 #[derive(Clone)]
-struct Host {
+struct ListeningSilo {
     id: SiloId,
     process: Arc<Process>,
     /// Provides the incarnation that the silo reports to probes.
     views: ViewPublisher,
 }
 
-impl Network {
-    fn lock(&self) -> MutexGuard<'_, NetworkState> {
+impl SimulatedNetwork {
+    fn lock(&self) -> MutexGuard<'_, SimulatedNetworkState> {
         self.0.lock().expect("no panic while locked")
     }
 
@@ -63,7 +63,7 @@ impl Network {
 
     /// Adds a silo outside of the simulation that answers probes at this endpoint.
     pub(super) fn answer(&self, id: &SiloId, endpoint: &Endpoint) {
-        let host = Host { id: id.clone(), process: Arc::default(), views: ViewPublisher::default() };
+        let host = ListeningSilo { id: id.clone(), process: Arc::default(), views: ViewPublisher::default() };
         self.lock().listening.insert(endpoint.clone(), host);
     }
 
@@ -79,7 +79,7 @@ impl Network {
     }
 }
 
-impl Prober for Network {
+impl Prober for SimulatedNetwork {
     fn probe(&self, from: &SiloId, silo: &SiloInfo, limit: Duration) -> BoxFuture<'static, Probe> {
         const LATENCY: Duration = Duration::from_millis(1);
         let (network, from, silo) = (self.clone(), from.clone(), silo.clone());
@@ -108,14 +108,14 @@ pub(super) struct SimulatedSilo {
     pub(super) process: Arc<Process>,
     pub(super) views: ViewPublisher,
     provider: Arc<RedisMembership<SimulatedBackend>>,
-    network: Network,
+    network: SimulatedNetwork,
 }
 
 impl SimulatedSilo {
     /// Starts a silo, or a client if the id is a client's.
     pub(super) async fn start(
         store: &SimulatedStore,
-        network: &Network,
+        network: &SimulatedNetwork,
         id: &SiloId,
         endpoint: &Endpoint,
         skew: time::Duration,
@@ -132,7 +132,7 @@ impl SimulatedSilo {
     pub(super) async fn start_as(
         role: Role,
         store: &SimulatedStore,
-        network: &Network,
+        network: &SimulatedNetwork,
         endpoint: &Endpoint,
         skew: time::Duration,
     ) -> Result<Self> {
@@ -141,7 +141,7 @@ impl SimulatedSilo {
         let backend = store.backend_for(id, &process, skew);
         let provider = Arc::new(RedisMembership::at(backend, MembershipConfig::default()));
         let views = ViewPublisher::default();
-        let host = Host { id: id.clone(), process: process.clone(), views: views.clone() };
+        let host = ListeningSilo { id: id.clone(), process: process.clone(), views: views.clone() };
         let previous = network.lock().listening.insert(endpoint.clone(), host.clone());
         let silo = Self {
             id: id.clone(),

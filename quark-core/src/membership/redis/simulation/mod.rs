@@ -13,7 +13,7 @@ mod store;
 
 use std::ops::Range;
 
-use self::run::{Outcome, simulate};
+use self::run::{RunReport, simulate};
 
 /// A store for the contract tests.
 pub(super) fn test_store() -> impl super::store::StoreBackend {
@@ -35,12 +35,12 @@ fn no_seed_evicts_a_live_silo_or_keeps_a_dead_one() {
         let mine = (seeds.start + first..seeds.end).step_by(threads as usize);
         mine.map(|seed| (seed, simulate(seed))).collect::<Vec<_>>()
     };
-    let outcomes: Vec<(u64, Outcome)> = std::thread::scope(|scope| {
+    let outcomes: Vec<(u64, RunReport)> = std::thread::scope(|scope| {
         let workers: Vec<_> = (0..threads).map(|first| scope.spawn(move || run(first))).collect();
         workers.into_iter().flat_map(|worker| worker.join().unwrap()).collect()
     });
     let print_traces = std::env::var_os("QUARK_SIM_TRACE").is_some();
-    let mut sum = Outcome::default();
+    let mut sum = RunReport::default();
     for (seed, outcome) in outcomes {
         if print_traces {
             println!("seed {seed}\n{}", outcome.trace.join("\n"));
@@ -51,7 +51,7 @@ fn no_seed_evicts_a_live_silo_or_keeps_a_dead_one() {
         "seeds {seeds:?}: {} faults, {} evictions, live silos evicted: {}, dead silos kept: {}, other rules broken: {}",
         sum.faults, sum.evictions, sum.live_evicted, sum.dead_kept, sum.other
     );
-    assert!(sum.broken.is_empty(), "{}", sum.broken[..sum.broken.len().min(20)].join("\n"));
+    assert!(sum.violations.is_empty(), "{}", sum.violations[..sum.violations.len().min(20)].join("\n"));
     assert!(sum.evictions as u64 >= (seeds.end - seeds.start), "too few evictions to test anything");
 }
 

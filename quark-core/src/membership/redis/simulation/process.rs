@@ -16,7 +16,7 @@ pub(super) struct Process {
 #[derive(Default)]
 struct ProcessState {
     stopped: bool,
-    sleepers: Vec<Waker>,
+    wakers: Vec<Waker>,
 }
 
 impl Process {
@@ -24,7 +24,7 @@ impl Process {
         let mut state = self.state.lock().expect("no panic while locked");
         state.stopped = stopped;
         if !stopped {
-            state.sleepers.drain(..).for_each(Waker::wake);
+            state.wakers.drain(..).for_each(Waker::wake);
         }
     }
 
@@ -45,7 +45,7 @@ impl Future for Task {
         {
             let mut state = self.process.state.lock().expect("no panic while locked");
             if state.stopped {
-                state.sleepers.push(cx.waker().clone());
+                state.wakers.push(cx.waker().clone());
                 return Poll::Pending;
             }
         }

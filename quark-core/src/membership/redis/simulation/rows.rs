@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::cluster::{Network, SimulatedSilo};
+use super::cluster::{SimulatedNetwork, SimulatedSilo};
 use super::process::Process;
 use super::store::SimulatedStore;
-use crate::membership::redis::store::{Store as _, StoreBackend as _, WriteOutcome};
+use crate::membership::redis::store::{MembershipStore as _, StoreBackend as _, WriteOutcome};
 use crate::silo_info::SiloInfo;
 use crate::types::names::SiloId;
 
@@ -20,17 +20,17 @@ fn id(id: &str) -> SiloId {
 }
 
 /// Silos that share a store and a network.
-struct Cluster {
+struct FaultTestCluster {
     store: SimulatedStore,
-    network: Network,
+    network: SimulatedNetwork,
     silos: Vec<SimulatedSilo>,
 }
 
-impl Cluster {
+impl FaultTestCluster {
     /// `skew` is the difference in seconds between the clocks of consecutive silos.
     async fn of(ids: &[&str], skew: i64) -> Self {
         let mut cluster =
-            Self { store: SimulatedStore::default(), network: Network::default(), silos: Vec::new() };
+            Self { store: SimulatedStore::default(), network: SimulatedNetwork::default(), silos: Vec::new() };
         for (number, id) in ids.iter().enumerate() {
             cluster.start(id, number as u16 + 1, skew * number as i64).await;
         }
@@ -83,7 +83,7 @@ impl Cluster {
 
 #[tokio::test(start_paused = true)]
 async fn row_14_a_store_outage_of_ten_minutes_evicts_no_silo_and_degrades_the_health() {
-    let mut cluster = Cluster::of(&["a", "b", "c"], 0).await;
+    let mut cluster = FaultTestCluster::of(&["a", "b", "c"], 0).await;
     cluster.store.set_unavailable(true);
     cluster.assert_stable(Duration::from_secs(600)).await;
     assert_eq!(cluster.health(), ["degraded"; 3]);
@@ -96,7 +96,7 @@ async fn row_14_a_store_outage_of_ten_minutes_evicts_no_silo_and_degrades_the_he
 
 #[tokio::test(start_paused = true)]
 async fn row_14_a_store_that_is_slow_for_ten_minutes_evicts_no_silo() {
-    let cluster = Cluster::of(&["a", "b", "c"], 0).await;
+    let cluster = FaultTestCluster::of(&["a", "b", "c"], 0).await;
     cluster.store.set_latency(Duration::from_millis(3_500));
     cluster.assert_stable(Duration::from_secs(600)).await;
     cluster.store.set_latency(Duration::from_millis(1));
@@ -106,7 +106,7 @@ async fn row_14_a_store_that_is_slow_for_ten_minutes_evicts_no_silo() {
 
 #[tokio::test(start_paused = true)]
 async fn row_16_without_any_message_views_converge_by_reading_the_rows() {
-    let mut cluster = Cluster::of(&["a", "b", "c"], 0).await;
+    let mut cluster = FaultTestCluster::of(&["a", "b", "c"], 0).await;
     cluster.store.lose_messages();
     cluster.start("d", 4, 0).await;
     cluster.wait_for_views(&["a", "b", "c", "d"]).await;
@@ -118,7 +118,7 @@ async fn row_16_without_any_message_views_converge_by_reading_the_rows() {
 
 #[tokio::test(start_paused = true)]
 async fn row_16_lost_duplicate_late_and_forged_messages_have_no_effect() {
-    let mut cluster = Cluster::of(&["a", "b", "c"], 0).await;
+    let mut cluster = FaultTestCluster::of(&["a", "b", "c"], 0).await;
     cluster.store.set_bad_messages(100);
     for _ in 0..100 {
         for forged in ["leave:a", "join:b", "suspect:1:c", "leave:nobody", "", "suspect:x", "leave"] {
@@ -134,7 +134,7 @@ async fn row_16_lost_duplicate_late_and_forged_messages_have_no_effect() {
 
 #[tokio::test(start_paused = true)]
 async fn row_17_clocks_that_differ_by_an_hour_change_nothing() {
-    let mut cluster = Cluster::of(&["a", "b", "c"], 3_600).await;
+    let mut cluster = FaultTestCluster::of(&["a", "b", "c"], 3_600).await;
     cluster.assert_stable(Duration::from_secs(300)).await;
     drop(cluster.remove("b"));
     cluster.wait_for_views(&["a", "c"]).await;
@@ -145,7 +145,7 @@ async fn row_17_clocks_that_differ_by_an_hour_change_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn row_18_a_restart_takes_over_at_once_and_late_writes_of_the_earlier_incarnation_have_no_effect() {
-    let mut cluster = Cluster::of(&["a", "b", "c"], 0).await;
+    let mut cluster = FaultTestCluster::of(&["a", "b", "c"], 0).await;
     let earlier = SiloInfo::clone(cluster.silos[0].views.current().silo("b").unwrap());
     drop(cluster.remove("b"));
     let began = Instant::now();
@@ -169,7 +169,7 @@ async fn row_18_a_restart_takes_over_at_once_and_late_writes_of_the_earlier_inca
 
 #[tokio::test(start_paused = true)]
 async fn row_16_an_original_silo_whose_message_was_lost_is_found_by_all_silos() {
-    let mut cluster = Cluster::of(&["a", "b", "c"], 0).await;
+    let mut cluster = FaultTestCluster::of(&["a", "b", "c"], 0).await;
     // The initial scan of the elected silo must be over.
     tokio::time::sleep(Duration::from_secs(5)).await;
     let mut original = SiloInfo::new(id("original"), "10.0.0.1:99".parse().unwrap());
@@ -184,10 +184,10 @@ async fn row_16_an_original_silo_whose_message_was_lost_is_found_by_all_silos() 
 }
 
 /// Stops all but the first `left` silos with `stop` and returns the time until the remaining ones have noticed.
-async fn detection_time(left: usize, of: usize, stop: impl Fn(&mut Cluster, &str)) -> Duration {
+async fn detection_time(left: usize, of: usize, stop: impl Fn(&mut FaultTestCluster, &str)) -> Duration {
     let ids: Vec<String> = (0..of).map(|number| format!("silo-{number:02}")).collect();
     let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
-    let mut cluster = Cluster::of(&ids, 0).await;
+    let mut cluster = FaultTestCluster::of(&ids, 0).await;
     // A random time between heartbeats.
     tokio::time::sleep(Duration::from_millis(fastrand::u64(0..20_000))).await;
     let began = Instant::now();
@@ -216,7 +216,7 @@ async fn silos_that_die_together_are_evicted_within_five_seconds() {
 
 #[tokio::test(start_paused = true)]
 async fn silos_that_stop_together_are_evicted_within_fifteen_seconds() {
-    let stop = |cluster: &mut Cluster, id: &str| {
+    let stop = |cluster: &mut FaultTestCluster, id: &str| {
         cluster.silos.iter().find(|silo| silo.id.as_str() == id).unwrap().process.set_stopped(true);
     };
     for (left, of) in [(1, 2), (1, 3), (2, 4), (1, 4), (2, 12), (1, 12)] {
@@ -229,7 +229,7 @@ async fn silos_that_stop_together_are_evicted_within_fifteen_seconds() {
 
 #[tokio::test(start_paused = true)]
 async fn health_names_the_silos_that_do_not_answer_until_they_are_evicted() {
-    let cluster = Cluster::of(&["a", "b", "c"], 0).await;
+    let cluster = FaultTestCluster::of(&["a", "b", "c"], 0).await;
     cluster.silos[1..].iter().for_each(|silo| silo.process.set_stopped(true));
     let survivor = &cluster.silos[0];
     tokio::time::sleep(Duration::from_secs(10)).await;
@@ -242,7 +242,7 @@ async fn health_names_the_silos_that_do_not_answer_until_they_are_evicted() {
 #[tokio::test(start_paused = true)]
 async fn a_silo_that_reaches_the_store_but_no_peer_evicts_no_live_silo() {
     for is_refused in [true, false] {
-        let cluster = Cluster::of(&["a", "b", "c"], 0).await;
+        let cluster = FaultTestCluster::of(&["a", "b", "c"], 0).await;
         let (a, b, c) = (id("a"), id("b"), id("c"));
         if is_refused {
             cluster.network.refuse(&a);
@@ -262,7 +262,7 @@ async fn a_silo_that_reaches_the_store_but_no_peer_evicts_no_live_silo() {
 
 #[tokio::test(start_paused = true)]
 async fn two_silos_without_a_link_remain_members_while_they_reach_the_store() {
-    let cluster = Cluster::of(&["a", "b"], 0).await;
+    let cluster = FaultTestCluster::of(&["a", "b"], 0).await;
     cluster.network.cut(&id("a"), &id("b"), true);
     cluster.assert_stable(Duration::from_secs(300)).await;
     assert_eq!(cluster.health(), ["degraded"; 2]);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::cluster::{Network, SimulatedSilo, UndisturbedSince, describe};
+use super::cluster::{SimulatedNetwork, SimulatedSilo, UndisturbedSince, describe};
 use super::store::{SimulatedStore, Snapshot};
 use crate::types::endpoint::Endpoint;
 use crate::types::names::SiloId;
@@ -19,9 +19,9 @@ const RECOVERY_PHASE: Duration = Duration::from_secs(150);
 
 /// The result of a run.
 #[derive(Default)]
-pub(super) struct Outcome {
+pub(super) struct RunReport {
     pub(super) trace: Vec<String>,
-    pub(super) broken: Vec<String>,
+    pub(super) violations: Vec<String>,
     pub(super) faults: usize,
     pub(super) evictions: usize,
     pub(super) live_evicted: usize,
@@ -29,9 +29,9 @@ pub(super) struct Outcome {
     pub(super) other: usize,
 }
 
-impl Outcome {
+impl RunReport {
     pub(super) fn add(&mut self, seed: u64, other: Self) {
-        self.broken.extend(other.broken.into_iter().map(|rule| format!("seed {seed}: {rule}")));
+        self.violations.extend(other.violations.into_iter().map(|rule| format!("seed {seed}: {rule}")));
         self.faults += other.faults;
         self.evictions += other.evictions;
         self.live_evicted += other.live_evicted;
@@ -53,7 +53,7 @@ enum Undo {
 }
 
 /// A silo process and its history.
-struct Member {
+struct TrackedSilo {
     silo: SimulatedSilo,
     undisturbed: UndisturbedSince,
     incarnation: u64,
@@ -64,7 +64,7 @@ struct Member {
     unreached_by: BTreeMap<SiloId, Instant>,
 }
 
-impl Member {
+impl TrackedSilo {
     fn instance(&self) -> (SiloId, u64) {
         (self.silo.id.clone(), self.silo.incarnation())
     }
@@ -74,11 +74,11 @@ struct Run {
     random: fastrand::Rng,
     began: Instant,
     store: SimulatedStore,
-    network: Network,
+    network: SimulatedNetwork,
     ids: Vec<SiloId>,
-    members: BTreeMap<SiloId, Member>,
+    members: BTreeMap<SiloId, TrackedSilo>,
     /// Additional processes with the id of a member.
-    doubles: Vec<Member>,
+    duplicates: Vec<TrackedSilo>,
     client: SimulatedSilo,
     client_undisturbed: UndisturbedSince,
     dead: BTreeMap<(SiloId, u64), Instant>,
@@ -89,11 +89,11 @@ struct Run {
     store_intact_since: Instant,
     undo: Vec<(Instant, Undo)>,
     next_port: u16,
-    outcome: Outcome,
+    outcome: RunReport,
 }
 
 /// Runs the simulation with a seed.
-pub(super) fn simulate(seed: u64) -> Outcome {
+pub(super) fn simulate(seed: u64) -> RunReport {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
     fastrand::seed(seed);
@@ -108,7 +108,7 @@ pub(super) fn simulate(seed: u64) -> Outcome {
 impl Run {
     async fn begin(seed: u64) -> Self {
         let mut random = fastrand::Rng::with_seed(seed);
-        let (store, network) = (SimulatedStore::default(), Network::default());
+        let (store, network) = (SimulatedStore::default(), SimulatedNetwork::default());
         store.seed(seed);
         let ids: Vec<SiloId> = ["a", "b", "c", "d", "e", "f"][..random.usize(3..=6)]
             .iter()
@@ -125,7 +125,7 @@ impl Run {
             network,
             ids: ids.clone(),
             members: BTreeMap::new(),
-            doubles: Vec::new(),
+            duplicates: Vec::new(),
             client,
             client_undisturbed: UndisturbedSince::new(),
             dead: BTreeMap::new(),
@@ -134,7 +134,7 @@ impl Run {
             store_intact_since: Instant::now(),
             undo: Vec::new(),
             next_port: 1,
-            outcome: Outcome::default(),
+            outcome: RunReport::default(),
         };
         for id in ids {
             run.start(&id, None).await;
@@ -159,7 +159,7 @@ impl Run {
         format!("10.0.0.1:{}", self.next_port).parse().unwrap()
     }
 
-    async fn try_start(&mut self, id: &SiloId, endpoint: &Endpoint) -> Option<Member> {
+    async fn try_start(&mut self, id: &SiloId, endpoint: &Endpoint) -> Option<TrackedSilo> {
         // Each clock is wrong by up to an hour.
         let skew = time::Duration::seconds(self.random.i64(-3_600..3_600));
         let (store, network) = (self.store.clone(), self.network.clone());
@@ -178,7 +178,7 @@ impl Run {
                 let incarnation = silo.incarnation();
                 self.note(format_args!("{id} starts at {endpoint} as {incarnation}"));
                 let undisturbed = UndisturbedSince::new();
-                Some(Member {
+                Some(TrackedSilo {
                     silo,
                     undisturbed,
                     incarnation,
@@ -209,7 +209,7 @@ impl Run {
         let undo = std::mem::take(&mut self.undo);
         undo.into_iter().for_each(|(_, undo)| self.undo(undo));
         self.network.heal();
-        self.doubles.clear();
+        self.duplicates.clear();
         let until = Instant::now() + RECOVERY_PHASE;
         while Instant::now() < until {
             self.step().await;
@@ -274,7 +274,7 @@ impl Run {
                 self.store.set_latency(Duration::from_millis(self.random.u64(0..2_500)));
                 self.schedule_undo(30, Undo::Latency);
             }
-            _ => self.toggle_double(&one).await,
+            _ => self.toggle_duplicate(&one).await,
         }
     }
 
@@ -282,7 +282,7 @@ impl Run {
         self.note(format_args!("undo {undo:?}"));
         match undo {
             Undo::Continue(id) => {
-                let all = self.members.values().chain(&self.doubles);
+                let all = self.members.values().chain(&self.duplicates);
                 all.filter(|member| member.silo.id == id)
                     .for_each(|member| member.silo.process.set_stopped(false));
             }
@@ -305,7 +305,7 @@ impl Run {
         }
     }
 
-    fn record_death(&mut self, member: &Member) {
+    fn record_death(&mut self, member: &TrackedSilo) {
         self.dead.insert(member.instance(), Instant::now());
     }
 
@@ -352,16 +352,16 @@ impl Run {
     }
 
     /// Stops an additional process, if there is any. Otherwise starts a second process with this id.
-    async fn toggle_double(&mut self, id: &SiloId) {
-        if let Some(double) = self.doubles.pop() {
-            self.record_death(&double);
+    async fn toggle_duplicate(&mut self, id: &SiloId) {
+        if let Some(duplicate) = self.duplicates.pop() {
+            self.record_death(&duplicate);
             return;
         }
         let endpoint = self.fresh_endpoint();
         if self.members.contains_key(id)
-            && let Some(double) = self.try_start(id, &endpoint).await
+            && let Some(duplicate) = self.try_start(id, &endpoint).await
         {
-            self.doubles.push(double);
+            self.duplicates.push(duplicate);
         }
     }
 }

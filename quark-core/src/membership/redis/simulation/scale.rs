@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
-use super::cluster::{Network, SimulatedSilo};
+use super::cluster::{SimulatedNetwork, SimulatedSilo};
 use super::store::{SimulatedStore, WorkCounts};
 use crate::membership::Role;
 use crate::silo_info::SiloInfo;
@@ -20,12 +20,12 @@ const IDLE_PERIOD: Duration = Duration::from_secs(30);
 const OBSERVATION_PERIOD: Duration = Duration::from_secs(11);
 const LIMIT: Duration = Duration::from_secs(60);
 
-struct Cluster {
+struct ScaleTestCluster {
     store: SimulatedStore,
-    network: Network,
+    network: SimulatedNetwork,
 }
 
-impl Cluster {
+impl ScaleTestCluster {
     async fn start(&self, number: usize) -> SimulatedSilo {
         let endpoint = format!("10.0.0.1:{}", number + 1).parse().unwrap();
         let mut info = SiloInfo::new(format!("silo-{number:05}").parse().unwrap(), endpoint);
@@ -69,7 +69,7 @@ fn a_change_costs_each_silo_of_a_large_cluster_no_more_than_one_of_a_small() {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
     runtime.block_on(async {
-        let cluster = Cluster { store: SimulatedStore::default(), network: Network::default() };
+        let cluster = ScaleTestCluster { store: SimulatedStore::default(), network: SimulatedNetwork::default() };
         cluster.store.set_service_time(SERVICE_TIME);
         println!("| {count} silos, for each | seen by all after | operations | rows read | messages |\n|---|---|---|---|---|");
         let (before, began) = (cluster.store.work(), Instant::now());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Member, Run};
+use super::{TrackedSilo, Run};
 use crate::membership::redis::simulation::cluster::UndisturbedSince;
 
 /// Interval at which the rules are checked.
@@ -41,21 +41,21 @@ impl Run {
         self.update_undisturbed(now);
         self.check_live_silos(now);
         self.check_dead_silos(now);
-        self.check_doubles(now);
+        self.check_duplicates(now);
     }
 
     fn update_undisturbed(&mut self, now: Instant) {
         let store_unavailable = self.store.is_unavailable() || self.store.is_slow();
-        let doubled: Vec<_> = self.doubles.iter().map(|double| double.silo.id.clone()).collect();
-        let all = self.members.values().chain(&self.doubles);
+        let duplicated: Vec<_> = self.duplicates.iter().map(|duplicate| duplicate.silo.id.clone()).collect();
+        let all = self.members.values().chain(&self.duplicates);
         let silos: BTreeSet<_> = all.map(|member| member.silo.id.clone()).collect();
         let (store, network) = (&self.store, &self.network);
-        for member in self.members.values_mut().chain(&mut self.doubles) {
+        for member in self.members.values_mut().chain(&mut self.duplicates) {
             let id = &member.silo.id;
             if member.silo.process.is_stopped() {
                 member.undisturbed.running_since = now;
             }
-            if doubled.contains(id) || self.starting.as_ref() == Some(id) {
+            if duplicated.contains(id) || self.starting.as_ref() == Some(id) {
                 member.undisturbed.sole_process_since = now;
             }
             if store_unavailable || store.is_unreachable(id) {
@@ -76,7 +76,7 @@ impl Run {
 
     fn check_live_silos(&mut self, now: Instant) {
         let mut notes = Vec::new();
-        for member in self.members.values_mut().chain(&mut self.doubles) {
+        for member in self.members.values_mut().chain(&mut self.duplicates) {
             let (id, undisturbed) = (member.silo.id.clone(), member.undisturbed);
             let has_ended = self.store.counter(&id) > member.silo.incarnation();
             let rejoined = member.silo.incarnation() != member.incarnation;
@@ -112,27 +112,27 @@ impl Run {
                 member.ended_since = Some(now);
             }
         }
-        for (is_broken, what) in notes {
-            if is_broken && what.ends_with("evicted") {
+        for (is_violation, what) in notes {
+            if is_violation && what.ends_with("evicted") {
                 self.outcome.live_evicted += 1;
-            } else if is_broken {
+            } else if is_violation {
                 self.outcome.other += 1;
             }
-            self.report(is_broken, &what);
+            self.report(is_violation, &what);
         }
     }
 
-    fn report(&mut self, is_broken: bool, what: &str) {
+    fn report(&mut self, is_violation: bool, what: &str) {
         self.note(what);
-        if is_broken {
+        if is_violation {
             let at = self.began.elapsed().as_millis();
-            self.outcome.broken.push(format!("{at} {what}"));
+            self.outcome.violations.push(format!("{at} {what}"));
         }
     }
 
     fn check_dead_silos(&mut self, now: Instant) {
         // An emptied store assigns the same incarnations again, so a running silo may have that of a dead process.
-        let running: Vec<_> = self.members.values().chain(&self.doubles).map(Member::instance).collect();
+        let running: Vec<_> = self.members.values().chain(&self.duplicates).map(TrackedSilo::instance).collect();
         self.dead.retain(|instance, _| !running.contains(instance));
         let overdue: Vec<_> = self
             .dead
@@ -165,8 +165,8 @@ impl Run {
         }
     }
 
-    fn check_doubles(&mut self, now: Instant) {
-        let serves = |member: &Member| {
+    fn check_duplicates(&mut self, now: Instant) {
+        let serves = |member: &TrackedSilo| {
             let steady = member
                 .undisturbed
                 .running_since
@@ -174,16 +174,16 @@ impl Run {
                 .max(self.store_intact_since);
             member.silo.serves() && now >= steady + SERVICE_TIMEOUT
         };
-        let both = |double: &&Member| serves(double) && self.members.get(&double.silo.id).is_some_and(serves);
-        if let Some(double) = self.doubles.iter().find(both) {
-            let id = double.silo.id.clone();
-            let (one, other) = (self.members[&id].silo.incarnation(), double.silo.incarnation());
+        let both = |duplicate: &&TrackedSilo| serves(duplicate) && self.members.get(&duplicate.silo.id).is_some_and(serves);
+        if let Some(duplicate) = self.duplicates.iter().find(both) {
+            let id = duplicate.silo.id.clone();
+            let (one, other) = (self.members[&id].silo.incarnation(), duplicate.silo.incarnation());
             let counter = self.store.counter(&id);
             let what =
                 format!("{id} serves in two processes, as {one} and {other}; the counter is {counter}");
             self.outcome.other += 1;
             self.report(true, &what);
-            self.doubles.clear();
+            self.duplicates.clear();
         }
     }
 

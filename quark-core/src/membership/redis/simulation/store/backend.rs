@@ -15,7 +15,7 @@ use crate::membership::failure_detector::SiloRow;
 use crate::membership::redis::change_log::{self, ChangeRecord, ChangeSet};
 use crate::membership::redis::simulation::process::{Process, Task};
 use crate::membership::redis::store::{
-    Announcement, Store, StoreBackend, StoreState, Subscription, WriteOutcome,
+    Announcement, MembershipStore, StoreBackend, StoreState, Subscription, WriteOutcome,
 };
 use crate::membership::redis::store_error::{StoreError, StoreResult};
 use crate::silo_info::SiloInfo;
@@ -124,7 +124,7 @@ impl Subscription for mpsc::UnboundedReceiver<String> {
     }
 }
 
-impl Store for SimulatedBackend {
+impl MembershipStore for SimulatedBackend {
     type Time = Instant;
     type RowContent = String;
     type Cursor = ();
