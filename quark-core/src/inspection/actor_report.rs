@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::questions::{ACTOR_METHOD, TYPE, to_json};
+use super::request_handler::{ACTOR_METHOD, TYPE, to_json};
 use crate::caller::Caller;
 use crate::types::error::Result;
 

@@ -1,6 +1,6 @@
 //! Polls all silos of a cluster, and compares their reports with the previous ones.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::actor_report::{self, ActorReport};
 use super::cluster_report::{ActorSummary, ClusterReport, EventSummary, RequestStats, MethodSummary, RingMove, SiloSummary};
 use super::problems::{self, StatsByMethod};
-use super::questions::{STATUS_METHOD, TYPE, to_json};
+use super::request_handler::{STATUS_METHOD, TYPE, to_json};
 use super::silo_report::{SiloReport, unix_seconds};
 use crate::caller::Caller;
 use crate::membership::View;
@@ -24,8 +24,6 @@ use crate::types::names::SiloId;
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time for which a report is cached.
 const REPORT_TTL: Duration = Duration::from_millis(900);
-/// The time in seconds for which a silo that disappeared is a problem.
-const LOST_SILO_RETENTION_SECS: f64 = 600.0;
 /// The maximum number of concurrent status requests.
 const MAX_CONCURRENT_REQUESTS: usize = 64;
 /// The minimum window for comparing silos, because in a large cluster each gets few requests.
@@ -120,7 +118,7 @@ impl ClusterWatch {
             report.silos.push(row);
         }
         report.problems = problems::find(
-            &lost_silos(&report.events, time),
+            &problems::lost_silos(&report.events, time),
             &report.silos,
             &views,
             &intervals,
@@ -160,21 +158,6 @@ async fn request_report(caller: Caller, silo: Arc<SiloInfo>) -> Option<Result<Si
     Some(answer.and_then(|answer| {
         serde_json::from_slice(&answer).map_err(|error| Error::invalid("report", "", &error.to_string()))
     }))
-}
-
-/// Returns the silos that disappeared recently. A peer that reports one may just have missed its graceful leave.
-fn lost_silos(events: &[EventSummary], time: f64) -> BTreeSet<String> {
-    let is_lost = |event: &&EventSummary| event.kind == "lost" && time - event.time < LOST_SILO_RETENTION_SECS;
-    let has_left = |event: &&EventSummary| {
-        let text = format!("silo {} leaves", event.subject);
-        events.iter().any(|other| other.text == text && event.time - other.time < LOST_SILO_RETENTION_SECS)
-    };
-    events
-        .iter()
-        .filter(is_lost)
-        .filter(|event| !has_left(event))
-        .map(|event| event.subject.clone())
-        .collect()
 }
 
 /// Merges what several silos report of the same event.

@@ -8,9 +8,9 @@ mod cluster_report;
 mod cluster_watch;
 mod http;
 mod problems;
-mod questions;
+mod request_handler;
 mod silo_report;
 
 pub use self::cluster_watch::ClusterWatch;
 pub(crate) use self::http::HttpServer;
-pub(crate) use self::questions::{Inspector, TYPE};
+pub(crate) use self::request_handler::{Inspector, TYPE};

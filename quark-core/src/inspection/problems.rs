@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use super::cluster_report::{ActorSummary, RequestStats, ClusterProblem, SiloSummary};
+use super::cluster_report::{ActorSummary, EventSummary, RequestStats, ClusterProblem, SiloSummary};
 
+/// The time in seconds for which a silo that disappeared is a problem.
+const LOST_SILO_RETENTION_SECS: f64 = 600.0;
 /// The queue length at which an actor or a silo counts as overloaded.
 const OVERLOAD_QUEUE_LENGTH: usize = 20;
 /// The utilization at which an actor counts as overloaded.
@@ -42,6 +44,21 @@ pub(super) fn find(
     problems.extend(silos.iter().filter_map(waiting_requests));
     problems.extend(methods.iter().filter_map(|(name, silos)| failures(name, silos)));
     problems
+}
+
+/// Returns the silos that disappeared recently. A peer that reports one may just have missed its graceful leave.
+pub(super) fn lost_silos(events: &[EventSummary], time: f64) -> BTreeSet<String> {
+    let is_lost = |event: &&EventSummary| event.kind == "lost" && time - event.time < LOST_SILO_RETENTION_SECS;
+    let has_left = |event: &&EventSummary| {
+        let text = format!("silo {} leaves", event.subject);
+        events.iter().any(|other| other.text == text && event.time - other.time < LOST_SILO_RETENTION_SECS)
+    };
+    events
+        .iter()
+        .filter(is_lost)
+        .filter(|event| !has_left(event))
+        .map(|event| event.subject.clone())
+        .collect()
 }
 
 fn silo_problem(silo: &str, is_unhealthy: bool, text: String) -> ClusterProblem {

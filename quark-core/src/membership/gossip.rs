@@ -34,7 +34,7 @@ use self::chitchat_node::GossipNode;
 use self::first_contact::FIRST_CONTACT_TIMEOUT;
 use self::own_address::advertised_address;
 use self::seed_addresses::GossipSeeds;
-use self::size_limits::{MAX_BYTES, check_size};
+use self::size_limits::{check_drain_size, check_size};
 use self::udp_socket::BoundTransport;
 use super::weight_and_drain::SiloUpdate;
 use super::{MembershipConfig, Provider, ProviderFuture, Role, ViewPublisher};
@@ -167,13 +167,7 @@ impl GossipMembership {
         let Some(local) = session.local.as_mut() else { return Ok(None) };
         let mut changed = local.clone();
         update.apply(&mut changed);
-        let bytes = changed.to_json().len();
-        if changed.is_draining() && bytes > MAX_BYTES {
-            let problem = format!(
-                "has too many hash ranges to drain: they make {bytes} bytes, and gossip carries {MAX_BYTES}"
-            );
-            return Err(Error::invalid("virtual_nodes", changed.virtual_nodes, &problem));
-        }
+        check_drain_size(&changed)?;
         local.clone_from(&changed);
         Ok(Some((session.node.clone(), changed, session.commands.clone())))
     }

@@ -21,6 +21,7 @@ mod provider;
 #[cfg(feature = "redis")]
 mod redis;
 mod redis_credentials;
+mod rejoin_backoff;
 mod serving_lease;
 mod static_list;
 mod successors;

@@ -13,7 +13,7 @@ use super::isolation::Isolation;
 use crate::silo_info::probe_result::{Probe, Prober};
 use crate::silo_info::{SiloInfo, SiloStatus};
 use crate::telemetry::MEMBERSHIP;
-use crate::types::backoff::Backoff;
+use super::rejoin_backoff::RejoinBackoff;
 use crate::types::health::Health;
 use crate::types::names::SiloId;
 
@@ -22,12 +22,6 @@ const PROBED_SUCCESSORS: usize = 2;
 const MAX_CONCURRENT_PROBES: usize = 64;
 /// The longest time between two rounds of probes.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(2);
-
-/// An evicted silo rejoins at once. Further evictions increase the delay up to this limit, because peers may be unable
-/// to reach the silo.
-const MAX_REJOIN_DELAY: Duration = Duration::from_secs(30);
-/// Membership without an eviction for this long resets the delay.
-const REJOIN_DELAY_RESET: Duration = Duration::from_secs(60);
 
 /// The part named in [`Health::Degraded`] if members do not answer.
 const UNRESPONSIVE_PART: &str = "silos";
@@ -66,9 +60,7 @@ pub(super) struct Monitor {
     unresponsive_since: Option<SystemTime>,
     /// If true, a refused probe also proves that the silo's host can be reached.
     refusals_are_contact: bool,
-    rejoin_delays: Backoff,
-    rejoin_at: Option<Instant>,
-    joined_at: Instant,
+    rejoin: RejoinBackoff,
     created_at: Instant,
 }
 
@@ -95,10 +87,8 @@ impl Monitor {
             isolated_since: None,
             unresponsive_since: None,
             refusals_are_contact: false,
-            rejoin_delays: Backoff::new(Duration::from_secs(2), MAX_REJOIN_DELAY),
-            rejoin_at: None,
-            joined_at: Instant::now(),
-            created_at: Instant::now(),
+            rejoin: RejoinBackoff::new(),
+created_at: Instant::now(),
         }
     }
 
@@ -130,28 +120,22 @@ impl Monitor {
             tracing::warn!(target: MEMBERSHIP, silo = %local.silo_id, incarnation = local.incarnation,
                 "this silo was evicted: it stops serving and joins again");
         }
-        if self.joined_at.elapsed() >= REJOIN_DELAY_RESET {
-            self.rejoin_delays.reset();
-        }
-        let is_first = self.rejoin_delays.attempts() == 0;
-        let wait = self.rejoin_delays.next_wait();
-        let wait = if is_first { Duration::ZERO } else { wait };
-        self.rejoin_at = Some(Instant::now() + wait);
+        self.rejoin.schedule();
     }
 
     /// Delays the next attempt to rejoin after a failed one.
     pub(super) fn postpone_rejoin(&mut self) {
-        self.rejoin_at = Some(Instant::now() + self.rejoin_delays.next_wait());
+        self.rejoin.postpone();
     }
 
     pub(super) fn is_rejoin_due(&self) -> bool {
-        self.detector.is_evicted() && self.rejoin_at.is_none_or(|at| Instant::now() >= at)
+        self.detector.is_evicted() && self.rejoin.is_due()
     }
 
     /// Completes a rejoin, which gave the local silo a new incarnation.
     pub(super) fn rejoined(&mut self, info: SiloInfo) {
         tracing::warn!(target: MEMBERSHIP, silo = %info.silo_id, incarnation = info.incarnation, "joined again");
-        self.joined_at = Instant::now();
+        self.rejoin.record_join();
         self.detector.rejoined(info);
     }
 

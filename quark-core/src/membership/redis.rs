@@ -26,9 +26,8 @@ mod store;
 mod store_error;
 mod subscription;
 #[cfg(test)]
-mod suite;
+mod store_contract_tests;
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -39,14 +38,14 @@ use tokio::time::Instant;
 
 pub use self::storage_client::{RedisClient, RedisCommand, RedisConnection, RedisValue};
 
-use self::agent::{RedisAgent, RedisAgentCommand};
+use self::agent::{RedisAgent, RedisAgentCommand, check_beside_originals, find_originals};
 use self::keys_and_commands::RedisBackend;
 use self::store::{MembershipStore, StoreBackend};
 use self::store_error::{StoreError, StoreResult};
 use self::subscription::ChannelBuffer;
 use super::failure_detector::{FailureDetector, SiloRow};
 use super::probing::{Monitor, PROBE_INTERVAL};
-use super::weight_and_drain::{SiloUpdate, unsupported_weight};
+use super::weight_and_drain::SiloUpdate;
 use super::{MembershipConfig, Provider, ProviderFuture, RedisUrl, Role, ViewPublisher};
 use crate::metrics::Durations;
 use crate::silo_info::probe_result::Prober;
@@ -256,19 +255,6 @@ impl<V: StoreBackend> RedisMembership<V> {
     }
 }
 
-fn check_beside_originals(info: &SiloInfo, originals: &[SiloRow]) -> Result<()> {
-    let original = originals.iter().find_map(|row| match row {
-        SiloRow::Readable(other) if other.is_original() && other.silo_id != info.silo_id => Some(other),
-        _ => None,
-    });
-    match original {
-        Some(original) if info.virtual_nodes != DEFAULT_VIRTUAL_NODES => {
-            Err(unsupported_weight(info.virtual_nodes, original))
-        }
-        _ => Ok(()),
-    }
-}
-
 impl<V: StoreBackend> Provider for RedisMembership<V> {
     fn start(&self, role: Role, views: ViewPublisher, prober: Arc<dyn Prober>) -> ProviderFuture<'_, u64> {
         Box::pin(self.begin(role, views, prober))
@@ -321,41 +307,3 @@ impl<V: StoreBackend> Provider for RedisMembership<V> {
     }
 }
 
-/// Steps of the scan for original silos at a start, if no native silo is running yet. The elected silo scans all keys
-/// later. The number is small, because a whole cluster may start at once.
-const SCAN_STEPS: usize = 8;
-/// Steps of that scan if the silo must know about original silos.
-const EXHAUSTIVE_SCAN_STEPS: usize = 64;
-
-/// Number of index entries to check, the most recent ones. If native silos are running, at least one is among them.
-const RECENT_ENTRIES: usize = 8;
-
-/// Finds original silos, which do not add themselves to the index.
-///
-/// If a native silo is running, returns none: it adds them to the index sooner or later, and their rows are read then.
-/// Otherwise, and always if `exhaustive`, also scans the keys.
-async fn find_originals<S: MembershipStore>(store: &S, exhaustive: bool) -> StoreResult<Vec<SiloRow>> {
-    let is_original = |row: &SiloRow| matches!(row, SiloRow::Readable(info) if info.is_original());
-    let mut known = store.index().await?;
-    if !exhaustive {
-        // Index entries of silos that are gone can remain, but running ones are recent.
-        known.drain(..known.len().saturating_sub(RECENT_ENTRIES));
-    }
-    let mut originals = BTreeMap::new();
-    let known = known.into_iter().map(|(id, _)| id).collect();
-    for (id, row) in store.rows(known).await? {
-        if is_original(&row) {
-            originals.insert(id, row);
-        } else if matches!(row, SiloRow::Readable(_) | SiloRow::Unavailable) && !exhaustive {
-            return Ok(Vec::new());
-        }
-    }
-    let mut cursor = Some(S::Cursor::default());
-    for _ in 0..if exhaustive { EXHAUSTIVE_SCAN_STEPS } else { SCAN_STEPS } {
-        let Some(from) = cursor else { break };
-        let (ids, next) = store.scan(from).await?;
-        originals.extend(store.rows(ids).await?.into_iter().filter(|(_, row)| is_original(row)));
-        cursor = next;
-    }
-    Ok(originals.into_values().collect())
-}

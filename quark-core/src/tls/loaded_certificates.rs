@@ -6,28 +6,23 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::certificate_fields::Subject;
-use super::handshake_error::{HandshakeError, text};
+use super::handshake_error::text;
 use super::pem::{self, Certificate};
 use super::verify::{ChainVerifier, identity_of};
-use super::{Identity, Proof, Tls};
+use super::{Identity, Tls};
 use crate::telemetry::LINK;
 use crate::types::error::{Error, ErrorKind, Result};
 use crate::types::names::SiloId;
 
 /// Minimum interval between two checks of the files.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
-/// Limits, in time and bytes, for reading from a refused peer.
-const LINGER: Duration = Duration::from_secs(1);
-const LINGER_BYTES: u64 = 64 * 1024;
 /// ALPN protocol ids, over TCP and over QUIC.
 const HTTP2: &[u8] = b"h2";
 const HTTP3: &[u8] = b"h3";
@@ -36,7 +31,7 @@ pub(crate) const SERVER_NAME: &str = "silo.quark.invalid";
 
 /// The certificates currently used by one silo or client.
 pub(crate) struct Credentials {
-    config: CredentialsConfig,
+    pub(super) config: CredentialsConfig,
     loaded: ArcSwap<LoadedCredentials>,
     last_check: Mutex<Instant>,
 }
@@ -59,7 +54,7 @@ pub(super) struct LoadedCredentials {
 
 /// The same configuration for each ALPN protocol.
 pub(super) struct ProtocolConfigs<C> {
-    http2: Arc<C>,
+    pub(super) http2: Arc<C>,
     pub(super) http3: Arc<C>,
 }
 
@@ -123,87 +118,6 @@ impl Credentials {
         }
     }
 
-    /// Performs the client side of the handshake. Fails unless the peer is silo `expected`.
-    pub(crate) async fn connect<S>(
-        self: &Arc<Self>,
-        socket: S,
-        expected: &SiloId,
-    ) -> Result<TlsStream<S>, HandshakeError>
-    where
-        S: AsyncRead + AsyncWrite + Unpin,
-    {
-        let config = self.current().await.client.http2.clone();
-        let name = ServerName::try_from(SERVER_NAME).expect("a host name");
-        let stream = TlsConnector::from(config).connect(name, socket).await.map_err(HandshakeError::of)?;
-        let stream = TlsStream::from(stream);
-        self.check_peer(stream.get_ref().1.peer_certificates(), expected)?;
-        Ok(stream)
-    }
-
-    /// Checks that the peer is silo `expected`.
-    pub(super) fn check_peer(
-        &self,
-        certificates: Option<&[CertificateDer<'_>]>,
-        expected: &SiloId,
-    ) -> Result<(), HandshakeError> {
-        match self.proof(certificates).map_err(HandshakeError::Untrusted)? {
-            Proof::Certificate(Identity::Silo { id, .. }) if id == *expected => Ok(()),
-            Proof::Certificate(other) => {
-                let message = format!("silo {expected} was dialled, the certificate there is of {other}");
-                Err(HandshakeError::WrongPeer(refused(message)))
-            }
-            Proof::Plaintext | Proof::Anonymous => {
-                Err(HandshakeError::Untrusted(refused("the peer presents no certificate")))
-            }
-        }
-    }
-
-    /// Performs the server side of the handshake and returns what it proved about the peer.
-    pub(crate) async fn accept<S>(
-        self: &Arc<Self>,
-        socket: S,
-    ) -> Result<(TlsStream<S>, Proof), HandshakeError>
-    where
-        S: AsyncRead + AsyncWrite + Unpin,
-    {
-        let current = self.current().await;
-        let Some(server) = &current.server else {
-            return Err(HandshakeError::Untrusted(refused("there is no certificate to present")));
-        };
-        let config = server.http2.clone();
-        let stream = match TlsAcceptor::from(config).accept(socket).into_fallible().await {
-            Ok(stream) => TlsStream::from(stream),
-            Err((error, socket)) => {
-                linger(socket).await;
-                return Err(HandshakeError::of(error));
-            }
-        };
-        let proof = self.proof(stream.get_ref().1.peer_certificates()).map_err(HandshakeError::Untrusted)?;
-        Ok((stream, proof))
-    }
-
-    /// Returns what the handshake proved. The certificate chain has been verified already.
-    pub(super) fn proof(&self, certificates: Option<&[CertificateDer<'_>]>) -> Result<Proof> {
-        let Some([certificate, ..]) = certificates else {
-            return Ok(Proof::Anonymous);
-        };
-        let identity = identity_of(certificate)?;
-        let cluster = &self.config.cluster;
-        if identity.cluster() != cluster {
-            return Err(refused(format!("the certificate is of {identity}, this is cluster {cluster}")));
-        }
-        Ok(Proof::Certificate(identity))
-    }
-}
-
-/// Keeps reading for a while after refusing a handshake. Closing a socket with unread data would reset the connection,
-/// and the peer could lose the alert that states the reason.
-async fn linger<S: AsyncRead + AsyncWrite + Unpin>(mut socket: S) {
-    let read_all = async {
-        socket.shutdown().await?;
-        tokio::io::copy(&mut socket.take(LINGER_BYTES), &mut tokio::io::sink()).await
-    };
-    let _ = tokio::time::timeout(LINGER, read_all).await;
 }
 
 pub(super) fn refused(problem: impl Into<String>) -> Error {

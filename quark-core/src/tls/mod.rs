@@ -15,6 +15,7 @@ pub mod pem;
 mod quic;
 #[cfg(feature = "redis")]
 mod redis_tls;
+mod tcp;
 mod verify;
 
 use std::path::{Path, PathBuf};

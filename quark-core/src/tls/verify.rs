@@ -9,7 +9,9 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, PeerIncompatible, RootCertStore, SignatureScheme};
 
-use super::Identity;
+use super::loaded_certificates::{Credentials, refused};
+use super::{HandshakeError, Identity, Proof};
+use crate::types::names::SiloId;
 use crate::types::error::{Error, ErrorKind, Result};
 
 /// Verifies the chain of the server's certificate. Ignores host names; the identity is compared with the expected one
@@ -82,4 +84,37 @@ pub(super) fn identity_of(certificate: &CertificateDer<'_>) -> Result<Identity> 
     };
     let certificate = webpki::EndEntityCert::try_from(certificate).map_err(unreadable)?;
     Identity::from_uris(certificate.valid_uri_names())
+}
+
+impl Credentials {
+    /// Checks that the peer is silo `expected`.
+    pub(super) fn check_peer(
+        &self,
+        certificates: Option<&[CertificateDer<'_>]>,
+        expected: &SiloId,
+    ) -> Result<(), HandshakeError> {
+        match self.proof(certificates).map_err(HandshakeError::Untrusted)? {
+            Proof::Certificate(Identity::Silo { id, .. }) if id == *expected => Ok(()),
+            Proof::Certificate(other) => {
+                let message = format!("silo {expected} was dialled, the certificate there is of {other}");
+                Err(HandshakeError::WrongPeer(refused(message)))
+            }
+            Proof::Plaintext | Proof::Anonymous => {
+                Err(HandshakeError::Untrusted(refused("the peer presents no certificate")))
+            }
+        }
+    }
+
+    /// Returns what the handshake proved. The certificate chain has been verified already.
+    pub(super) fn proof(&self, certificates: Option<&[CertificateDer<'_>]>) -> Result<Proof> {
+        let Some([certificate, ..]) = certificates else {
+            return Ok(Proof::Anonymous);
+        };
+        let identity = identity_of(certificate)?;
+        let cluster = &self.config.cluster;
+        if identity.cluster() != cluster {
+            return Err(refused(format!("the certificate is of {identity}, this is cluster {cluster}")));
+        }
+        Ok(Proof::Certificate(identity))
+    }
 }

@@ -16,6 +16,7 @@ use futures_util::FutureExt as _;
 
 use super::peer_reports::{GossipPeer, SiloInstance};
 use super::seed_addresses::GossipSeeds;
+use super::size_limits::MAX_INSTANCES_PER_KEY;
 use super::udp_socket::BoundTransport;
 use crate::membership::MembershipConfig;
 use crate::silo_info::{SiloInfo, SiloStatus};
@@ -31,8 +32,6 @@ const EVICTED_KEY: &str = "out";
 const OBSERVER_KEY: &str = "observer";
 /// Maximum number of peers that are contacted directly after a change. Gossip reaches the others.
 const MAX_DIRECT_CONTACTS: usize = 64;
-/// Maximum number of incarnations per key, so that they fit into a datagram even with the longest ids.
-pub(super) const MAX_INSTANCES_PER_KEY: usize = 200;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which silent silos are contacted, because they may return after a network partition.
 const SILENT_RETENTION: Duration = Duration::from_secs(3_600);

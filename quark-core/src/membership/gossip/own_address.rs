@@ -12,6 +12,9 @@ use crate::membership::Role;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, ErrorKind, Result};
 
+/// The label with a silo's gossip address, `host:port`.
+pub(super) const GOSSIP_LABEL: &str = "quark.gossip";
+
 impl GossipMembership {
     /// Binds the address of the URL. Identical processes may all use the same address, and also name it as a seed: the
     /// first one binds it, the others use a free port and contact the first. The others also get the error to return if

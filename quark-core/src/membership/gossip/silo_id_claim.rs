@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::GossipMembership;
 use super::chitchat_node::GossipNode;
 use super::first_contact::{CONTACT_INTERVAL, FIRST_CONTACT_TIMEOUT};
+use super::own_address::GOSSIP_LABEL;
 use super::peer_reports::GossipPeer;
 use super::seed_addresses::GossipSeeds;
 use super::size_limits::MAX_BYTES;
@@ -17,8 +18,6 @@ use crate::silo_info::probe_result::{Probe, Prober};
 use crate::silo_info::{SiloInfo, SiloStatus};
 use crate::types::error::{Error, ErrorKind, Result};
 
-/// The label with a silo's gossip address, `host:port`.
-const GOSSIP_LABEL: &str = "quark.gossip";
 /// Time within which an earlier incarnation whose endpoint answers must send a heartbeat to count as alive.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -6,6 +6,8 @@ use crate::types::error::{Error, Result};
 /// Maximum size of a silo's details, and of all names together, in bytes. A datagram carries 65,507. Chitchat fails if
 /// the names alone fill it.
 pub(super) const MAX_BYTES: usize = 64_000;
+/// Maximum number of incarnations per key, so that they fit into a datagram even with the longest ids.
+pub(super) const MAX_INSTANCES_PER_KEY: usize = 200;
 
 /// Checks that a silo's details fit into a datagram. Otherwise other silos would never see the silo.
 ///
@@ -27,4 +29,16 @@ pub(super) fn check_size(info: &SiloInfo) -> Result<()> {
         let count = info.actor_types.as_ref().map_or(0, Vec::len);
         Error::invalid("handlers", format_args!("{count} actor types with {types} bytes"), &problem)
     })
+}
+
+/// Checks that a draining silo's details, which include its hash ranges, fit into a datagram.
+pub(super) fn check_drain_size(info: &SiloInfo) -> Result<()> {
+    let bytes = info.to_json().len();
+    if info.is_draining() && bytes > MAX_BYTES {
+        let problem = format!(
+            "has too many hash ranges to drain: they make {bytes} bytes, and gossip carries {MAX_BYTES}"
+        );
+        return Err(Error::invalid("virtual_nodes", info.virtual_nodes, &problem));
+    }
+    Ok(())
 }

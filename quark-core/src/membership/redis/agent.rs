@@ -19,6 +19,9 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
+pub(super) use self::heartbeat::max_write_interval;
+pub(super) use self::original_silos::{check_beside_originals, find_originals};
+
 use self::original_silos::SCAN_INTERVAL;
 use self::reconnect::StoreConnection;
 use super::store::{MembershipStore, StoreBackend};
@@ -200,11 +203,6 @@ impl<V: StoreBackend> RedisAgent<V> {
                 self.next_events_at = Instant::now() + pause;
             }
         }
-    }
-
-    /// The heartbeat interval, shortened randomly by up to 10 %, so that silos do not write simultaneously.
-    fn heartbeat_delay(&self) -> Duration {
-        self.config.heartbeat.mul_f64(0.9 + fastrand::f64() / 10.0)
     }
 
     /// Waits for an operation of Redis and handles probe events meanwhile, so that probes do not time out

@@ -97,6 +97,16 @@ impl RedisBackend {
     }
 }
 
+impl Announcement {
+    /// The prefix of the message: `join:<silo id>` or `leave:<silo id>`.
+    pub(super) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Join => "join",
+            Self::Leave => "leave",
+        }
+    }
+}
+
 impl fmt::Display for RedisBackend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.connector.url().fmt(f)

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::agent::max_write_interval;
 use super::store::{Announcement, MembershipStore};
 use super::store_error::StoreError;
 use crate::membership::MembershipConfig;
@@ -28,11 +29,6 @@ impl From<StoreError> for ClaimError {
     fn from(error: StoreError) -> Self {
         Self::Store(error)
     }
-}
-
-/// The longest time between two writes of a live silo.
-pub(super) fn max_write_interval(config: &MembershipConfig) -> Duration {
-    config.heartbeat.mul_f64(1.1)
 }
 
 /// Claims the id of `info`, assigns its incarnation, writes its row and announces it.

@@ -1,5 +1,5 @@
 //! The operations on the rows of silos that `agent` and `silo_id_claim` use. `keys_and_commands` implements
-//! them for Redis, the simulation has its own implementation, and both pass the tests in `suite`.
+//! them for Redis, the simulation has its own implementation, and both pass the tests in `store_contract_tests`.
 //!
 //! A store, here, is Redis or its simulation. It makes no decisions. Its times are measured by its own clock,
 //! so clocks of different machines are never compared.
@@ -163,11 +163,3 @@ pub(super) enum Announcement {
     Leave,
 }
 
-impl Announcement {
-    pub(super) const fn as_str(self) -> &'static str {
-        match self {
-            Self::Join => "join",
-            Self::Leave => "leave",
-        }
-    }
-}

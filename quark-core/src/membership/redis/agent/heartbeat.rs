@@ -1,8 +1,10 @@
 //! The heartbeat: checks that the local silo is still a member, writes its row, and reads changes.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::RedisAgent;
+use crate::membership::MembershipConfig;
 use super::row_reads::RowPresence;
 use crate::membership::failure_detector::SiloRow;
 use crate::membership::redis::store::{Announcement, MembershipStore, StoreBackend, WriteOutcome};
@@ -12,7 +14,17 @@ use crate::types::names::SiloId;
 /// Rows that each heartbeat reads even if no change is known.
 const ROWS_VERIFIED_PER_HEARTBEAT: usize = 8;
 
+/// The longest time between two writes of a live silo.
+pub(in crate::membership::redis) fn max_write_interval(config: &MembershipConfig) -> Duration {
+    config.heartbeat.mul_f64(1.1)
+}
+
 impl<V: StoreBackend> RedisAgent<V> {
+    /// The heartbeat interval, shortened randomly by up to 10 %, so that silos do not write simultaneously.
+    pub(super) fn heartbeat_delay(&self) -> Duration {
+        self.config.heartbeat.mul_f64(0.9 + fastrand::f64() / 10.0)
+    }
+
     /// Sends a heartbeat: checks that the local silo is still a member, writes its row, and reads changes.
     pub(super) async fn send_heartbeat(&mut self) -> Result<(), StoreError> {
         let Some(store) = self.connection.store.clone() else { return Ok(()) };

@@ -1,19 +1,31 @@
 //! Finds original silos, which do not add themselves to the index. The elected silo does so for all.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::RedisAgent;
 use crate::membership::redis::store::{Announcement, MembershipStore, StoreBackend};
-use crate::membership::redis::store_error::StoreError;
+use crate::membership::redis::store_error::{StoreError, StoreResult};
+use crate::membership::failure_detector::SiloRow;
+use crate::membership::weight_and_drain::unsupported_weight;
+use crate::silo_info::{DEFAULT_VIRTUAL_NODES, SiloInfo};
+use crate::types::error::Error;
 use crate::types::names::SiloId;
 
 /// Interval at which the elected silo scans for original silos.
 pub(super) const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 /// Pause between two steps of a scan, to limit the load on Redis regardless of the number of keys.
 const SCAN_PAUSE: Duration = Duration::from_millis(10);
+/// Steps of the scan for original silos at a start, if no native silo is running yet. The elected silo scans all keys
+/// later. The number is small, because a whole cluster may start at once.
+const SCAN_STEPS: usize = 8;
+/// Steps of that scan if the silo must know about original silos.
+const EXHAUSTIVE_SCAN_STEPS: usize = 64;
+
+/// Number of index entries to check, the most recent ones. If native silos are running, at least one is among them.
+const RECENT_ENTRIES: usize = 8;
 
 impl<V: StoreBackend> RedisAgent<V> {
     #[expect(clippy::unnecessary_wraps, reason = "one of several event handlers, most of which can fail")]
@@ -46,5 +58,49 @@ impl<V: StoreBackend> RedisAgent<V> {
             }
         }
         Ok(())
+    }
+}
+
+/// Finds original silos, which do not add themselves to the index.
+///
+/// If a native silo is running, returns none: it adds them to the index sooner or later, and their rows are read then.
+/// Otherwise, and always if `exhaustive`, also scans the keys.
+pub(in crate::membership::redis) async fn find_originals<S: MembershipStore>(store: &S, exhaustive: bool) -> StoreResult<Vec<SiloRow>> {
+    let is_original = |row: &SiloRow| matches!(row, SiloRow::Readable(info) if info.is_original());
+    let mut known = store.index().await?;
+    if !exhaustive {
+        // Index entries of silos that are gone can remain, but running ones are recent.
+        known.drain(..known.len().saturating_sub(RECENT_ENTRIES));
+    }
+    let mut originals = BTreeMap::new();
+    let known = known.into_iter().map(|(id, _)| id).collect();
+    for (id, row) in store.rows(known).await? {
+        if is_original(&row) {
+            originals.insert(id, row);
+        } else if matches!(row, SiloRow::Readable(_) | SiloRow::Unavailable) && !exhaustive {
+            return Ok(Vec::new());
+        }
+    }
+    let mut cursor = Some(S::Cursor::default());
+    for _ in 0..if exhaustive { EXHAUSTIVE_SCAN_STEPS } else { SCAN_STEPS } {
+        let Some(from) = cursor else { break };
+        let (ids, next) = store.scan(from).await?;
+        originals.extend(store.rows(ids).await?.into_iter().filter(|(_, row)| is_original(row)));
+        cursor = next;
+    }
+    Ok(originals.into_values().collect())
+}
+
+/// Rejects a weight other than the default if the cluster has an original silo.
+pub(in crate::membership::redis) fn check_beside_originals(info: &SiloInfo, originals: &[SiloRow]) -> Result<(), Error> {
+    let original = originals.iter().find_map(|row| match row {
+        SiloRow::Readable(other) if other.is_original() && other.silo_id != info.silo_id => Some(other),
+        _ => None,
+    });
+    match original {
+        Some(original) if info.virtual_nodes != DEFAULT_VIRTUAL_NODES => {
+            Err(unsupported_weight(info.virtual_nodes, original))
+        }
+        _ => Ok(()),
     }
 }

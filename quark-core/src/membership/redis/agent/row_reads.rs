@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::RedisAgent;
 use crate::membership::failure_detector::SiloRow;
 use crate::membership::redis::change_log::ChangeSet;
-use crate::membership::redis::silo_id_claim::max_write_interval;
+use super::heartbeat::max_write_interval;
 use crate::membership::redis::store::{MembershipStore, StoreBackend};
 use crate::membership::redis::store_error::StoreError;
 use crate::telemetry::MEMBERSHIP;

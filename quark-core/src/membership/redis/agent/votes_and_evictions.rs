@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::RedisAgent;
 use crate::membership::failure_detector::{Action, SiloRow};
-use crate::membership::redis::silo_id_claim::max_write_interval;
+use super::heartbeat::max_write_interval;
 use crate::membership::redis::store::{MembershipStore, StoreBackend};
 use crate::membership::redis::store_error::StoreError;
 use crate::silo_info::SiloStatus;

@@ -6,7 +6,7 @@
 
 mod cluster;
 mod process;
-mod rows;
+mod single_faults;
 mod run;
 mod scale;
 mod store;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::find_originals;
+use super::agent::find_originals;
 use super::keys_and_commands::RedisBackend;
 use super::store::{Announcement, MembershipStore, StoreBackend, Subscription as _, WriteOutcome};
 use crate::membership::MembershipUrl;
