@@ -10,7 +10,7 @@ const MUTATIONS: usize = 10_000;
 /// Targets that open sockets or spawn tasks for each input.
 const SLOW_TARGETS: [&str; 2] = ["gossip_datagram", "link"];
 const SLOW_MUTATIONS: usize = 1_000;
-/// Longer inputs are slow and find no more.
+/// Longer inputs are slow and find no additional failures.
 const MAX_BYTES: usize = 4_096;
 
 fn seeds(target: &str) -> Vec<Vec<u8>> {

@@ -12,7 +12,7 @@ use crate::types::error::{Error, ErrorKind};
 use crate::types::names::SiloId;
 use crate::types::trace_context;
 
-/// Errors quote long inputs only in part.
+/// Checks that an error does not quote a long input in full.
 fn check_length(error: &Error) {
     assert!(error.message().len() <= 1_024, "{} bytes: {error}", error.message().len());
 }
@@ -65,7 +65,7 @@ fn check_view(mut info: SiloInfo) {
     }
 }
 
-/// Parsing the printed form gives an equal value.
+/// Checks that parsing the printed form gives an equal value.
 fn check_round_trip<T: FromStr<Err = Error> + ToString + PartialEq + Debug>(value: &T) {
     assert_eq!(value.to_string().parse::<T>().unwrap(), *value);
 }

@@ -1,4 +1,4 @@
-//! One actor: the silo that owns it, the reason, and its state there.
+//! The report on a single actor: its owner, its position on the ring, and its state on the owner.
 
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -22,19 +22,22 @@ pub(super) struct ActorReport {
     /// True if the ring alone decides; otherwise calls may go to other silos.
     is_placed_by_ring: bool,
     next_owners: Vec<String>,
-    /// The answer of the owner about the actor; `None` if it is not live there.
+    /// The owner's description of the actor; `None` if the actor is not live there.
     live: Option<Box<RawValue>>,
     /// The reason why the owner did not answer.
     error: Option<String>,
 }
 
+/// Locates an actor and requests its state from the owner.
+///
 /// # Errors
 /// `INVALID_ARGUMENT` naming the type or the id.
 pub(super) async fn find(caller: &Caller, actor_type: &str, actor_id: &str) -> Result<ActorReport> {
     let explanation = caller.explain(actor_type, actor_id)?;
     let (mut live, mut error) = (None, None);
     if let Some(owner) = explanation.owner.as_ref().filter(|owner| owner.version.is_some()) {
-        let request = caller.call((TYPE, owner.silo_id.as_str()), ACTOR_METHOD, to_json(&(actor_type, actor_id)));
+        let request =
+            caller.call((TYPE, owner.silo_id.as_str()), ACTOR_METHOD, to_json(&(actor_type, actor_id)));
         match request.to_silo(owner.silo_id.clone()).timeout(super::cluster_watch::REQUEST_TIMEOUT).await {
             Ok(answer) => live = serde_json::from_slice::<Option<Box<RawValue>>>(&answer).ok().flatten(),
             Err(problem) => error = Some(problem.to_string()),

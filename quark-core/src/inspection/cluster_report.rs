@@ -1,4 +1,5 @@
-//! A cluster as `quark top` and the page show it: the reports of all silos, compared with earlier ones.
+//! The cluster report for `quark top` and the status page, and the computation of rates and latencies from two
+//! consecutive reports of a silo.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ pub(super) struct ClusterReport {
     pub(super) methods: Vec<MethodSummary>,
     pub(super) actors: Vec<ActorSummary>,
     pub(super) events: Vec<EventSummary>,
-    /// The last changes of the ring.
+    /// The most recent changes of the ring.
     pub(super) moves: Vec<RingMove>,
 }
 
@@ -27,7 +28,7 @@ pub(super) struct ClusterReport {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct ClusterProblem {
     pub(super) silo: Option<String>,
-    /// The silo does not answer, is not healthy, or sees other silos than most do.
+    /// The silo does not answer, is not healthy, or has a view that differs from the majority's.
     pub(super) is_unhealthy: bool,
     pub(super) text: String,
 }
@@ -37,7 +38,7 @@ pub(super) struct SiloSummary {
     pub(super) id: String,
     pub(super) endpoint: String,
     pub(super) zone: Option<String>,
-    /// `None` for a silo of a version that does not announce it, and cannot be asked.
+    /// `None` for an older silo, which neither announces its version nor answers status requests.
     pub(super) version: Option<String>,
     /// `joining`, `active`, `draining` or `leaving`.
     pub(super) status: &'static str,
@@ -74,7 +75,7 @@ pub(super) struct ActorSummary {
     pub(super) actor_id: String,
     pub(super) silo: String,
     pub(super) rate: f64,
-    /// The share of the time in which its requests ran.
+    /// Utilization: the fraction of time spent running the actor's requests.
     pub(super) busy: f64,
     pub(super) waiting: usize,
 }
@@ -90,7 +91,7 @@ pub(super) struct EventSummary {
     pub(super) count: u64,
 }
 
-/// A part of the ring that went from one silo to another.
+/// A part of the ring that moved from one silo to another.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct RingMove {
     pub(super) time: f64,
@@ -100,23 +101,23 @@ pub(super) struct RingMove {
     pub(super) share: f64,
 }
 
-/// The requests of an interval.
+/// Request rates and latencies over an interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub(super) struct Rate {
     /// Per second, failed ones included.
     pub(super) rate: f64,
     pub(super) failed: f64,
-    /// Durations of those that did not fail, in milliseconds.
+    /// Latencies of successful requests, in milliseconds.
     pub(super) mean_ms: f64,
     pub(super) p99_ms: f64,
 }
 
-/// The requests between two reports. Sums may cover intervals of different length.
+/// Statistics of the requests between two reports. Sums may cover intervals of different length.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RequestStats {
     answered: Vec<u64>,
     busy: f64,
-    /// The mean time in milliseconds that requests of the method's type waited for their start.
+    /// Mean queueing time for the method's actor type, in milliseconds.
     pub(super) wait_ms: f64,
     pub(super) failed: BTreeMap<String, u64>,
     /// Requests per second, and failed ones by code.
@@ -125,7 +126,7 @@ pub(super) struct RequestStats {
 }
 
 impl RequestStats {
-    /// Returns the requests of a method since an earlier report or, without one, since the start.
+    /// Returns a method's statistics since the report `before`, or since the silo's start if that is `None`.
     pub(super) fn between(before: Option<&MethodReport>, now: &MethodReport, seconds: f64) -> Self {
         let empty = MethodReport::default();
         let before = before.unwrap_or(&empty);
@@ -170,7 +171,7 @@ impl RequestStats {
         1000.0 * self.busy / self.answered().max(1) as f64
     }
 
-    /// Returns the mean duration without the wait for the start.
+    /// Returns the mean latency, excluding queueing time.
     pub(super) fn work_ms(&self) -> f64 {
         (self.mean_ms() - self.wait_ms).max(0.0)
     }

@@ -9,7 +9,9 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::actor_report::{self, ActorReport};
-use super::cluster_report::{ActorSummary, ClusterReport, EventSummary, RequestStats, MethodSummary, RingMove, SiloSummary};
+use super::cluster_report::{
+    ActorSummary, ClusterReport, EventSummary, MethodSummary, RequestStats, RingMove, SiloSummary,
+};
 use super::problems::{self, StatsByMethod};
 use super::request_handler::{STATUS_METHOD, TYPE, to_json};
 use super::silo_report::{SiloReport, unix_seconds};
@@ -30,7 +32,7 @@ const MAX_CONCURRENT_REQUESTS: usize = 64;
 const COMPARISON_WINDOW: Duration = Duration::from_secs(30);
 /// Equal events from several silos within this many seconds are merged.
 const EVENT_MERGE_WINDOW_SECS: f64 = 10.0;
-/// The most rows about methods, actors and events.
+/// The maximum length of each list of methods, actors, events and ring moves.
 const MAX_ROWS: usize = 50;
 
 /// Monitors a cluster for `quark top` and the status page: the state of its silos, its busiest actors, and problems.
@@ -48,7 +50,7 @@ struct LastPoll {
     report: Arc<str>,
     /// The last report of each silo, with its time. Kept if the silo misses a poll.
     silos: HashMap<SiloId, (Instant, SiloReport)>,
-    /// Two earlier answers of each silo, at least [`COMPARISON_WINDOW`] apart, the older one first.
+    /// Two earlier reports of each silo, at least [`COMPARISON_WINDOW`] apart, the older one first.
     earlier: HashMap<SiloId, [Option<(Instant, SiloReport)>; 2]>,
     view: Arc<View>,
     moves: VecDeque<RingMove>,
@@ -160,12 +162,14 @@ async fn request_report(caller: Caller, silo: Arc<SiloInfo>) -> Option<Result<Si
     }))
 }
 
-/// Merges what several silos report of the same event.
+/// Merges reports of the same event from several silos.
 fn merge_events(events: &mut Vec<EventSummary>) {
     let mut merged = Vec::<(EventSummary, usize)>::new();
     for event in events.drain(..) {
         let is_same = |(other, _): &&mut (EventSummary, usize)| {
-            other.kind == event.kind && other.text == event.text && other.time - event.time < EVENT_MERGE_WINDOW_SECS
+            other.kind == event.kind
+                && other.text == event.text
+                && other.time - event.time < EVENT_MERGE_WINDOW_SECS
         };
         match merged.iter_mut().rev().find(is_same) {
             Some((_, others)) => *others += 1,
@@ -212,8 +216,8 @@ impl LastPoll {
     }
 }
 
-/// Returns the actor type whose ring stands for all, because it has the most silos; `None` for the ring of all types that no silo
-/// declares.
+/// Returns the actor type whose ring has the most silos and represents all rings in the report; `None` for the ring of
+/// all types that no silo declares.
 fn representative_type(view: &View) -> Option<String> {
     let types = view.silos().filter_map(|silo| silo.actor_types.as_ref()).flatten();
     let rings = types.map(|actor_type| (view.ring(actor_type).len(), Some(actor_type)));
@@ -239,7 +243,7 @@ fn add_methods(
     all
 }
 
-/// Returns the mean time that requests of a method's type have waited since the last report.
+/// Returns the mean queueing time for a method's actor type since the last report.
 fn mean_wait_ms(before: Option<&SiloReport>, now: &SiloReport, method: &str) -> f64 {
     let actor_type = method.split('/').next().unwrap_or_default();
     let find = |report: &SiloReport| {
@@ -275,8 +279,9 @@ fn add_actors_and_events(report: &mut ClusterReport, silo: &str, answer: &SiloRe
         busy: 0.0,
         waiting: 0,
     };
-    // Requests of plain handlers overlap, so that the time says little about one id.
-    let is_actor_type = |name: &str| answer.types.iter().any(|kind| kind.name == name && kind.actors.is_some());
+    // Requests of plain handlers overlap, so utilization per id is meaningless.
+    let is_actor_type =
+        |name: &str| answer.types.iter().any(|kind| kind.name == name && kind.actors.is_some());
     let mut actors: Vec<_> = answer
         .busy_actors
         .iter()
@@ -288,7 +293,8 @@ fn add_actors_and_events(report: &mut ClusterReport, silo: &str, answer: &SiloRe
         .collect();
     for kind in &answer.types {
         let Some((actor_id, waiting)) = &kind.longest_queue else { continue };
-        let is_same_actor = |actor: &&mut ActorSummary| actor.actor_type == kind.name && actor.actor_id == *actor_id;
+        let is_same_actor =
+            |actor: &&mut ActorSummary| actor.actor_type == kind.name && actor.actor_id == *actor_id;
         match actors.iter_mut().find(is_same_actor) {
             Some(actor) => actor.waiting = *waiting,
             None => actors.push(ActorSummary { waiting: *waiting, ..row(&kind.name, actor_id) }),

@@ -155,7 +155,7 @@ async fn report(watch: &ClusterWatch, query: Option<&str>) -> HttpResponse {
 }
 
 /// Returns the reason why the readiness probe fails, if any. A silo waiting for `min_silos` counts as ready, because
-/// Kubernetes may start the next silo only when this one is.
+/// Kubernetes may start the next silo only after this one is ready.
 fn not_ready_reason(router: &Router) -> Option<String> {
     let view = router.view();
     let own = view.silo(router.engine().local().as_str());
@@ -167,8 +167,8 @@ fn not_ready_reason(router: &Router) -> Option<String> {
     }
 }
 
-/// Returns the reason for denying access to the status, if any. Denies remote clients if the cluster uses TLS, and foreign
-/// web pages in a local browser.
+/// Returns the reason for denying access to the status, if any. Denies remote clients if the cluster uses TLS, and
+/// third-party web pages in a local browser.
 fn denial_reason(router: &Router, from: IpAddr, request: &Request<Incoming>) -> Option<&'static str> {
     let is_local = from.to_canonical().is_loopback();
     if !is_local {

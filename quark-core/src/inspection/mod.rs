@@ -1,7 +1,8 @@
 //! Inspection of a running cluster: the state of each silo, its busiest actors, and problems.
 //!
-//! `silo_report` is a silo's reply to a status request. `cluster_watch` polls all silos, compares their reports with the
-//! previous ones, and finds problems. `http` serves the result, probes and metrics.
+//! `request_handler` answers status requests with a `silo_report`. `cluster_watch` polls all silos and combines their
+//! reports into a `cluster_report`, in which `problems` detects anomalies. `http` serves the result, probes and
+//! metrics.
 
 mod actor_report;
 mod cluster_report;

@@ -2,26 +2,26 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use super::cluster_report::{ActorSummary, EventSummary, RequestStats, ClusterProblem, SiloSummary};
+use super::cluster_report::{ActorSummary, ClusterProblem, EventSummary, RequestStats, SiloSummary};
 
-/// The time in seconds for which a silo that disappeared is a problem.
+/// The time in seconds for which a silo that disappeared is reported.
 const LOST_SILO_RETENTION_SECS: f64 = 600.0;
-/// The queue length at which an actor or a silo counts as overloaded.
+/// The queue length at which an actor counts as overloaded. The limit for a silo is ten times as high.
 const OVERLOAD_QUEUE_LENGTH: usize = 20;
 /// The utilization at which an actor counts as overloaded.
 const OVERLOAD_UTILIZATION: f64 = 0.9;
 /// The error rate at which a method is reported.
 const ERROR_RATE_THRESHOLD: f64 = 0.05;
-/// The minimum number of requests per interval for meaningful latencies and error rates.
+/// The minimum number of requests per interval for a meaningful error rate.
 const MIN_ERROR_RATE_SAMPLES: u64 = 10;
-/// The same for one silo and half a minute.
+/// The minimum number of successful requests per silo and comparison window for a meaningful latency.
 const MIN_LATENCY_SAMPLES: u64 = 5;
-/// A silo is slow if a method takes so many times as long as on the others,
+/// A silo is slow if a method's latency exceeds the median of all silos by this factor and by [`SLOW_MARGIN_MS`].
 const SLOW_FACTOR: f64 = 3.0;
-/// and at least so many milliseconds longer.
+/// Smaller differences in latency are ignored.
 const SLOW_MARGIN_MS: f64 = 5.0;
 
-/// The requests of each method on each silo.
+/// Request statistics by method name, then by silo id.
 pub(super) type StatsByMethod = BTreeMap<String, BTreeMap<String, RequestStats>>;
 
 /// Returns the problems, the most urgent ones first.
@@ -46,9 +46,11 @@ pub(super) fn find(
     problems
 }
 
-/// Returns the silos that disappeared recently. A peer that reports one may just have missed its graceful leave.
+/// Returns the silos that disappeared recently. Excludes silos that announced their leave, because the reporting peer
+/// may have missed the announcement.
 pub(super) fn lost_silos(events: &[EventSummary], time: f64) -> BTreeSet<String> {
-    let is_lost = |event: &&EventSummary| event.kind == "lost" && time - event.time < LOST_SILO_RETENTION_SECS;
+    let is_lost =
+        |event: &&EventSummary| event.kind == "lost" && time - event.time < LOST_SILO_RETENTION_SECS;
     let has_left = |event: &&EventSummary| {
         let text = format!("silo {} leaves", event.subject);
         events.iter().any(|other| other.text == text && event.time - other.time < LOST_SILO_RETENTION_SECS)
@@ -66,7 +68,7 @@ fn silo_problem(silo: &str, is_unhealthy: bool, text: String) -> ClusterProblem 
 }
 
 fn health_problem(silo: &SiloSummary) -> Option<ClusterProblem> {
-    // A silo that leaves answers no new callers.
+    // A leaving silo does not answer new callers.
     if silo.status == "leaving" {
         return None;
     }
@@ -79,7 +81,7 @@ fn health_problem(silo: &SiloSummary) -> Option<ClusterProblem> {
     Some(silo_problem(&silo.id, true, text))
 }
 
-/// Names the silos whose view differs from that of most others.
+/// Reports the silos whose view differs from that of most others.
 fn differing_views<'a>(
     silos: &'a [SiloSummary],
     views: &'a BTreeMap<String, u32>,
@@ -97,13 +99,13 @@ fn differing_views<'a>(
     })
 }
 
-/// Names the silos on which a method takes much longer than on the others.
+/// Reports the silos on which a method takes much longer than on the others.
 fn slow_silos(method: &str, silos: &BTreeMap<String, RequestStats>) -> Vec<ClusterProblem> {
     let known: Vec<_> =
         silos.iter().filter(|(_, interval)| interval.answered() >= MIN_LATENCY_SAMPLES).collect();
     let mut means: Vec<_> = known.iter().map(|(_, interval)| interval.work_ms()).collect();
     means.sort_by(f64::total_cmp);
-    // The lower median, because of two silos one may be the slow one.
+    // The lower median, so that with two silos the faster one is the baseline.
     let Some(usual) = means.get(means.len().saturating_sub(1) / 2).copied().filter(|_| means.len() > 1)
     else {
         return Vec::new();
@@ -123,7 +125,11 @@ fn slow_silos(method: &str, silos: &BTreeMap<String, RequestStats>) -> Vec<Clust
 fn busy_actor(actor: &ActorSummary) -> Option<ClusterProblem> {
     let name = format!("{}/{}", actor.actor_type, actor.actor_id);
     if actor.waiting >= OVERLOAD_QUEUE_LENGTH {
-        return Some(silo_problem(&actor.silo, false, format!("{} requests wait for the actor {name}", actor.waiting)));
+        return Some(silo_problem(
+            &actor.silo,
+            false,
+            format!("{} requests wait for the actor {name}", actor.waiting),
+        ));
     }
     let text = || format!("the actor {name} is busy {:.0} % of the time", 100.0 * actor.busy);
     (actor.busy >= OVERLOAD_UTILIZATION).then(|| silo_problem(&actor.silo, false, text()))
@@ -163,7 +169,7 @@ mod tests {
         SiloSummary { id: id.to_owned(), health: "healthy".to_owned(), sees: 3, ..SiloSummary::default() }
     }
 
-    /// The requests of a method that takes this long.
+    /// Statistics of a method with a mean latency of `ms`.
     fn taking(ms: f64, failed: u64) -> RequestStats {
         let failed = [("TIMEOUT".to_owned(), failed)].into();
         let report =
@@ -218,7 +224,14 @@ mod tests {
         let times = [("a".to_owned(), taking(2.0, 0)), ("b".to_owned(), queued)];
         let methods = [("Cart/add".to_owned(), times.into())].into();
         assert_eq!(
-            find(&BTreeSet::new(), &["a", "b"].map(silo), &BTreeMap::new(), &StatsByMethod::new(), &methods, &[]),
+            find(
+                &BTreeSet::new(),
+                &["a", "b"].map(silo),
+                &BTreeMap::new(),
+                &StatsByMethod::new(),
+                &methods,
+                &[]
+            ),
             []
         );
     }
@@ -226,8 +239,14 @@ mod tests {
     #[test]
     fn a_method_that_often_fails_is_named() {
         let methods = [("Cart/add".to_owned(), [("a".to_owned(), taking(1.0, 25))].into())].into();
-        let problems =
-            texts(find(&BTreeSet::new(), &[silo("a")], &BTreeMap::new(), &methods, &StatsByMethod::new(), &[]));
+        let problems = texts(find(
+            &BTreeSet::new(),
+            &[silo("a")],
+            &BTreeMap::new(),
+            &methods,
+            &StatsByMethod::new(),
+            &[],
+        ));
         assert_eq!(problems, [": Cart/add fails in 20 % of 125 requests, mostly with TIMEOUT"]);
     }
 }

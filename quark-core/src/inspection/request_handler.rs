@@ -12,7 +12,7 @@ use crate::types::error::{Error, ErrorKind, Result, not_running};
 
 /// The actor type of inspection requests. Their actor id is the silo id.
 pub(crate) const TYPE: &str = "quark.silo";
-/// Asks for a [`SiloReport`].
+/// Requests a [`SiloReport`].
 pub(super) const STATUS_METHOD: &str = "quark.status";
 /// Requests the description of an actor. The payload is its type and id as a JSON list.
 pub(super) const ACTOR_METHOD: &str = "quark.actor";
@@ -28,7 +28,7 @@ impl Inspector {
         Arc::new(Self { router: OnceLock::new(), started: SystemTime::now() })
     }
 
-    /// Sets the router, which is created with its handlers.
+    /// Sets the router. It cannot be passed to `new`, because handlers are created before the router.
     pub(crate) fn inspect(&self, router: &Arc<Router>) {
         let _ = self.router.set(Arc::downgrade(router));
     }

@@ -12,27 +12,27 @@ use crate::routing::silo_metrics::HandlerState;
 use crate::types::error::ErrorKind;
 use crate::types::health::Health;
 
-/// The most actors of each kind in a report.
+/// The maximum number of actors in each ranking of a report: by request rate and by utilization.
 const MAX_ACTORS: usize = 10;
-/// The most events in a report.
+/// The maximum number of events in a report, not counting lost silos.
 const MAX_EVENTS: usize = 20;
 
-/// The report of one silo. A silo of another version may leave members out, or add some.
+/// The report of one silo. A silo of another version may omit or add fields.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub(super) struct SiloReport {
-    /// The time of the start, in Unix seconds.
+    /// The silo's start time, in Unix seconds.
     pub(super) started: f64,
     /// The seconds since then, by the silo's own clock.
     pub(super) uptime: f64,
-    /// `healthy`, `degraded` or `isolated`, the problem, and its start.
+    /// `healthy`, `degraded` or `isolated`. The next two fields give the reason and the time at which it arose.
     pub(super) health: String,
     pub(super) problem: String,
     pub(super) since: Option<f64>,
     /// The number of silos in its view, and the view's fingerprint.
     pub(super) silos: usize,
     pub(super) view: u32,
-    /// Calls of the silo that wait for a reply.
+    /// Outgoing calls that await a reply.
     pub(super) pending_calls: usize,
     pub(super) links: usize,
     /// The silo's shares of the rings, by actor type.
@@ -50,7 +50,7 @@ pub(super) struct TypeReport {
     pub(super) name: String,
     pub(super) queued: usize,
     pub(super) running: usize,
-    /// Requests that have started since the silo's start, and the seconds that they had waited.
+    /// The number of requests started so far, and their total queueing time in seconds.
     pub(super) started: u64,
     pub(super) waited: f64,
     /// Live actors; `None` if the type is served by a handler.
@@ -81,7 +81,7 @@ pub(super) struct MethodReport {
     pub(super) name: String,
     /// The number of answers in each bucket of [`BOUNDS`](crate::metrics::BOUNDS), without errors.
     pub(super) answered: Vec<u64>,
-    /// Their duration in seconds.
+    /// Their total duration in seconds.
     pub(super) seconds: f64,
     /// The number of errors by code.
     pub(super) failed: BTreeMap<String, u64>,
@@ -95,11 +95,11 @@ pub(super) struct BusyActor {
     pub(super) actor_id: String,
     /// Requests per second.
     pub(super) rate: f64,
-    /// The share of the time in which its requests ran; above 1 if they overlap.
+    /// Utilization: the fraction of time spent running the actor's requests; above 1 if they overlap.
     pub(super) busy: f64,
 }
 
-/// An event.
+/// An entry of the silo's event log.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
 pub(super) struct EventReport {

@@ -1,5 +1,5 @@
-//! Decides which silos are members of the cluster. A pure state machine for Redis and for gossip, whose state
-//! is presented as rows, too.
+//! Decides which silos are members of the cluster. A pure state machine, shared by Redis and gossip. Its input is
+//! *rows*: the details that each silo publishes, in a Redis key or through gossip.
 //!
 //! There is no clock and no I/O. The provider passes rows, messages and probe results together with the current time,
 //! and carries out the resulting [`Action`]s. An empty, unavailable or slow Redis is no evidence against a
@@ -40,7 +40,7 @@ pub(super) enum SiloRow {
     },
 }
 
-/// A request of the failure detector to its owner.
+/// An action that the provider carries out for the failure detector.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Action {
     /// Probe the silo and report with [`FailureDetector::observe_probe`].
@@ -67,7 +67,7 @@ pub(super) struct FailureDetector {
     replacement: Option<Arc<SiloInfo>>,
     missing_row_grace: Duration,
     members: BTreeMap<SiloId, Member>,
-    /// All suspects, and silos that were suspects until recently. Saves searches through all members.
+    /// All suspects, and silos that were suspects until recently. Avoids scanning all members.
     suspects: BTreeSet<SiloId>,
     /// Start of the period in which no peer answers probes or writes to Redis.
     alone_since: Option<Duration>,
@@ -92,8 +92,8 @@ impl FailureDetector {
         }
     }
 
-    /// All members, including the local silo. If that was evicted, the process that replaced it is included instead, if
-    /// there is one.
+    /// All members, including the local silo. An evicted local silo is left out; the process that took over its id, if
+    /// any, is included instead.
     pub(super) fn silos(&self) -> impl Iterator<Item = &Arc<SiloInfo>> {
         let own = if self.is_evicted { self.replacement.as_ref() } else { self.local.as_ref() };
         own.into_iter().chain(self.members.values().map(|member| &member.info))

@@ -46,7 +46,7 @@ use crate::types::names::SiloId;
 
 /// Number of leave announcements.
 const LEAVE_ANNOUNCEMENTS: usize = 3;
-/// Time after each leave announcement.
+/// Delay after each leave announcement.
 const LEAVE_INTERVAL: Duration = Duration::from_millis(50);
 /// Capacity of the agent's command channel. Suspicions are dropped if it is full, because heartbeats are monitored
 /// anyway.

@@ -43,11 +43,11 @@ type VersionedSilos = (u64, Vec<Arc<SiloInfo>>);
 
 struct Subscriber {
     views: OrderedViews,
-    /// Publishes changes later.
+    /// The channel to the task that delays changes; `None` without a lag.
     delayed: Option<mpsc::UnboundedSender<VersionedSilos>>,
 }
 
-/// Publishes no change after a later one.
+/// A publisher that skips changes older than the last published version.
 #[derive(Clone)]
 struct OrderedViews {
     views: ViewPublisher,

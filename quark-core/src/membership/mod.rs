@@ -1,4 +1,4 @@
-//! The members of the cluster.
+//! Cluster membership: discovery, failure detection and views.
 //!
 //! [`Membership`] is the handle for all providers: Redis, gossip, a static list, and the memory of a single process. A
 //! provider performs the I/O and publishes immutable [`View`]s through a [`ViewPublisher`]. The rest of the core only
@@ -76,7 +76,7 @@ pub struct Membership {
     prober: Arc<dyn Prober>,
     min_silos: usize,
     start_timeout: Duration,
-    /// The operations on the store of the membership.
+    /// Latencies of operations on the membership store.
     store_durations: Arc<Durations>,
     views: ViewPublisher,
     lifecycle: Mutex<MembershipPhase>,
@@ -195,7 +195,7 @@ impl Membership {
         self.views.incarnation.fetch_max(incarnation, Ordering::AcqRel);
         let mut waiting = JoinSet::new();
         if silo.is_some() && self.min_silos > 1 {
-            // Here, because the caller may look at the health as soon as this returns.
+            // Reported before the task is spawned, because the caller may read the health as soon as this returns.
             let waits = min_silos::report_waiting(
                 self.min_silos,
                 min_silos::available_silos(&self.view()),
@@ -211,8 +211,12 @@ impl Membership {
                 let _ = tokio::time::timeout(self.start_timeout, waiting.join_next()).await;
             }
         }
-        *self.session() =
-            Some(MembershipSession { silo, drain_updates: None, _waiting: waiting, fork_guard: RunningGuard::new() });
+        *self.session() = Some(MembershipSession {
+            silo,
+            drain_updates: None,
+            _waiting: waiting,
+            fork_guard: RunningGuard::new(),
+        });
         Ok(incarnation)
     }
 
@@ -326,7 +330,7 @@ impl Membership {
         self.view().owner(actor_type, actor_id).cloned()
     }
 
-    /// Reads the members anew, so that the view has those that joined a moment ago.
+    /// Rereads the members, so that the view includes silos that have just joined.
     pub(crate) async fn refresh(&self) -> Result<()> {
         self.provider()?.refresh().await
     }

@@ -1,5 +1,5 @@
-//! State that the Redis and gossip providers share: the failure detector, its running probes, and the check for
-//! isolation.
+//! The monitor that the Redis and gossip providers share. It schedules and runs probes, passes their results to the
+//! failure detector, and computes the health.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -10,10 +10,10 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use super::failure_detector::{Action, FailureDetector};
 use super::isolation::Isolation;
+use super::rejoin_backoff::RejoinBackoff;
 use crate::silo_info::probe_result::{Probe, Prober};
 use crate::silo_info::{SiloInfo, SiloStatus};
 use crate::telemetry::MEMBERSHIP;
-use super::rejoin_backoff::RejoinBackoff;
 use crate::types::health::Health;
 use crate::types::names::SiloId;
 
@@ -88,7 +88,7 @@ impl Monitor {
             unresponsive_since: None,
             refusals_are_contact: false,
             rejoin: RejoinBackoff::new(),
-created_at: Instant::now(),
+            created_at: Instant::now(),
         }
     }
 

@@ -39,12 +39,12 @@ pub(crate) trait Provider: Send + Sync {
     fn start(&self, role: Role, views: ViewPublisher, prober: Arc<dyn Prober>) -> ProviderFuture<'_, u64>;
     /// Announces an update of the local silo. The local view contains it when this returns.
     fn announce(&self, update: SiloUpdate) -> ProviderFuture<'_>;
-    /// Reads the members anew. When this returns, the local view contains all silos that had joined before, as far as
-    /// the provider can tell.
+    /// Rereads the members. When this returns, the local view contains all silos that had joined before, as far as the
+    /// provider can tell.
     fn refresh(&self) -> ProviderFuture<'_> {
         Box::pin(std::future::ready(Ok(())))
     }
-    /// Leaves the cluster: announces that, deletes the local silo's data and ends all tasks. Stopping twice has no
+    /// Leaves the cluster: announces the leave, deletes the local silo's data and ends all tasks. Stopping twice has no
     /// effect.
     fn stop(&self) -> ProviderFuture<'_>;
     /// Reports a broken link or a failed connection to a silo, which is then checked early. Does not block.

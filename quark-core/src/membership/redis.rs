@@ -23,10 +23,10 @@ mod silo_id_claim;
 mod simulation;
 mod storage_client;
 mod store;
-mod store_error;
-mod subscription;
 #[cfg(test)]
 mod store_contract_tests;
+mod store_error;
+mod subscription;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -56,7 +56,7 @@ use crate::types::error::{Error, ErrorKind, Result};
 
 /// Time that a start waits for the subscription. A silo works without one, but sees changes later.
 const SUBSCRIPTION_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time for the announcement of a leave: a connection attempt and a few round trips.
+/// Timeout for announcing a leave: a connection attempt and a few round trips.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Minimum number of probe rounds per heartbeat.
 const PROBE_ROUNDS_PER_HEARTBEAT: u32 = 5;
@@ -142,7 +142,7 @@ impl<V: StoreBackend> RedisMembership<V> {
         self.check_permissions(&store, &role).await?;
 
         let local_id = role.id().clone();
-        // A weight other than the default is refused beside original silos, so all of these must be found.
+        // A weight other than the default is refused if there are original silos, so none may be overlooked.
         let exhaustive = matches!(&role, Role::Member(info) if info.virtual_nodes != DEFAULT_VIRTUAL_NODES);
         let originals = find_originals(&store, exhaustive).await?;
         let local = match role {
@@ -306,4 +306,3 @@ impl<V: StoreBackend> Provider for RedisMembership<V> {
         }
     }
 }
-

@@ -12,7 +12,6 @@ const MAX_REJOIN_DELAY: Duration = Duration::from_secs(30);
 /// Membership without an eviction for this long resets the delay.
 const REJOIN_DELAY_RESET: Duration = Duration::from_secs(60);
 
-
 pub(super) struct RejoinBackoff {
     delays: Backoff,
     rejoin_at: Option<Instant>,

@@ -13,8 +13,8 @@ use tokio::time::Instant;
 /// Shorter than the eviction of a stopped silo, which takes two probes of two seconds.
 const LEASE_DURATION: Duration = Duration::from_secs(3);
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
-/// The value of `expires_at` before the first grant or renewal. It stays so for clients and for providers that never
-/// evict silos.
+/// The value of `expires_at` before the first grant or renewal. It never changes for clients and for providers that
+/// never evict silos.
 const UNLIMITED: u64 = u64::MAX;
 
 pub(crate) struct Lease {

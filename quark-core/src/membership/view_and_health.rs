@@ -1,4 +1,4 @@
-//! The channel from a provider to the readers of views.
+//! Publishes a provider's views, and combines its health with the problems of the local silo.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

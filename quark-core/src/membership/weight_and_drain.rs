@@ -53,7 +53,7 @@ impl Membership {
     /// - `INCOMPATIBLE` for numbers other than 150 if there are original silos, which assume 150 for every silo, or
     ///   silos of a `static://` list, which receive no updates.
     /// - `NOT_RUNNING` if no silo is running.
-    /// - `MEMBERSHIP_UNAVAILABLE` if Redis is unavailable. It gets the change later.
+    /// - `MEMBERSHIP_UNAVAILABLE` if Redis is unavailable. The change is written later.
     pub async fn set_virtual_nodes(&self, virtual_nodes: u32) -> Result<()> {
         crate::ring::check_virtual_nodes(virtual_nodes)?;
         let local_id = self.local_id()?;
@@ -66,7 +66,7 @@ impl Membership {
     }
 
     /// Drains the local silo: it keeps the hash ranges that it owns now and gets no new ones. The local view contains
-    /// the change when this returns; other silos follow. Draining twice has no effect, and a restart ends it.
+    /// the change when this returns; other silos follow. Draining twice has no effect, and a restart ends the drain.
     ///
     /// Ranges of silos that leave go to the next silo on the ring that does not drain. A silo that joins takes its
     /// share of this silo's ranges as usual. Placement policies that ignore the ring do not choose a draining silo as
@@ -76,7 +76,7 @@ impl Membership {
     /// # Errors
     /// - `NOT_RUNNING` if no silo is running.
     /// - `INVALID_ARGUMENT` if there are more ranges than gossip can carry.
-    /// - `MEMBERSHIP_UNAVAILABLE` if Redis is unavailable. It gets the change later.
+    /// - `MEMBERSHIP_UNAVAILABLE` if Redis is unavailable. The change is written later.
     pub async fn drain(&self) -> Result<()> {
         let local_id = self.local_id()?;
         let view = self.view();
@@ -102,7 +102,7 @@ impl Membership {
     ///
     /// # Errors
     /// - `NOT_RUNNING` if no silo is running.
-    /// - `MEMBERSHIP_UNAVAILABLE` if Redis is unavailable. It gets the change later.
+    /// - `MEMBERSHIP_UNAVAILABLE` if Redis is unavailable. The change is written later.
     pub async fn resume(&self) -> Result<()> {
         self.local_id()?;
         self.provider()?.announce(SiloUpdate::Drain(None)).await
@@ -120,8 +120,8 @@ pub(super) fn restart_drain(info: &mut SiloInfo) {
     info.drain = info.drain.take().map(|_| Drain::default());
 }
 
-/// The error for a weight beside silos that count 150 virtual nodes for every silo: original ones, and those of a `static://`
-/// list. Another number would make the rings disagree.
+/// The error for a custom weight in a cluster with silos that assume 150 virtual nodes for every silo: original ones,
+/// and those of a `static://` list. Another number would make the rings disagree.
 pub(super) fn unsupported_weight(virtual_nodes: u32, other: &SiloInfo) -> Error {
     let message = format!(
         "virtual_nodes={virtual_nodes} cannot be used beside the original or listed silo {:?} at {}, which counts \

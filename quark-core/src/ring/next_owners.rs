@@ -1,4 +1,4 @@
-//! Succession: the silos that would own a position if its owner left.
+//! The next owners: the silos that would own a position if its owner left.
 
 use super::point_index::PointsFrom;
 use super::{HashRing, hash};
@@ -20,7 +20,7 @@ impl HashRing {
         self.owner_order_at(position).skip(1).take(count).collect()
     }
 
-    /// Iterates over all silos in order of succession for a position, starting with its owner.
+    /// Iterates over all silos in the order in which they would own a position, starting with its owner.
     pub(crate) fn owner_order_at(&self, position: u32) -> OwnerOrder<'_> {
         let undrained = self.undrained();
         let kept = self.kept_ranges();

@@ -1,4 +1,5 @@
-//! The network transports that a silo supports: HTTP/2, HTTP/3 or both.
+//! The network transports that a silo supports: HTTP/2, HTTP/3 or both. Selects the transport that two silos use with
+//! each other.
 
 use std::fmt;
 use std::str::FromStr;

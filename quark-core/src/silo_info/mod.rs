@@ -75,7 +75,7 @@ pub struct SiloInfo {
     pub actor_types: Option<Vec<String>>,
     /// The actor types that it runs as actors. Their rings contain only silos that run them.
     pub actors: Vec<String>,
-    /// The id of the store in which it keeps their states; `None` without one.
+    /// The id of the store for actor state; `None` if the silo has no store.
     pub storage: Option<String>,
     /// The zone, if any.
     pub zone: Option<String>,

@@ -1,5 +1,4 @@
-//! The interface and results of direct health checks: does a process answer at the silo's endpoint, and is it that
-//! silo?
+//! The interface and results of probes, which check that the expected silo answers at its endpoint.
 //!
 //! The transport's carriers implement probes that ask for the silo's id; `membership::http2_prober` does not. A
 //! result states what was observed; the failure detector draws the conclusions.
@@ -23,9 +22,8 @@ pub(crate) enum Probe {
 }
 
 impl Probe {
-    /// Judges the answer of a silo with this id and incarnation when `silo` was probed. Only a higher incarnation
-    /// counts as a different one: a starting silo reports 0, and a restarted one may briefly report its previous
-    /// number.
+    /// Classifies a probe of `silo` that was answered with this id and incarnation. Only a higher incarnation counts as
+    /// a different process: a starting silo reports 0, and a restarted one may briefly report its previous number.
     pub(crate) fn answered_by(silo: &SiloInfo, id: &SiloId, incarnation: u64) -> Self {
         if *id == silo.silo_id && incarnation <= silo.incarnation { Self::Answered } else { Self::Refused }
     }

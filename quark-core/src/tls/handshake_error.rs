@@ -131,7 +131,8 @@ fn unacceptable(details: &str) -> String {
         ("CaUsedAsEndEntity", "it is that of an authority"),
         ("UnsupportedSignatureAlgorithm", "it is signed in a way that cannot be checked here"),
     ];
-    let reason = reasons.iter().find(|(name, _)| details.contains(name)).map_or(details, |(_, reason)| reason);
+    let reason =
+        reasons.iter().find(|(name, _)| details.contains(name)).map_or(details, |(_, reason)| reason);
     format!("the peer's certificate cannot be accepted: {reason}")
 }
 

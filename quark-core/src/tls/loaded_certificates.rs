@@ -1,4 +1,4 @@
-//! The certificates currently in use, loaded from files and reloaded when these change, and TLS handshakes over TCP.
+//! Loads and validates the certificate files, builds the TLS configurations, and reloads them when the files change.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -48,7 +48,7 @@ pub(crate) struct CredentialsConfig {
 pub(super) struct LoadedCredentials {
     pub(super) files: Vec<Vec<u8>>,
     pub(super) client: ProtocolConfigs<ClientConfig>,
-    /// `None` without an own certificate.
+    /// `None` without a local certificate.
     pub(super) server: Option<ProtocolConfigs<ServerConfig>>,
 }
 
@@ -79,8 +79,8 @@ impl Credentials {
         Ok(Arc::new(Self { config, loaded, last_check: Mutex::new(Instant::now()) }))
     }
 
-    /// Returns the credentials in use, after checking the files if the last check was a while ago. Invalid files change
-    /// nothing.
+    /// Returns the credentials in use, after checking the files if the last check is older than [`RELOAD_INTERVAL`].
+    /// Invalid files change nothing.
     pub(super) async fn current(self: &Arc<Self>) -> Arc<LoadedCredentials> {
         {
             let mut last_check = self.last_check.lock().expect("no panic while locked");
@@ -117,7 +117,6 @@ impl Credentials {
             }
         }
     }
-
 }
 
 pub(super) fn refused(problem: impl Into<String>) -> Error {
@@ -198,8 +197,8 @@ impl CredentialFiles {
         Ok(roots)
     }
 
-    /// Returns the own certificates and key, after checking that they lead to the configured authority, which the peers
-    /// use too, and that they name this silo.
+    /// Returns the local certificates and key, after checking that they chain to the configured authority, which the
+    /// peers use too, and that they name this silo.
     fn own(
         &self,
         config: &CredentialsConfig,

@@ -16,7 +16,7 @@ const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 const DASHES: &str = "-----";
 
-/// A certificate and its place in the file.
+/// A certificate and its location in the file.
 pub struct Certificate {
     /// The certificate in DER.
     pub der: CertificateDer<'static>,
@@ -27,7 +27,7 @@ pub struct Certificate {
 /// Parses all certificates of a file. `path` is used for the commands suggested in errors.
 ///
 /// # Errors
-/// The problem and its place, if any certificate is damaged or if there is none.
+/// The problem and its location, if any certificate is damaged or if there is none.
 pub fn certificates(path: &Path, file: &[u8]) -> Result<Vec<Certificate>, String> {
     let text = text(file);
     let (mut found, mut other) = (Vec::new(), None);

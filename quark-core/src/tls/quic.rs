@@ -1,4 +1,4 @@
-//! The credentials of a silo or client in the form for QUIC, which performs its own handshakes.
+//! TLS configurations and peer verification for QUIC, which performs its own handshakes.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ impl Credentials {
         self.check_peer(certificates(identity).as_deref(), expected)
     }
 
-    /// Returns what the handshake proved, given the identity reported by quinn.
+    /// Returns the peer's authenticated identity, given the certificates reported by quinn.
     pub(crate) fn quic_proof(&self, identity: Option<Box<dyn Any>>) -> Result<Proof> {
         self.proof(certificates(identity).as_deref())
     }

@@ -1,4 +1,4 @@
-//! TLS connections to servers that are not silos and are verified by host name: Redis.
+//! TLS connections to Redis servers, which, unlike silos, are verified by host name.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -33,7 +33,7 @@ impl Credentials {
         Ok(stream)
     }
 
-    /// Performs the server side of the handshake and returns what it proved about the peer.
+    /// Performs the server side of the handshake and returns the peer's authenticated identity.
     pub(crate) async fn accept<S>(
         self: &Arc<Self>,
         socket: S,
@@ -67,4 +67,3 @@ async fn linger<S: AsyncRead + AsyncWrite + Unpin>(mut socket: S) {
     };
     let _ = tokio::time::timeout(LINGER, read_all).await;
 }
-

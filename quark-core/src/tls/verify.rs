@@ -1,4 +1,4 @@
-//! Verification of certificate chains, and the identity of verified certificates.
+//! Verifies a peer: its certificate chain, its cluster and its silo id.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use rustls::{CertificateError, DigitallySignedStruct, PeerIncompatible, RootCert
 
 use super::loaded_certificates::{Credentials, refused};
 use super::{HandshakeError, Identity, Proof};
-use crate::types::names::SiloId;
 use crate::types::error::{Error, ErrorKind, Result};
+use crate::types::names::SiloId;
 
 /// Verifies the chain of the server's certificate. Ignores host names; the identity is compared with the expected one
 /// after the handshake.
@@ -105,7 +105,7 @@ impl Credentials {
         }
     }
 
-    /// Returns what the handshake proved. The certificate chain has been verified already.
+    /// Returns the peer's authenticated identity. The certificate chain has been verified already.
     pub(super) fn proof(&self, certificates: Option<&[CertificateDer<'_>]>) -> Result<Proof> {
         let Some([certificate, ..]) = certificates else {
             return Ok(Proof::Anonymous);

@@ -28,7 +28,7 @@ impl Member {
 }
 
 impl FailureDetector {
-    /// Handles a read of all rows. Members that are not in `rows` have none.
+    /// Handles a read of all rows. Members that are not in `rows` count as missing.
     pub(in crate::membership) fn observe_all_rows(&mut self, now: Duration, rows: BTreeMap<SiloId, SiloRow>) {
         let absent: Vec<_> = self.members.keys().filter(|id| !rows.contains_key(*id)).cloned().collect();
         for id in absent {
@@ -60,7 +60,7 @@ impl FailureDetector {
         self.actions.push(Action::ReadRow(id));
     }
 
-    /// Handles a `leave:` message. The silo's row shows if the message is true.
+    /// Handles a `leave:` message. The silo's row must confirm the message.
     pub(in crate::membership) fn on_leave(&mut self, id: SiloId) {
         if let Some(member) = self.members.get_mut(&id) {
             member.leave_announced = true;

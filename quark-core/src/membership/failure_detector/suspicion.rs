@@ -24,7 +24,7 @@ const TIMEOUTS_TO_FAIL: u32 = 2;
 /// If no peer is left to confirm a failure: the time within which a silo that refuses connections must write
 /// to Redis to remain a member.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time without an answer until the health reports a silo. Most are evicted earlier.
+/// Delay before an unresponsive silo degrades the health. Most such silos are evicted sooner.
 const HEALTH_REPORT_DELAY: Duration = Duration::from_secs(1);
 
 impl FailureDetector {
@@ -67,8 +67,8 @@ impl FailureDetector {
         }
     }
 
-    /// Probes the silos after one that has just failed, because others may have failed with it. The more suspects there
-    /// are, the more silos it probes, so that any number of simultaneous failures is found in a few rounds.
+    /// Probes the successors of a silo that has just failed, because others may have failed with it. The more suspects
+    /// there are, the more silos it probes, so that any number of simultaneous failures is found in a few rounds.
     pub(in crate::membership) fn probe_beyond(&mut self, id: &SiloId) {
         for next in self.next_members(Some(id), 2 * self.suspects.len()) {
             if !self.suspects.contains(&next) {
@@ -161,7 +161,7 @@ impl FailureDetector {
     }
 
     /// Start of the period in which no native peer has been able to confirm a failure, because none answers. `None` if
-    /// one can, or if there is no failure to confirm.
+    /// a peer answers, or if there is no failure to confirm.
     pub(in crate::membership) fn alone_since(&mut self, now: Duration) -> Option<Duration> {
         let could_confirm = |member: &Member| !member.info.is_original() && !member.is_unresponsive();
         let is_alone =

@@ -1,3 +1,5 @@
+//! Unit tests of the failure detector.
+
 use super::*;
 use crate::silo_info::probe_result::Probe;
 

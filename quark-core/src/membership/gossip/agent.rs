@@ -1,5 +1,5 @@
-//! The task that runs as long as a silo or client that uses gossip. It passes the gossip state to the failure detector,
-//! carries out its actions and publishes views.
+//! The background task of the gossip provider. It passes the gossip state to the failure detector, carries out its
+//! actions and publishes views.
 //!
 //! Silos publish their suspicions and evictions themselves, because there is no Redis. Without a quorum no
 //! silo is treated as missing, because the local one may be isolated.

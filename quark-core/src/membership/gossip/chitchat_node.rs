@@ -189,8 +189,8 @@ impl GossipNode {
     }
 
     /// Contacts nodes that chitchat itself does not contact. As long as no other silo is live, these are all seeds and
-    /// one silent silo. Later it is sometimes a single seed or silent silo, so that each of them gets about one request
-    /// per round from the whole cluster.
+    /// one silent silo. Otherwise at most one of them is chosen at random, so that each gets about one request per
+    /// round from the whole cluster.
     pub(super) fn contact_silent(&self, seeds: &GossipSeeds) {
         let mut addresses = seeds.addresses();
         let silent: Vec<_> = {
@@ -249,7 +249,7 @@ impl GossipNode {
         peer_states.collect()
     }
 
-    /// Updates the list of silent addresses. `is_live_or_left` is true for a silo that is live or has left.
+    /// Updates the list of silent addresses.
     fn track_silent(&self, address: SocketAddr, is_live_or_left: bool) {
         let mut silent = self.silent.lock().expect("no panic while locked");
         if is_live_or_left {

@@ -16,8 +16,7 @@ pub(super) const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_millis(1_500);
 pub(super) const CONTACT_INTERVAL: Duration = Duration::from_millis(50);
 
 impl GossipMembership {
-    /// Contacts the seeds of a starting silo. If none answers, the silo starts alone; then returns the start of that
-    /// state.
+    /// Contacts the seeds of a starting silo. If none answers, the silo starts alone, and the current time is returned.
     ///
     /// # Errors
     /// `address_in_use`, if given and no seed answers: see [`bind_with_fallback`](Self::bind_with_fallback).
@@ -56,8 +55,7 @@ impl GossipMembership {
         }
     }
 
-    /// Contacts the seeds until a silo answers and it is known which of its peers are alive. Returns true if a silo
-    /// answered.
+    /// Contacts the seeds until a silo answers and the liveness of its peers is known. Returns true if a silo answered.
     pub(super) async fn contact_seeds(
         &self,
         node: &GossipNode,

@@ -17,8 +17,8 @@ pub(super) const GOSSIP_LABEL: &str = "quark.gossip";
 
 impl GossipMembership {
     /// Binds the address of the URL. Identical processes may all use the same address, and also name it as a seed: the
-    /// first one binds it, the others use a free port and contact the first. The others also get the error to return if
-    /// no seed answers.
+    /// first one binds it, the others use a free port and contact the first. After such a fallback the `ADDRESS_IN_USE`
+    /// error is returned too, to be reported if no seed answers.
     pub(super) async fn bind_with_fallback(&self) -> Result<(Arc<BoundTransport>, Option<Error>)> {
         match self.bind(&self.bind).await {
             Err(address_in_use)

@@ -1,4 +1,5 @@
-//! The limits that the size of a datagram sets for the details of a silo and for the names of a cluster.
+//! Limits that follow from the size of a datagram: on a silo's details, on its lists of suspects and evictions, and on
+//! the node names of a cluster.
 
 use crate::silo_info::SiloInfo;
 use crate::types::error::{Error, Result};
@@ -12,7 +13,7 @@ pub(super) const MAX_INSTANCES_PER_KEY: usize = 200;
 /// Checks that a silo's details fit into a datagram. Otherwise other silos would never see the silo.
 ///
 /// # Errors
-/// `INVALID_ARGUMENT` with the largest part of the details.
+/// `INVALID_ARGUMENT` naming the largest part of the details.
 pub(super) fn check_size(info: &SiloInfo) -> Result<()> {
     let bytes = info.to_json().len();
     if bytes <= MAX_BYTES {

@@ -19,7 +19,7 @@ use futures_util::future::select_all;
 use super::message_filter::is_safe;
 use crate::telemetry::MEMBERSHIP;
 
-/// Pause after an error, so that a permanent one does not cause a busy loop.
+/// Pause after an error, so that a permanent error does not cause a busy loop.
 const ERROR_DELAY: Duration = Duration::from_millis(20);
 
 type BoxedFuture<'a, T> = Pin<Box<dyn Future<Output = anyhow::Result<T>> + Send + 'a>>;
@@ -161,7 +161,7 @@ impl Socket for ResilientSocket {
     {
         Box::pin(async move {
             let (socket, to) = self.route_to(to);
-            // Gossip tolerates lost datagrams, so a failed send is treated as one.
+            // Gossip tolerates lost datagrams, so a failed send is ignored.
             Ok(socket.send(to, envelope).await.unwrap_or_else(|error| {
                 tracing::debug!(target: MEMBERSHIP, %error, %to, "gossip not sent");
                 SendOutcome { num_bytes_sent: 0 }

@@ -1,5 +1,5 @@
-//! The task that runs as long as a silo or client that uses Redis. It sends heartbeats, feeds the failure detector with
-//! rows, messages and probe results, carries out its actions, and publishes views.
+//! The background task of the Redis provider. It sends heartbeats, feeds the failure detector with rows, messages and
+//! probe results, carries out its actions, and publishes views.
 //!
 //! This file contains the event loop. The agent owns the connection and replaces it after any error, with backoff,
 //! because timeouts and read-only replicas do not recover on the same connection. The last view remains valid while
@@ -205,8 +205,8 @@ impl<V: StoreBackend> RedisAgent<V> {
         }
     }
 
-    /// Waits for an operation of Redis and handles probe events meanwhile, so that probes do not time out
-    /// because of a slow Redis.
+    /// Waits for a Redis operation and handles probe events meanwhile, so that probes do not time out because of a slow
+    /// Redis.
     async fn await_store<T>(&mut self, operation: impl Future<Output = T>) -> T {
         let mut operation = std::pin::pin!(operation);
         loop {

@@ -27,7 +27,8 @@ use crate::membership::{RedisCredentials, RedisUrl};
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, Result};
 
-/// Timeout for connecting and for each command. The client's default of 500 ms would take short delays for an outage.
+/// Timeout for connecting and for each command. The client's default of 500 ms would mistake short delays for an
+/// outage.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for one of several sentinels or nodes, after which the next one is tried or its data are left out.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);

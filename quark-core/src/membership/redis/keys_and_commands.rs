@@ -1,4 +1,4 @@
-//! The keys in Redis and the commands on them.
+//! The keys, channels and messages in Redis, and the commands that use them.
 //!
 //! Each command uses at most one key, because a Redis Cluster has its keys on several nodes. The exception is the read
 //! of many rows from a single server. Pipelines are not transactions; operations that must be atomic are scripts.
@@ -14,7 +14,7 @@ use ::redis::{Pipeline, Value};
 use futures_util::StreamExt as _;
 
 use super::change_log::{self, ChangeRecord, ChangeSet};
-use super::connection::{Connector, RESPONSE_TIMEOUT, CommandConnection, ScanCursor};
+use super::connection::{CommandConnection, Connector, RESPONSE_TIMEOUT, ScanCursor};
 use super::lua_scripts::{CLAIM_ROW, DELETE_ROW, RAISE_COUNTER, VOTE, WRITE_ROW};
 use super::store::{Announcement, MembershipStore, StoreBackend, StoreState, Subscription, WriteOutcome};
 use super::store_error::StoreResult;
@@ -120,8 +120,8 @@ impl StoreBackend for RedisBackend {
     async fn connect(&self) -> StoreResult<RedisMembershipStore> {
         let connection = self.0.connector.connect(&self.index_key()).await?;
         let store = RedisMembershipStore { backend: self.clone(), connection };
-        // Detects a cluster that is down, whose nodes still accept connections, and a cluster node that was taken for a
-        // single server.
+        // Detects a cluster that is down, whose nodes still accept connections, and a cluster node that is configured
+        // as a single server.
         store.version().await?;
         // Detects a cluster node even if it holds all keys, because it rejects commands with keys of different slots.
         store.connection.strings(&[self.version_key(), self.index_key()]).await?;
@@ -340,7 +340,7 @@ impl MembershipStore for RedisMembershipStore {
 
     async fn end_incarnation(&self, silo: &SiloInfo) -> StoreResult<()> {
         let (backend, id) = (&self.backend, &silo.silo_id);
-        // Before the deletion, so that no silo takes the missing row for a lost one.
+        // Before the deletion, so that no silo mistakes the missing row for data loss.
         let was_raised = self.raise_counter(id, silo.incarnation.saturating_add(1)).await?;
         let (row, content, _) = self.read_row(id).await?;
         match row {

@@ -16,7 +16,7 @@ end
 redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[5])
 return again";
 
-/// Replaces a row if it is unchanged. An empty text stands for a missing row.
+/// Replaces a row if it is unchanged. An empty string stands for a missing row.
 pub(super) const CLAIM_ROW: &str = "
 local row = redis.pcall('GET', KEYS[1])
 if type(row) ~= 'string' then row = '' end

@@ -1,10 +1,10 @@
-//! Commands to Redis for data of the cluster other than its membership, such as the states of actors.
+//! The public Redis client for data other than membership, such as actor state.
 
 use ::redis::aio::ConnectionLike as _;
 use ::redis::{Cmd, RedisResult, Value};
 use bytes::Bytes;
 
-use super::connection::{Connector, CommandConnection};
+use super::connection::{CommandConnection, Connector};
 use super::store_error::{StoreError, StoreResult};
 use crate::membership::{RedisCredentials, RedisUrl};
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
@@ -42,8 +42,8 @@ impl RedisClient {
 pub struct RedisConnection(CommandConnection);
 
 impl RedisConnection {
-    /// Sends commands without waiting in between, and returns their results. This is no transaction. In a cluster, each
-    /// command reaches the node that holds its key: its first argument, or the first key of a script.
+    /// Sends commands as a pipeline and returns their results. This is not a transaction. In a cluster, each command
+    /// reaches the node that holds its key: its first argument, or the first key of a script.
     ///
     /// # Errors
     /// `STORAGE_UNAVAILABLE` if Redis refuses a command or does not answer within 3 s. A refused command was not delivered;

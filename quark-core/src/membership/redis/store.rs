@@ -162,4 +162,3 @@ pub(super) enum Announcement {
     Join,
     Leave,
 }
-

@@ -1,4 +1,4 @@
-//! Errors of Redis, with advice for the operator.
+//! Redis errors: their classification as permanent or transient, and advice for the operator.
 
 use std::error::Error as _;
 use std::fmt;
@@ -8,8 +8,8 @@ use ::redis::{ErrorKind, RedisError};
 
 use crate::types::endpoint::Endpoint;
 
-/// An error of Redis. The connection is dropped after any error, because it does not recover from a timeout,
-/// a read-only replica or an unavailable cluster.
+/// A Redis error. The connection is dropped after any error, because it does not recover from a timeout, a read-only
+/// replica or an unavailable cluster.
 #[derive(Debug)]
 pub(in crate::membership) struct StoreError {
     cause: Cause,
@@ -51,7 +51,7 @@ impl StoreError {
         }
     }
 
-    /// Adds the server's address, unless there is one.
+    /// Adds the server's address, unless the error already has an address.
     pub(super) fn at(mut self, server: &Endpoint) -> Self {
         self.at.get_or_insert_with(|| server.clone());
         self

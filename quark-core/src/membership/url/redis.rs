@@ -1,4 +1,4 @@
-//! Parses URLs of Redis: single servers, sentinels and clusters, with or without TLS.
+//! Parses Redis URLs: single servers, sentinels and clusters, with or without TLS.
 
 use std::fmt;
 use std::path::PathBuf;

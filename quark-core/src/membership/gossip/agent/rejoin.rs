@@ -1,4 +1,5 @@
-//! Decides when the local silo may serve again after it was evicted or isolated.
+//! Decides when the local silo may serve again after it was evicted or isolated. `rejoin_backoff` sets the delay
+//! between attempts.
 
 use tokio::time::Instant;
 

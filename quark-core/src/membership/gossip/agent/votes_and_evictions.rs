@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::GossipAgent;
 use crate::membership::failure_detector::Action;
-use crate::membership::gossip::size_limits::MAX_INSTANCES_PER_KEY;
 use crate::membership::gossip::peer_reports::SiloInstance;
+use crate::membership::gossip::size_limits::MAX_INSTANCES_PER_KEY;
 use crate::silo_info::SiloInfo;
 
 /// Time for which an eviction is published.

@@ -1,11 +1,12 @@
-//! The heartbeat: checks that the local silo is still a member, writes its row, and reads changes.
+//! The heartbeat and its timing. A heartbeat checks that the local silo is still a member, writes its row, and reads
+//! changes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::RedisAgent;
-use crate::membership::MembershipConfig;
 use super::row_reads::RowPresence;
+use crate::membership::MembershipConfig;
 use crate::membership::failure_detector::SiloRow;
 use crate::membership::redis::store::{Announcement, MembershipStore, StoreBackend, WriteOutcome};
 use crate::membership::redis::store_error::StoreError;
@@ -107,7 +108,7 @@ impl<V: StoreBackend> RedisAgent<V> {
     }
 
     /// Updates the index entries of overdue silos: refreshes those of silos with a row, which are original silos, and
-    /// removes those of former members without one.
+    /// removes those of former members without a row.
     async fn refresh_index(
         &self,
         store: &V::Store,

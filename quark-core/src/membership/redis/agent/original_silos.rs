@@ -1,4 +1,5 @@
-//! Finds original silos, which do not add themselves to the index. The elected silo does so for all.
+//! Finds original silos, which do not add themselves to the index. A starting silo or client searches briefly; the
+//! elected silo scans all keys regularly and indexes the silos that it finds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,9 +7,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::RedisAgent;
+use crate::membership::failure_detector::SiloRow;
 use crate::membership::redis::store::{Announcement, MembershipStore, StoreBackend};
 use crate::membership::redis::store_error::{StoreError, StoreResult};
-use crate::membership::failure_detector::SiloRow;
 use crate::membership::weight_and_drain::unsupported_weight;
 use crate::silo_info::{DEFAULT_VIRTUAL_NODES, SiloInfo};
 use crate::types::error::Error;
@@ -63,9 +64,12 @@ impl<V: StoreBackend> RedisAgent<V> {
 
 /// Finds original silos, which do not add themselves to the index.
 ///
-/// If a native silo is running, returns none: it adds them to the index sooner or later, and their rows are read then.
-/// Otherwise, and always if `exhaustive`, also scans the keys.
-pub(in crate::membership::redis) async fn find_originals<S: MembershipStore>(store: &S, exhaustive: bool) -> StoreResult<Vec<SiloRow>> {
+/// If a native silo is running, returns an empty list: the elected silo adds them to the index sooner or later, and
+/// their rows are read then. Otherwise, and always if `exhaustive`, also scans the keys.
+pub(in crate::membership::redis) async fn find_originals<S: MembershipStore>(
+    store: &S,
+    exhaustive: bool,
+) -> StoreResult<Vec<SiloRow>> {
     let is_original = |row: &SiloRow| matches!(row, SiloRow::Readable(info) if info.is_original());
     let mut known = store.index().await?;
     if !exhaustive {
@@ -92,7 +96,10 @@ pub(in crate::membership::redis) async fn find_originals<S: MembershipStore>(sto
 }
 
 /// Rejects a weight other than the default if the cluster has an original silo.
-pub(in crate::membership::redis) fn check_beside_originals(info: &SiloInfo, originals: &[SiloRow]) -> Result<(), Error> {
+pub(in crate::membership::redis) fn check_beside_originals(
+    info: &SiloInfo,
+    originals: &[SiloRow],
+) -> Result<(), Error> {
     let original = originals.iter().find_map(|row| match row {
         SiloRow::Readable(other) if other.is_original() && other.silo_id != info.silo_id => Some(other),
         _ => None,

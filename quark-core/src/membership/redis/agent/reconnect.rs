@@ -52,8 +52,8 @@ impl<V: StoreBackend> RedisAgent<V> {
     }
 
     /// Drops the connection after an error. If the server closed it, connects again at once: servers and proxies close
-    /// idle connections, which is no outage. The new one may be closed too. Returns the latest error if there is no
-    /// new connection.
+    /// idle connections, which is not an outage. Tries several times, because the new connection may be closed too.
+    /// Returns the latest error if there is no new connection.
     pub(super) async fn drop_connection(&mut self, mut error: StoreError) -> Result<(), StoreError> {
         let mut attempts = if self.connection.store.is_some() { RECONNECTS } else { 0 };
         while error.is_disconnect() && attempts > 0 {

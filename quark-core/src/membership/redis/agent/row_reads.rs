@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::RedisAgent;
+use super::heartbeat::max_write_interval;
 use crate::membership::failure_detector::SiloRow;
 use crate::membership::redis::change_log::ChangeSet;
-use super::heartbeat::max_write_interval;
 use crate::membership::redis::store::{MembershipStore, StoreBackend};
 use crate::membership::redis::store_error::StoreError;
 use crate::telemetry::MEMBERSHIP;

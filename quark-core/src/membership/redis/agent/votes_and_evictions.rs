@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::RedisAgent;
-use crate::membership::failure_detector::{Action, SiloRow};
 use super::heartbeat::max_write_interval;
+use crate::membership::failure_detector::{Action, SiloRow};
 use crate::membership::redis::store::{MembershipStore, StoreBackend};
 use crate::membership::redis::store_error::StoreError;
 use crate::silo_info::SiloStatus;
@@ -65,7 +65,7 @@ impl<V: StoreBackend> RedisAgent<V> {
         Ok(())
     }
 
-    /// Checks in Redis which silos are alive if no peer answers. Suspected silos write to it at once.
+    /// Checks the liveness of silos through Redis when no peer answers. Suspected silos write to Redis at once.
     pub(super) async fn confirm_failures_by_store(&mut self) -> Result<(), StoreError> {
         let Some(store) = self.connection.store.clone() else { return Ok(()) };
         let index = self.await_store(store.index()).await?;

@@ -271,7 +271,7 @@ fn route_of(command: &Cmd) -> CommandRoute<'_> {
         _ => &[][..],
     };
     match argument(0) {
-        // Nodes forward messages to all others. `WAIT` is about the write before it.
+        // Nodes forward messages to all others. `WAIT` applies to the preceding write.
         b"PUBLISH" | b"WAIT" => CommandRoute::Anywhere,
         b"TIME" => CommandRoute::Home,
         b"EVAL" | b"EVALSHA" => CommandRoute::Key(argument(3)),

@@ -18,7 +18,7 @@ use crate::tls::HostnameConnector;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, Result};
 
-/// Time that a server gets to report why it closes connections.
+/// Timeout for reading a server's reason for closing connections.
 const GREETING_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Opens connections. Contains the TLS configuration that all servers of a URL share.

@@ -128,7 +128,7 @@ impl SimulatedSilo {
         Self::start_as(role, store, network, endpoint, skew).await
     }
 
-    /// Starts a silo or client with other details than the default ones.
+    /// Starts a silo or client with custom details.
     pub(super) async fn start_as(
         role: Role,
         store: &SimulatedStore,
@@ -157,7 +157,7 @@ impl SimulatedSilo {
         Ok(silo)
     }
 
-    /// Stops and announces that.
+    /// Leaves the cluster gracefully.
     pub(super) async fn leave(self) -> Result<()> {
         self.provider.stop().await
     }
@@ -189,7 +189,7 @@ impl Drop for SimulatedSilo {
     }
 }
 
-/// For each kind of disturbance, the time since which there has been none. The checks of a run use it.
+/// For each kind of disturbance, the time of its last occurrence. The checks of a run use it.
 #[derive(Clone, Copy)]
 pub(super) struct UndisturbedSince {
     /// The process was not suspended.

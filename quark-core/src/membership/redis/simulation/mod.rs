@@ -6,9 +6,9 @@
 
 mod cluster;
 mod process;
-mod single_faults;
 mod run;
 mod scale;
+mod single_faults;
 mod store;
 
 use std::ops::Range;

@@ -1,5 +1,5 @@
-//! Tests of single faults, some of which last for simulated minutes. The name of a test
-//! for a numbered fault in docs/FAILURES.md begins with its row.
+//! Tests of single faults, some of which last for simulated minutes. The name of a test for a numbered fault in
+//! docs/FAILURES.md begins with `row_` and that number.
 
 use std::time::Duration;
 
@@ -29,8 +29,11 @@ struct FaultTestCluster {
 impl FaultTestCluster {
     /// `skew` is the difference in seconds between the clocks of consecutive silos.
     async fn of(ids: &[&str], skew: i64) -> Self {
-        let mut cluster =
-            Self { store: SimulatedStore::default(), network: SimulatedNetwork::default(), silos: Vec::new() };
+        let mut cluster = Self {
+            store: SimulatedStore::default(),
+            network: SimulatedNetwork::default(),
+            silos: Vec::new(),
+        };
         for (number, id) in ids.iter().enumerate() {
             cluster.start(id, number as u16 + 1, skew * number as i64).await;
         }

@@ -1,11 +1,11 @@
-//! The rules that must hold in a simulation run.
+//! The invariants that must hold in a simulation run.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{TrackedSilo, Run};
+use super::{Run, TrackedSilo};
 use crate::membership::redis::simulation::cluster::UndisturbedSince;
 
 /// Interval at which the rules are checked.
@@ -85,7 +85,7 @@ impl Run {
                 let is_error = now >= undisturbed.running_since + MIN_REACHABLE
                     && now > undisturbed.reachable_since
                     && now >= undisturbed.store_reachable_since + MIN_STORE_REACHABLE
-                    // Of two processes with one id, one is evicted rightly.
+                    // If two processes share an id, evicting either is correct.
                     && now >= undisturbed.sole_process_since + MIN_STORE_REACHABLE;
                 notes.push((is_error, format!("{id}/{} is evicted", member.incarnation)));
             }
@@ -132,7 +132,8 @@ impl Run {
 
     fn check_dead_silos(&mut self, now: Instant) {
         // An emptied store assigns the same incarnations again, so a running silo may have that of a dead process.
-        let running: Vec<_> = self.members.values().chain(&self.duplicates).map(TrackedSilo::instance).collect();
+        let running: Vec<_> =
+            self.members.values().chain(&self.duplicates).map(TrackedSilo::instance).collect();
         self.dead.retain(|instance, _| !running.contains(instance));
         let overdue: Vec<_> = self
             .dead
@@ -174,7 +175,9 @@ impl Run {
                 .max(self.store_intact_since);
             member.silo.serves() && now >= steady + SERVICE_TIMEOUT
         };
-        let both = |duplicate: &&TrackedSilo| serves(duplicate) && self.members.get(&duplicate.silo.id).is_some_and(serves);
+        let both = |duplicate: &&TrackedSilo| {
+            serves(duplicate) && self.members.get(&duplicate.silo.id).is_some_and(serves)
+        };
         if let Some(duplicate) = self.duplicates.iter().find(both) {
             let id = duplicate.silo.id.clone();
             let (one, other) = (self.members[&id].silo.incarnation(), duplicate.silo.incarnation());
