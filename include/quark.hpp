@@ -171,7 +171,7 @@ public:
     /// With QUARK_NOT_OWNER, the version of the view by which the refusing silo is not the owner; else 0.
     std::uint64_t view_version() const noexcept { return view_version_; }
     const std::string &message() const noexcept { return message_; }
-    /// The data that an actor added for programs; usually empty.
+    /// Machine-readable data that an actor attached; usually empty.
     BytesView data() const noexcept QUARK_HPP_BORROWED { return data_; }
     const char *what() const noexcept override { return message_.c_str(); }
 
@@ -425,8 +425,8 @@ struct SpanStart {
     /// True for a received request, from its arrival until its answer; false for a call, from its start until its result.
     bool is_request;
     std::string_view actor_type, method;
-    /// The parent in the form of W3C Trace Context, or empty. For a call, it is that of its handler or Context, and applies if
-    /// the thread has no current span.
+    /// The parent in the form of W3C Trace Context, or empty. For a call, this is the span of its handler or Context,
+    /// and applies if the thread has no current span.
     std::string_view traceparent, tracestate;
 };
 
@@ -443,7 +443,7 @@ public:
     virtual void end(const Error *error) = 0;
 };
 
-/// Records spans with the program's own tracing library. quark_otel.hpp has one for OpenTelemetry.
+/// Records spans with the program's own tracing library. quark_otel.hpp implements it for OpenTelemetry.
 class Tracer {
 public:
     virtual ~Tracer() = default;
@@ -548,7 +548,7 @@ public:
         span_.end(&error);
         return detail::said(quark_request_fail(request_.release(), error.message().c_str()));
     }
-    /// Sends a part of the answer, before the reply. Blocks while the caller reads more slowly. See quark_request_send_part.
+    /// Sends a part of the answer, before the reply. Blocks if the caller falls behind. See quark_request_send_part.
     Result<void> try_send_part(BytesView part) {
         return detail::checked([&](auto **error) { return quark_request_send_part(request_.get(), part.get(), error); });
     }
@@ -1137,7 +1137,7 @@ public:
     quark_config_t *get() const noexcept { return config_.get(); }
     /// The first error of an argument that cannot be passed to C.
     const Error *problem() const noexcept { return arguments_.problem(); }
-    /// Lets the start fail with this error.
+    /// Makes the start fail with this error.
     void refuse(Error problem) { arguments_.refuse(std::move(problem)); }
 
 private:
@@ -1193,7 +1193,7 @@ private:
         }
     }
 
-    /// Runs a callable of the program. If it throws, passes the exception's message to `fail`.
+    /// Runs a user callable. If it throws, passes the exception's message to `fail`.
     template <class Work, class Fail>
     static void guarded(Work &&work, Fail &&fail) noexcept {
 #if QUARK_HPP_EXCEPTIONS
@@ -1387,7 +1387,7 @@ private:
     detail::Handle<quark_call_t, quark_call_free> call_;
 };
 
-/// The parts of an answer, in order. Destroying it tells the handler that nobody reads.
+/// The parts of an answer, in order. Destroying it tells the handler that the caller has stopped reading.
 class Parts {
 public:
     explicit Parts(quark_parts_t *parts) noexcept : parts_(parts) {}
@@ -1481,7 +1481,7 @@ public:
         if (message.problem()) return function(Result<Bytes>(*message.problem())), Call();
         detail::OpenSpan span({false, actor_type, method, {}, {}});
         if (!span) return send_then(message, payload, std::move(function));
-        // Kept apart, because the call may end before it has been passed on.
+        // Shared with the callback, because the call may end before pass_on() returns.
         auto open = std::make_shared<detail::OpenSpan>(std::move(span));
         Call made;
         open->pass_on([&] {
@@ -1493,8 +1493,8 @@ public:
         return made;
     }
 
-    /// Calls an actor whose handler answers in parts. The timeout is that of the first part. Errors that are not known at once
-    /// come with it.
+    /// Calls an actor whose handler answers in parts. The timeout applies to the first part. Errors that are not
+    /// immediate are returned in place of that part.
     Result<Parts> try_call_parts(std::string_view actor_type, std::string_view actor_id, std::string_view method,
                                  BytesView payload = {}, Timeout timeout = {}) const {
         const Message message(actor_type, actor_id, method, timeout);
@@ -2108,10 +2108,10 @@ private:
 // ---- Tests ----------------------------------------------------------------------------------------------------------
 
 /// A simulated network for the silos and clients of this process with the membership url(), and the clock of their actors.
-/// Those that start after it use it.
+/// Create it before they start.
 class TestNetwork {
 public:
-    /// `patience` is the time after which a silo gives up on another that does not answer.
+    /// `patience` is the time after which a silo gives up on an unresponsive peer.
     static Result<TestNetwork> create(std::string_view name, std::chrono::milliseconds patience = std::chrono::seconds(1)) {
         detail::Arguments arguments;
         const std::string own = arguments.text("name", name);
@@ -2141,7 +2141,7 @@ public:
     void delay(std::chrono::milliseconds least, std::chrono::milliseconds jitter = {}) {
         quark_test_network_delay(network_.get(), static_cast<std::uint64_t>(least.count()), static_cast<std::uint64_t>(jitter.count()));
     }
-    /// Moves the clock, as if that time passed; see quark_test_network_advance.
+    /// Advances the clock; see quark_test_network_advance.
     Result<void> advance(std::chrono::milliseconds time) {
         detail::Arguments arguments;
         const std::uint64_t ms = arguments.ms("time", time);

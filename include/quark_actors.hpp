@@ -1,17 +1,19 @@
 /// @file
-/// Actors in C++17: classes whose methods can be called from everywhere. Maintained by hand.
+/// Actors in C++17: classes whose methods can be called remotely. Maintained by hand.
 ///
 /// An actor is an object of a class derived from quark::Actor. It exists on the silo that owns its id, from its first
-/// call until it was idle for a while. It takes one call at a time, so that its methods need no lock, and its state
-/// outlives it. quark_json.hpp has the encoding that actors in Python and Rust use, too; the program can bring its own.
+/// call until it has been idle for a while. It takes one call at a time, so that its methods need no lock, and its
+/// state outlives it. quark_json.hpp has the encoding that actors in Python and Rust use, too; the program can bring
+/// its own.
 ///
 /// Different actors run at the same time, on threads of Quark. With Config::loop(), all run in Loop::run() instead, and
 /// share the data of that thread without a lock.
 ///
-/// A method returns its result, a Result with one, or nothing. It refuses by returning or throwing an Error: the caller
-/// gets QUARK_HANDLER_FAILED with its message and data, and state() is as before; other members are not restored. Other
-/// exceptions are failures: the object is destroyed, and the next call creates one from the stored state. A method that answers later takes a Reply<T> as its first parameter and
-/// returns nothing or, in C++20, is a coroutine that returns Task<T>. The actor's next call waits for the answer.
+/// A method returns its result, a Result that wraps it, or nothing. It refuses by returning or throwing an Error: the
+/// caller gets QUARK_HANDLER_FAILED with its message and data, and state() is rolled back; other members are not
+/// restored. Other exceptions are failures: the object is destroyed, and the next call creates a new object from the
+/// stored state. A method that answers later takes a Reply<T> as its first parameter and returns nothing or, in C++20,
+/// is a coroutine that returns Task<T>. The actor's next call waits for the answer.
 #ifndef QUARK_ACTORS_HPP
 #define QUARK_ACTORS_HPP
 
@@ -55,16 +57,16 @@ struct ActorOptions {
     /// The version of the state's structure. See Actor::upgrade().
     std::uint32_t schema = 1;
     std::optional<std::uint32_t> threads;
-    /// The type and id of the actor that is told of failures. Without an id, it is that of the failed actor.
+    /// The type and id of the actor that is notified of failures. The id defaults to the failed actor's.
     std::string supervisor_type, supervisor_id;
 };
 
-/// The state of an actor without one.
+/// The state type of stateless actors.
 struct NoState {};
 
 /// An encoding of plain bytes: methods take at most one std::string and return one or nothing.
 ///
-/// Encodings have these functions. `decode_arguments` gets the names of the parameters that the method lists.
+/// Every encoding provides these members. `decode_arguments` gets the names of the parameters that the method lists.
 struct Raw {
     static constexpr const char *name = "raw";
     /// The fields of a stored state that this program does not know.
@@ -101,8 +103,8 @@ constexpr Method<F, sizeof...(Names)> method(std::string_view name, F function, 
     return {name, function, {std::string_view(parameters)...}, false};
 }
 
-/// Describes a static method that runs beside others of the same actor: it gets the state as last stored as its first
-/// argument, a `const State &`, and cannot change it.
+/// Describes a static method that runs concurrently with the actor's other methods: it gets the state as last stored as
+/// its first argument, a `const State &`, and cannot change it.
 template <class F, class... Names>
 constexpr Method<F, sizeof...(Names)> interleaved(std::string_view name, F function, Names... parameters) {
     return {name, function, {std::string_view(parameters)...}, true};
@@ -121,8 +123,8 @@ public:
     PartSender(const quark_request_t *request, Encode encode, std::optional<Error> *problem) noexcept
         : request_(request), encode_(encode), problem_(problem) {}
 
-    /// Sends a part. Blocks while the caller reads more slowly. Fails with QUARK_CANCELLED if it reads no more. If the last part
-    /// of an answer could not be sent, the call fails with that error.
+    /// Sends a part. Blocks if the caller falls behind. Fails with QUARK_CANCELLED if the caller has stopped reading.
+    /// If the last part of an answer could not be sent, the call fails with that error.
     Result<void> try_send(const T &part) const {
         Result<void> sent = send_encoded(encode_(part));
         problem_->reset();
@@ -204,11 +206,11 @@ struct SignatureOf<R (*)(State, PartSender<T>, P...)> : Signature<R, true, P...>
     using Part = T;
 };
 
-/// Encodes a result; nothing becomes an empty payload.
+/// Encodes a result.
 template <class Encoding, class T>
 Result<std::string> encode(const T &value) { return Encoding::encode(value); }
 
-/// Calls a function of the program that returns a Result. An exception becomes an error.
+/// Calls a user function that returns a Result. An exception becomes an error.
 template <class F>
 std::invoke_result_t<F> caught(F &&function) noexcept {
 #if QUARK_HPP_EXCEPTIONS
@@ -345,10 +347,10 @@ inline OpenSpan span_of(const quark_turn_t *turn) {
 
 /// The base of actor classes. `State` has a default and can be encoded. A class also has:
 ///
-/// - `static constexpr const char *type_name`, by which it is called
+/// - `static constexpr const char *type_name`, the name that callers use
 /// - `static auto methods()`, which returns quark::methods(...)
 ///
-/// A state is stored when a method has changed it. Methods that are `const` do not, which saves its encoding.
+/// A state is stored when a method has changed it. After `const` methods, the state is not even encoded.
 template <class State = NoState, class Encoding = Raw>
 class Actor : public detail::ActorBase {
 public:
@@ -364,8 +366,8 @@ protected:
     /// Runs after the last method. A changed state is stored. Not called if a method is still running when the silo is
     /// destroyed.
     virtual void on_deactivate(EndReason) {}
-    /// Converts a stored state whose schema differs from that of ActorOptions. Without a value, the actor does not start. May run
-    /// beside other methods, so it uses no member.
+    /// Converts a stored state whose schema differs from that of ActorOptions. Returning no value fails the activation.
+    /// May run concurrently with other methods, so it must not use members.
     virtual std::optional<State> upgrade(std::uint32_t /*schema*/, BytesView /*stored*/) { return std::nullopt; }
 
     /// Calls a method after this time, even if the actor has ended or moved, or its silo was killed; see quark_turn_remind.
@@ -373,7 +375,7 @@ protected:
     void remind(std::string_view method, std::chrono::milliseconds after, Given &&...arguments) {
         remind_every(method, after, std::chrono::milliseconds(0), {}, std::forward<Given>(arguments)...);
     }
-    /// Repeats the call. An actor can have several reminders for one method, with different names.
+    /// Like remind(), but repeats the call. An actor can have several reminders for one method, with different names.
     template <class... Given>
     void remind_every(std::string_view method, std::chrono::milliseconds after, std::chrono::milliseconds every,
                       std::string_view name, Given &&...arguments) {
@@ -387,7 +389,7 @@ protected:
         });
     }
 
-    /// Stores the state now; a later failure of the method returns to it. Blocks.
+    /// Stores the state now; a later failure of the method rolls back to this point. Blocks.
     Result<void> try_save() {
         if (Result<void> set = store(turn()); !set) return set;
         return detail::checked([&](auto **error) { return quark_turn_save(turn(), error); });
@@ -458,7 +460,7 @@ public:
     /// Ends the call without a result.
     template <class U = T, class = std::enable_if_t<std::is_void_v<U>>>
     void operator()() { (*this)(Result<void>()); }
-    /// Ends the call as a failure: the next one begins with the stored state.
+    /// Ends the call as a failure: the next call begins with the stored state.
     void fail(const std::string &message) {
         quark_turn_t *const turn = turn_ ? turn_->take() : nullptr;
         if (turn != nullptr) actor_->fail(turn, message);
@@ -638,7 +640,8 @@ struct ActorFunctions {
     static void destroy(void *actor) noexcept { delete &of(actor); }
 
 private:
-    /// Returns whether the last state is new, so that actors which only read store nothing.
+    /// Returns whether the state differs from the stored or default state, so that actors which only read store
+    /// nothing.
     static bool differs(Actor<State, Encoding> &base, quark_turn_t *turn) {
         quark_bytes_view_t stored;
         Result<std::string> now = Encoding::encode_state(base.state_, base.rest_);
@@ -824,7 +827,7 @@ Config &add_actor(Config &config, const ActorOptions &options = {}) {
 }
 
 /// Calls the methods of one actor, wherever it lives: `ActorRef<Cart>(silo, "ann").call(&Cart::add, "apple", 3)`. Keeps a
-/// pointer to the silo or client, which must neither move nor end before it.
+/// pointer to the silo or client, which must outlive this object and must not be moved.
 template <class A>
 class ActorRef {
 public:
@@ -843,7 +846,7 @@ public:
     }
 
     /// Calls a method and passes its result to a callable `void(Result<T>)`, which must not throw. Never blocks. The callable
-    /// runs where that of Caller::call_then() does, and may outlive this object.
+    /// runs on the same thread as for Caller::call_then(), and may outlive this object.
     template <class F, class M, class... Given>
     void then(F function, M method, Given &&...arguments) const {
         using Value = typename detail::SignatureOf<M>::Value;
@@ -857,8 +860,8 @@ public:
         send_(caller_, id_, *name, *encoded, timeout_, [shared](Result<Bytes> reply) { (*shared)(std::move(reply)); });
     }
 
-    /// Calls a method that answers in parts, and passes each to a callable `void(T)` or `bool(T)`, which returns false to read no
-    /// more. Blocks until the end.
+    /// Calls a method that answers in parts, and passes each to a callable `void(T)` or `bool(T)`, which returns false
+    /// to stop reading. Blocks until the end.
     template <class F, class M, class... Given>
     Result<void> try_for_each(F function, M method, Given &&...arguments) const {
         using Part = typename detail::SignatureOf<M>::Part;
@@ -883,8 +886,8 @@ public:
         }
     }
 
-    /// Calls a method without waiting for its end. Blocks until the request is on its way; later failures are not reported.
-    /// In the program's event loop, use then().
+    /// Calls a method without waiting for it to finish. Blocks until the request is on its way; later failures are not
+    /// reported. In the program's event loop, use then().
     template <class M, class... Given>
     Result<void> try_notify(M method, Given &&...arguments) const {
         Result<std::string_view> name = name_of(method);

@@ -2,7 +2,7 @@
 /// JSON for actors in C++17, over nlohmann::json, which the program installs. Maintained by hand.
 ///
 /// Actors with the encoding quark::Json exchange arguments, results and states with those in Python and Rust. Values are
-/// checked before they are converted, so that no call can end the program, also without exceptions.
+/// checked before they are converted, so that no call can terminate the program, even without exceptions.
 ///
 /// | C++ | JSON |
 /// |---|---|
@@ -13,7 +13,7 @@
 /// | a struct with `static auto fields()`, which returns quark::fields(...) | an object |
 /// | nlohmann::ordered_json | anything |
 ///
-/// Fields that are missing keep their defaults. Of a state, fields that the program does not know are kept.
+/// Missing fields keep their defaults. Unknown fields of a state are preserved.
 #ifndef QUARK_JSON_HPP
 #define QUARK_JSON_HPP
 
@@ -44,7 +44,7 @@ namespace detail::json {
 
 using Value = nlohmann::ordered_json;
 
-/// The first value that cannot be converted: its place in the whole, the value and the reason.
+/// The first conversion error: the path of the value, and the reason.
 struct Problem {
     std::string where, why;
 
@@ -300,7 +300,7 @@ struct Json {
     }
     static Result<void> decode_state(BytesView, NoState &, Rest &) { return {}; }
 
-    /// Encodes arguments by position. Optional ones without a value are left out at the end, so that the receiver's defaults
+    /// Encodes arguments by position. Trailing empty optionals are omitted, so that the receiver's defaults
     /// apply.
     template <class... T>
     static Result<std::string> encode_arguments(const std::tuple<T...> &arguments) {
@@ -360,7 +360,7 @@ struct Json {
 private:
     static Result<void> parse(BytesView bytes, Value &json) {
         if (bytes.empty()) return {};
-        // Values are copied and freed recursively.
+        // Limits the depth, because values are copied and freed recursively.
         bool is_deep = false;
         const auto keep = [&](int depth, Value::parse_event_t, Value &) { return !(is_deep = is_deep || depth > 500); };
         json = Value::parse(bytes.begin(), bytes.end(), keep, false);

@@ -1,4 +1,4 @@
-//! The attribute `#[actor]`, which makes the async methods of an `impl` block callable from everywhere.
+//! The attribute `#[actor]`, which makes the async methods of an `impl` block remotely callable.
 
 use proc_macro::TokenStream;
 use quote::{format_ident, quote};
@@ -10,17 +10,17 @@ use syn::{
 
 /// Implements `Actor` for a type and adds a typed reference to it.
 ///
-/// The argument `state = Basket` names the type of the state; without it, there is none. Each `async fn` becomes a method that
-/// can be called from other silos and languages:
+/// The argument `state = Basket` names the type of the state; the default is `()`. `name = "Cart"` overrides the name of the
+/// actor type. Each `async fn` becomes a method that can be called from other silos and languages:
 ///
 /// - `async fn add(&self, basket: &mut Turn<Basket>, item: String) -> Result<u32>` is a turn.
 /// - `#[interleaved] async fn total(&self, basket: Beside<Basket>) -> u32` runs concurrently with turns.
 /// - `on_activate` and `on_deactivate` run on activation and deactivation.
-/// - `fn upgrade(&self, schema: u32, state: Old) -> Option<Basket>` converts states that have another schema than the type. `Old`
+/// - `fn upgrade(&self, schema: u32, state: Old) -> Option<Basket>` converts states stored with a different schema. `Old`
 ///   is any type that can be deserialized.
 ///
-/// Functions that are not `async`, and those whose names begin with `_`, stay private to the program. Timers can call the latter if
-/// they take a `&mut Turn`.
+/// Functions that are not `async`, and those whose names begin with `_`, stay private to the program. Timers and reminders can
+/// call the latter if they take a `&mut Turn`.
 #[proc_macro_attribute]
 pub fn actor(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let mut state: Type = syn::parse_quote!(());
@@ -40,7 +40,7 @@ pub fn actor(arguments: TokenStream, item: TokenStream) -> TokenStream {
     expand(&state, name, block).unwrap_or_else(|error| error.to_compile_error()).into()
 }
 
-/// A method that can be called.
+/// An actor method, parsed from the `impl` block.
 struct Method {
     signature: Signature,
     documentation: Vec<Attribute>,
@@ -260,7 +260,7 @@ fn result(output: &ReturnType) -> (proc_macro2::TokenStream, bool) {
     (quote!(#returned), false)
 }
 
-/// The branch that decodes the arguments, runs the method and encodes its result.
+/// Generates the match arm that decodes the arguments, runs the method and encodes its result.
 fn arm(this: &Type, method: &Method) -> proc_macro2::TokenStream {
     let ident = &method.signature.ident;
     let name = name_of(ident);
@@ -279,7 +279,7 @@ fn arm(this: &Type, method: &Method) -> proc_macro2::TokenStream {
     }
 }
 
-/// The method of the typed reference.
+/// Generates the typed reference's stub for a method.
 fn call(method: &Method) -> proc_macro2::TokenStream {
     let (ident, documentation) = (&method.signature.ident, &method.documentation);
     let name = name_of(ident);

@@ -1,6 +1,6 @@
 //! One actor: its lifecycle, its live object and its stored state.
 //!
-//! Every change locks the actor, then takes the steps that follow. Requests are answered and jobs are run without the lock,
+//! Each event locks the actor and advances its state machine. Requests are answered and jobs are run without the lock,
 //! because both may call the actor again.
 
 mod description;
@@ -35,11 +35,12 @@ pub(crate) struct Activation<H: Host> {
     state: Mutex<State<H>>,
 }
 
+/// The mutable part of an activation, behind its lock.
 pub(crate) struct State<H: Host> {
     pub(crate) life: Life<Waiting<H>>,
     pub(crate) object: Option<Arc<H::Object>>,
     pub(crate) stored: Stored,
-    /// The payload bytes of the requests that wait.
+    /// The payload bytes of the queued requests.
     waiting_bytes: usize,
     /// The number of the current or last turn, activation or deactivation.
     pub(crate) turn: u64,
@@ -59,7 +60,7 @@ pub(crate) struct State<H: Host> {
     is_blocked: bool,
     pub(crate) timers: Option<Box<Timers>>,
     pub(crate) reminders: Option<Box<PendingReminders>>,
-    /// The running turn is that of a timer.
+    /// The running turn is a timer tick.
     is_tick: bool,
     /// Makes a test clock wait for the running turn or deactivation, if the clock triggered it.
     pub(crate) due_work: DueWork,
@@ -74,7 +75,7 @@ pub(crate) enum Waiting<H: Host> {
     Tick(Text, DueWork),
 }
 
-/// Numbers the turns of all actors. Begins at random, so that two silos never give one actor the same number.
+/// Numbers the turns of all actors. Starts at a random value, so that two silos never give one actor the same number.
 static NEXT_TURN: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(fastrand::u64(1..1 << 62)));
 
 impl<H: Host> State<H> {
@@ -87,7 +88,7 @@ impl<H: Host> State<H> {
         self.life.is_over() && self.stored.state.is_none() && !self.life.failed_lately(now)
     }
 
-    /// Subtracts the payloads of requests that no longer wait.
+    /// Subtracts the payloads of requests removed from the mailbox.
     pub(crate) fn forget_bytes(&mut self, gone: &[Waiting<H>]) {
         for one in gone {
             if let Waiting::Request(request) = one {
@@ -273,7 +274,7 @@ impl<H: Host> Activation<H> {
         Error::new(ErrorKind::ActivationFailed, message)
     }
 
-    /// Answers requests that get no turn.
+    /// Fails entries that were removed from the mailbox.
     pub(crate) fn refuse(&self, waiting: Vec<Waiting<H>>, error: &Error) {
         for one in waiting {
             match one {
@@ -313,7 +314,7 @@ impl<H: Host> Activation<H> {
         let mut state = self.current(generation)?;
         let leaves = state.life.ended();
         state.cancel = None;
-        // Dropped without the lock, because it may run code of the program.
+        // Dropped without the lock, because it may run user code.
         let object = state.object.take();
         let due_work = std::mem::take(&mut state.due_work);
         if self.actor_type.options.store.is_some() {

@@ -1,4 +1,4 @@
-//! Actors written in Rust: the trait that `#[actor]` implements, and what its methods get.
+//! Actors written in Rust: the trait that `#[actor]` implements, and the errors of its methods.
 
 use bytes::Bytes;
 use quark_core::{Error, Result};

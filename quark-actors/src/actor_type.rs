@@ -1,4 +1,4 @@
-//! The actors of one type in one silo.
+//! The request handler of one actor type in one silo, with its table of actors.
 
 use std::borrow::Borrow;
 use std::collections::HashSet;
@@ -62,13 +62,14 @@ impl<H: Host> PartialEq for ById<H> {
 
 impl<H: Host> Eq for ById<H> {}
 
+/// The state shared by all actors of one type and by the type's background tasks.
 pub(crate) struct Type<H: Host> {
     pub(crate) name: Text,
     pub(crate) options: Options,
     pub(crate) host: H,
     /// The creation time of the type, by its own clock.
     pub(crate) epoch: Instant,
-    /// The same, by the system's clock.
+    /// The creation time by the system clock.
     began: Instant,
     /// The number of actors that are live or activating.
     pub(crate) living: AtomicUsize,
@@ -178,7 +179,7 @@ impl<H: Host> Type<H> {
         self.table(id).get(id).map(|known| known.0.clone())
     }
 
-    /// Returns the actor, created if necessary, with its table locked, so that it is not forgotten meanwhile.
+    /// Returns the actor, created if necessary, with its table locked, so that it cannot be removed meanwhile.
     fn find_or_add(self: &Arc<Self>, id: &Text) -> (MutexGuard<'_, Table<H>>, Arc<Activation<H>>) {
         let mut table = self.table(id);
         let known = table.get(&**id).map(|known| known.0.clone());
@@ -253,7 +254,7 @@ impl<H: Host> Type<H> {
         let _ = request.reply(reply);
     }
 
-    /// Returns the error for a request that names another encoding than that of the type. It may name none.
+    /// Returns an error if a request's encoding differs from the type's. An empty encoding is accepted.
     fn encoding_problem(&self, given: &Text) -> Option<Error> {
         let own = &self.options.encoding;
         let is_known = given.is_empty() || given == own;
@@ -286,7 +287,7 @@ impl<H: Host> Handler for ActorType<H> {
             return request.give_back();
         }
         let accepted = activation.accept(&mut activation.lock(), queued(request));
-        // Held until here, so that the actor was not forgotten meanwhile.
+        // Held until here, so that the actor could not be removed from the table.
         drop(table);
         match accepted {
             Ok(()) => activation.run_next(),

@@ -6,10 +6,9 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// Decides when actors are idle, timers tick, reminders are due, late saves begin and failures are retried. The time limits of
-/// calls and turns do not depend on it.
+/// The time source for idle timeouts, timers, reminders, deferred saves and backoff. Call and turn timeouts do not use it.
 ///
-/// The default is the system's clock. Tests give all silos of a cluster a clock [`for_tests`](Self::for_tests), and move it.
+/// The default is the system's clock. Tests give all silos of a cluster a clock [`for_tests`](Self::for_tests), and advance it.
 #[derive(Clone, Default)]
 pub struct Clock(Option<Arc<MovedClock>>);
 
@@ -79,7 +78,7 @@ impl Clock {
         Instant::now() + self.ahead()
     }
 
-    /// Returns true if tests can move the clock.
+    /// Returns true if tests can advance the clock.
     pub(crate) fn is_movable(&self) -> bool {
         self.0.is_some()
     }
@@ -243,7 +242,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// Rings every `period`. Another task then notes the time.
+    /// Rings every `period`. Another task then records the time.
     fn rings(clock: &Clock, period: Duration) -> Arc<Mutex<Vec<u64>>> {
         let (alarm, began) = (Alarm::new(clock.clone()), clock.instant());
         alarm.set(began + period);

@@ -16,7 +16,7 @@ use crate::actor_type::Type;
 use crate::host::Host;
 use crate::lifecycle::{EndReason, Phase};
 
-/// The method by which silos ask whether a request of a turn waits for an actor.
+/// The deadlock probe: asks an actor whether a request from a given turn is in its mailbox.
 pub(crate) const WAITS: &str = "quark.waits";
 /// The interval between checks.
 const PERIOD: Duration = Duration::from_millis(50);
@@ -61,7 +61,7 @@ impl<H: Host> Activation<H> {
         Ok(())
     }
 
-    /// Returns true if `turn` is this actor's running start, turn or end.
+    /// Returns true if `turn` is this actor's running activation, turn or deactivation.
     fn is_running(&self, state: &State<H>, turn: &Turn) -> bool {
         turn.number == state.turn
             && turn.actor_id == *self.id()
@@ -72,7 +72,7 @@ impl<H: Host> Activation<H> {
     /// Cancels a timed-out turn, activation or deactivation. If that is impossible, abandons its object.
     pub(crate) fn give_up(self: &Arc<Self>, number: u64) {
         let mut state = self.lock();
-        // It may have ended meanwhile.
+        // The turn may have ended meanwhile.
         if state.turn != number || matches!(state.life.phase(), Phase::Absent | Phase::Idle) {
             return;
         }
@@ -144,7 +144,7 @@ impl<H: Host> Waits<H> {
         self.0.lock().expect("no panic while locked").push(activation);
     }
 
-    /// Returns the actor for which most requests wait, and their number.
+    /// Returns the actor with the longest queue, and that queue's length.
     pub(crate) fn longest(&self) -> Option<(Text, usize)> {
         let all = self.0.lock().expect("no panic while locked").clone();
         let waiting = all.into_iter().map(|activation| {
@@ -163,7 +163,7 @@ impl<H: Host> Waits<H> {
     }
 }
 
-/// Checks the waits and updates the health until the type is gone.
+/// Checks the monitored actors periodically and updates the silo's health, until the type is dropped.
 pub(crate) async fn look_after_waits<H: Host>(of: Weak<Type<H>>) {
     let mut reported = None;
     loop {
@@ -229,7 +229,7 @@ fn chain_of<H: Host>(waiting: &Waiting<H>) -> Option<&Text> {
 async fn resolve<H: Host>(of: Arc<Type<H>>, activation: Arc<Activation<H>>, running: Turn, chain: Text) {
     let Some(caller) = of.caller.get() else { return };
     for turn in Turn::parse_chain(&chain).rev() {
-        // Of two turns in a cycle, only that with the larger number fails.
+        // Of two turns in a cycle, only the one with the higher number fails.
         if turn.number < running.number {
             continue;
         }
@@ -251,7 +251,7 @@ async fn resolve<H: Host>(of: Arc<Type<H>>, activation: Arc<Activation<H>>, runn
     }
 }
 
-/// Answers [`WAITS`]: does a request of the turn in `payload` wait for this actor?
+/// Answers [`WAITS`]: `yes` if a request from the turn in `payload` is in this actor's mailbox.
 pub(crate) fn answer<H: Host>(activation: Option<&Arc<Activation<H>>>, payload: &Bytes) -> &'static str {
     let line = String::from_utf8_lossy(payload);
     let waits = activation.is_some_and(|activation| {

@@ -1,5 +1,4 @@
-//! Keeps the earlier owner of an actor from storing its state after a crash or a network failure, and decides what follows a
-//! refused write.
+//! Fencing: blocks the writes of an actor's previous owner after a crash or network failure, and handles write conflicts.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -11,8 +10,8 @@ use crate::activation::Activation;
 use crate::host::{Host, StoredState};
 use crate::storage::{Record, Store, Tag};
 
-/// The longest time for which an actor is left to the silo that won a conflict. If it restarted here at once, the two silos
-/// would keep failing each other's turns.
+/// The longest time for which an actor is left to the silo that won a conflict. If the actor restarted here at once, the two
+/// silos would keep failing each other's turns.
 const CONCEDED_FOR: Duration = Duration::from_secs(5);
 
 /// The actors that lost a conflict, by id, each with the silo that won.
@@ -29,7 +28,7 @@ impl Conceded {
     }
 }
 
-/// The tags of one activation. Those of its writes count up from a random number, so that all can be recognized.
+/// The tags of one activation. Its writes use consecutive tags from a random start, so that it can recognize them all.
 pub(crate) struct OwnTags {
     loaded: Option<Tag>,
     written: std::ops::Range<u64>,
@@ -47,7 +46,8 @@ impl OwnTags {
         Tag(self.written.end - 1)
     }
 
-    /// Returns true if both are tags of this activation, and `tag` came first. A later one is that of a write in doubt.
+    /// Returns true if both are tags of this activation, and `tag` came first. A later tag belongs to a write with an unknown
+    /// outcome.
     fn precedes(&self, tag: Tag, other: Tag) -> bool {
         self.written.contains(&other.0)
             && (self.loaded == Some(tag) || (self.written.start..other.0).contains(&tag.0))
@@ -90,8 +90,8 @@ impl<H: Host> Activation<H> {
         record
     }
 
-    /// Finds out why a write over the tag `over` was refused. If the store has an earlier record of this activation, it has
-    /// lost the later ones, and this returns the tag to write over.
+    /// Diagnoses a refused write that expected the tag `over`. If the store was rolled back to an earlier record of this
+    /// activation, returns that record's tag for a retry.
     ///
     /// # Errors
     /// `CONFLICT` if another activation has written or deleted the record.

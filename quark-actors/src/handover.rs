@@ -1,4 +1,4 @@
-//! Moves actors between silos: carries out what [`Rights`] decides, by messages between the silos of one actor type.
+//! Moves actors between silos: sends and answers the messages for the decisions of [`Rights`], for one actor type.
 
 mod claim_backoff;
 mod encoding;
@@ -34,7 +34,7 @@ const NO_ACTOR: &str = "-";
 const PAUSE: Duration = Duration::from_millis(20);
 /// The request timeout.
 const ANSWER: Duration = Duration::from_millis(500);
-/// The size of the states, or of the list of actors, in one message, unless a single state is larger.
+/// The maximum size of the states, or of the list of actors, in one message, unless a single state is larger.
 const MAX_BYTES: usize = 512 << 10;
 /// The retry delay if the receiver's settings reject a message, and the interval of checks for absent silos.
 const LONG_PAUSE: Duration = Duration::from_secs(1);
@@ -60,7 +60,7 @@ struct Seen {
     view: Arc<View>,
     /// This silo's incarnation. It changes when the silo rejoins after an eviction.
     incarnation: Option<u64>,
-    /// The silos that serve the type and do not leave.
+    /// The silos that serve the type and are not leaving.
     ring: HashRing,
     owned: HashRanges,
     /// Set while positions are missing.
@@ -76,7 +76,7 @@ impl Seen {
     }
 
     /// Returns false if the sender of a message and this silo have different views of each other's incarnation. One of the two
-    /// has started again, and the other does not know it yet.
+    /// has restarted, and the other does not know it yet.
     fn is_same_incarnation(&self, sender: &SiloId, message: Incarnations) -> bool {
         let known = self.incarnations(sender);
         let is_same = |one, other| one == other || one == 0 || other == 0;
@@ -117,7 +117,7 @@ impl<H: Host> Moves<H> {
         self.with(|rights| rights.was_claimed(place))
     }
 
-    /// Keeps an actor whose requests wait for the right to start it.
+    /// Registers an actor whose requests wait for the right to start it.
     pub(crate) fn block(&self, activation: Arc<Activation<H>>) {
         locked(&self.blocked).push(activation);
         self.wake.notify_one();
@@ -206,7 +206,7 @@ impl<H: Host> Type<H> {
         self.moves.with(|rights| rights.release_absent(now, is_in_view));
     }
 
-    /// Notes that this silo was evicted or leaves.
+    /// Handles this silo's eviction or shutdown.
     fn note_own_status(&self, seen: &mut Seen, view: &View, local: &SiloId) {
         let Some(info) = view.silo(local.as_str()) else { return };
         let before = seen.incarnation.replace(info.incarnation);
@@ -222,7 +222,7 @@ impl<H: Host> Type<H> {
         }
     }
 
-    /// Notes other silos that are gone, are new, or are back in a later incarnation.
+    /// Handles peers that left, joined or restarted.
     fn note_departures(&self, before: &View, after: &View, local: &SiloId) {
         for old in before.silos().filter(|old| old.silo_id != *local) {
             if after.silo(old.silo_id.as_str()).is_none_or(|new| new.incarnation != old.incarnation) {
@@ -415,7 +415,7 @@ impl<H: Host> Type<H> {
     pub(crate) async fn leave(self: Arc<Self>, deadline: Instant) {
         self.moves.with(Rights::leave);
         if let Some(caller) = self.caller.get() {
-            // A silo that joined a moment ago may be missing in the view, and be the only other one.
+            // A silo that joined a moment ago may be missing from the view, and may be the only peer.
             let _ = tokio::time::timeout_at(deadline, host::refresh_view(caller)).await;
             self.look_at(&caller.watch().borrow().clone());
         }

@@ -4,11 +4,11 @@
 //! it:
 //!
 //! 1. A silo starts an actor only if it has the right to the actor's position, and no other silo still has the actor.
-//! 2. A silo whose view names another owner hands the right to that one, with a list of the actors that it still has. Each of
+//! 2. A silo whose view names another owner hands the right to that owner, with a list of the actors it still has. Each of
 //!    them is sent once deactivated. A lost message is repeated under the same number.
-//! 3. A silo that serves takes what it is handed, whatever its own view says; rule 2 then passes it on. A silo that leaves
-//!    refuses, and is gone only when it has handed on everything.
-//! 4. A silo that owns positions which are not handed to it claims them from all peers. It takes those that none holds:
+//! 3. An active silo accepts every handover, whatever its own view says; rule 2 then passes it on. A leaving silo
+//!    refuses handovers, and exits only when it has handed over everything.
+//! 4. A silo that owns positions which are not handed to it claims them from all peers. It takes those that no peer holds:
 //!    at the start of a cluster, and after a crash.
 //!
 //! `model` checks these rules in every state that a few silos can reach.
@@ -28,7 +28,7 @@ use crate::host::StoredState;
 pub(crate) struct HandOver {
     /// Increases with each message of a silo, also from one incarnation to the next.
     pub(crate) number: u64,
-    /// The sender leaves the cluster.
+    /// The sender is leaving the cluster.
     pub(crate) leaves: bool,
     /// Positions to which the receiver gets the right.
     pub(crate) ranges: HashRanges,
@@ -40,7 +40,7 @@ pub(crate) struct HandOver {
     pub(crate) arrivals: Vec<Arrival>,
 }
 
-/// An actor's position and id.
+/// An actor's ring position and id.
 pub(crate) type Place = (u32, Text);
 
 /// A silo that still has an actor, and the number under which it will hand it over.
@@ -52,6 +52,7 @@ pub(crate) struct Holder {
     pub(crate) number: u64,
 }
 
+/// A deactivated actor in transit to its new owner.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Arrival {
     pub(crate) place: Place,
@@ -71,17 +72,19 @@ pub(crate) struct Reply {
 
 /// Retention of handed-over rights and granted claims. Longer than a message is in flight.
 const REMEMBERED_FOR: Duration = Duration::from_secs(1);
-/// A silo that still has an actor counts as gone after this time outside the view. New silos appear in it sooner.
+/// A silo that still has an actor counts as gone after this time outside the view. Longer than a new silo takes to appear in
+/// the view.
 const LONGEST_ABSENCE: Duration = Duration::from_secs(10);
 /// The number of silos that are remembered as gone.
 const MAX_GONE: usize = 64;
 
+/// One silo's rights to ring positions, with its handovers and claims in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Rights {
     local: SiloId,
     /// The incarnation of this silo.
     incarnation: u64,
-    /// This silo leaves the cluster.
+    /// This silo is leaving the cluster.
     leaves: bool,
     held: HashRanges,
     /// Actors at held positions that other silos still have.
@@ -92,23 +95,23 @@ pub(crate) struct Rights {
     gone: VecDeque<(SiloId, u64)>,
     /// Actors that this silo still has at positions that it handed over.
     owed: BTreeMap<Place, Owed>,
-    /// Messages to each silo. The first one waits for its answer.
+    /// Messages to each silo. Only the first of each queue is in flight.
     outgoing: BTreeMap<SiloId, VecDeque<HandOver>>,
     /// The number of the last message from each silo, and the answer.
     incoming: BTreeMap<SiloId, (u64, Reply)>,
     /// Silos that announced that they are leaving.
     leaving: BTreeSet<SiloId>,
-    /// Rights handed on lately.
+    /// Rights handed over recently.
     given: Vec<(Duration, HashRanges)>,
     claim: Option<Claim>,
     /// Another silo has gone.
     has_lost_silos: bool,
-    /// Positions that this silo claimed after another one had gone. That silo may believe that it still has them.
+    /// Positions that this silo claimed after a peer had gone. That silo may believe that it still has them.
     claimed: HashRanges,
     /// Positions granted to peers that claimed them.
     granted: BTreeMap<SiloId, (Duration, HashRanges)>,
     last_number: u64,
-    /// The size of the actor list in one message, in bytes.
+    /// The maximum size of the actor list in one message, in bytes.
     max_listed: usize,
 }
 
@@ -189,7 +192,7 @@ impl Rights {
         self.claim = None;
     }
 
-    /// Returns true if this silo leaves the cluster.
+    /// Returns true if this silo is leaving the cluster.
     pub(crate) fn leaves(&self) -> bool {
         self.leaves
     }
@@ -262,7 +265,7 @@ impl Rights {
         self.outgoing.iter().filter_map(|(to, messages)| Some((to, messages.front()?)))
     }
 
-    /// Returns true if messages to this silo wait.
+    /// Returns true if messages to `silo` are queued.
     pub(crate) fn is_sending_to(&self, silo: &SiloId) -> bool {
         self.outgoing.contains_key(silo)
     }
@@ -315,7 +318,7 @@ impl Rights {
         }
     }
 
-    /// Takes back what a silo did not take. Returns the actors that have to be sent elsewhere.
+    /// Reclaims the handovers that a silo has not accepted. Returns the actors that have to be sent elsewhere.
     fn take_back(&mut self, from: &SiloId) -> Vec<Place> {
         let messages = self.outgoing.remove(from).unwrap_or_default();
         let mut again = Vec::new();
@@ -334,9 +337,9 @@ impl Rights {
 
     // ---- Taking --------------------------------------------------------------------------------------------------
 
-    /// Takes what another silo hands over. Returns the answer, and the indexes of the arrivals that are taken: with
-    /// true if their state replaces any other, with false if this silo may have a newer one. The caller stores the
-    /// states, calls [`arrived`](Self::arrived) for each, and then sends the answer.
+    /// Accepts a handover. Returns the reply and the indexes of the accepted arrivals, each with a flag: true if its state
+    /// replaces the local state, false if the local state may be newer. The caller stores the states, calls
+    /// [`arrived`](Self::arrived) for each, and then sends the answer.
     pub(crate) fn take(&mut self, from: &SiloId, message: &HandOver) -> (Reply, Vec<(usize, bool)>) {
         if message.leaves {
             self.leaving.insert(from.clone());
@@ -402,7 +405,7 @@ impl Rights {
         self.take_back(silo)
     }
 
-    /// Releases the actors of silos that ended before this one saw them.
+    /// Stops waiting for actors whose holders exited without ever appearing in this silo's view.
     pub(crate) fn release_absent(&mut self, now: Duration, is_in_view: impl Fn(&SiloId, u64) -> bool) {
         let holders = self.elsewhere.values().map(|holder| (holder.silo.clone(), holder.incarnation));
         let mut absent: BTreeSet<_> = holders.collect();
@@ -421,7 +424,7 @@ impl Rights {
     /// Handles the join or rejoin of a silo.
     pub(crate) fn joined(&mut self, silo: &SiloId) {
         self.leaving.remove(silo);
-        // A store that has lost its data may give it an earlier incarnation.
+        // A store that has lost its data may give the silo an earlier incarnation.
         self.gone.retain(|(other, _)| other != silo);
     }
 

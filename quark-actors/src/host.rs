@@ -1,5 +1,4 @@
-//! The interface for host languages that run actors: a trait to implement, the [jobs](Job) that they get, and what their silos
-//! need.
+//! The interface for host languages that run actors: the [`Host`] trait, its [jobs](Job), and helpers to set up a silo.
 
 use std::sync::Arc;
 
@@ -17,7 +16,7 @@ pub use crate::turn_changes::TurnChanges;
 pub trait Host: Sized + Send + Sync + 'static {
     /// A live actor.
     type Object: Send + Sync + 'static;
-    /// Stands for an interleaved method that waits for a turn.
+    /// Identifies an interleaved method that waits for a turn.
     type Ticket: Send + 'static;
 
     /// Runs a job, now or later, on any thread. Must not block.
@@ -36,7 +35,7 @@ pub struct StoredState {
     pub schema: u32,
 }
 
-/// Opens the store of a silo that starts. Its credentials for Redis are those of the membership.
+/// Opens the store of a starting silo. A Redis store uses the membership's credentials.
 ///
 /// # Errors
 /// Those of [`storage::open_with`].

@@ -1,4 +1,4 @@
-//! The state and the turns that interleaved methods in Rust get.
+//! [`Beside`], the context of interleaved methods in Rust.
 
 use std::ops::Deref;
 use std::sync::{Arc, Mutex};
@@ -18,7 +18,7 @@ pub struct Beside<S> {
     pub(crate) turns: Arc<dyn TakeTurn<S>>,
     /// The error of the last turn that could not be stored.
     pub(crate) not_stored: Arc<Mutex<Option<Error>>>,
-    /// An error if the caller waits for a single reply.
+    /// The sender for a streamed reply; an error if the caller expects a single reply.
     pub(crate) parts: Result<PartSender>,
 }
 
@@ -28,8 +28,8 @@ pub(crate) trait TakeTurn<S>: Send + Sync {
     fn take(&self, change: Change<S>);
 }
 
-/// A change that an interleaved method makes in a turn; gets an error instead if there is no turn. Returns the function that
-/// tells the method how the turn ended.
+/// A closure that an interleaved method runs as a turn. It receives an error if the turn is denied, and returns the callback
+/// for the turn's outcome.
 pub(crate) type Change<S> = Box<dyn FnOnce(Result<&mut Turn<S>>) -> Tell + Send>;
 type Tell = Box<dyn FnOnce(Result<()>) + Send>;
 
@@ -46,10 +46,10 @@ impl<S: Send + 'static> Beside<S> {
         &self.caller
     }
 
-    /// Sends a part of the answer, before the method returns. Waits while the caller reads more slowly.
+    /// Sends a part of the answer, before the method returns. Waits if the caller falls behind.
     ///
     /// # Errors
-    /// `CANCELLED` if the caller reads no more; `INVALID_ARGUMENT` if it waits for a single reply.
+    /// `CANCELLED` if the caller has stopped reading; `INVALID_ARGUMENT` if it waits for a single reply.
     pub async fn send(&self, part: impl Serialize) -> Result<()> {
         self.parts.as_ref().map_err(Clone::clone)?.send(encode("the part", &part)?).await
     }
@@ -57,7 +57,7 @@ impl<S: Send + 'static> Beside<S> {
     /// Waits for a turn and changes the state in it. Returns what `change` returns, after the new state is stored.
     ///
     /// # Errors
-    /// `ACTIVATION_FAILED` if the actor gives no turn.
+    /// `ACTIVATION_FAILED` if the turn is denied.
     pub async fn in_turn<T: Send + 'static>(
         &self,
         change: impl FnOnce(&mut Turn<S>) -> T + Send + 'static,

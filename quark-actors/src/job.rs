@@ -1,7 +1,7 @@
-//! The jobs of hosts.
+//! Jobs: the units of work that a [`Host`] runs.
 //!
-//! A job is one step in the life of one actor. Its end returns the actor's next job, if there is one, so that a host can run
-//! several without a change of threads.
+//! A job is one step in the life of one actor. Completing it returns the actor's next job, if any, so that a host can run
+//! several without switching threads.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -42,7 +42,7 @@ pub struct DueCall {
     pub missed: u64,
 }
 
-/// One step in the life of an actor. If it is dropped, it has failed.
+/// One step in the life of an actor. Dropping an unfinished job fails it.
 pub struct Job<H: Host> {
     activation: Arc<Activation<H>>,
     object: Option<Arc<H::Object>>,
@@ -142,13 +142,13 @@ impl<H: Host> Job<H> {
         self.activation.id()
     }
 
-    /// Returns the live actor; `None` before its start.
+    /// Returns the live actor; `None` before its activation.
     #[must_use]
     pub fn object(&self) -> Option<&Arc<H::Object>> {
         self.object.as_ref()
     }
 
-    /// Returns the reminder, if one calls the method. Its method's name may begin with `_`.
+    /// Returns the reminder that triggered this job, if any. A reminder's method name may begin with `_`.
     #[must_use]
     pub fn due_call(&self) -> Option<&DueCall> {
         self.due_call.as_deref()
@@ -175,7 +175,7 @@ impl<H: Host> Job<H> {
         self.activation.has_ended(self.generation)
     }
 
-    /// Returns the call, if the job is a method that was not taken yet.
+    /// Returns the request of a method call; `None` for other jobs and once the work is taken.
     #[must_use]
     pub fn request(&self) -> Option<&Request> {
         match self.work.as_ref()? {
@@ -184,12 +184,13 @@ impl<H: Host> Job<H> {
         }
     }
 
-    /// Takes the work; `None` the second time. The host must not answer the request: the end of the job does.
+    /// Takes the work; `None` the second time. The host must not answer the request: completing the job does.
     pub fn take_work(&mut self) -> Option<Work<H>> {
         self.work.take()
     }
 
-    /// Takes the context for calls made by a start, an end, a timer's turn, or an interleaved method during its turn.
+    /// Takes the context for calls made by an activation, a deactivation, a timer tick, or an interleaved method during its
+    /// turn.
     pub fn take_scope(&mut self) -> Option<RequestScope> {
         self.scope.take()
     }
@@ -201,7 +202,7 @@ impl<H: Host> Job<H> {
         }
     }
 
-    /// Stores the state and the changes of reminders now. The turn goes on. If it fails later, the actor returns to this state.
+    /// Stores the state and reminder changes mid-turn. If the turn fails later, the actor rolls back to this state.
     /// `answer` runs when the result is known, on any thread.
     pub fn save(
         &self,
@@ -213,7 +214,7 @@ impl<H: Host> Job<H> {
         self.activation.save(self.generation, state, std::mem::take(&mut changes.reminders), answer);
     }
 
-    /// Gives the job to the host, if it cannot be returned to the code that runs the actor's jobs.
+    /// Submits the job to the host, for callers that cannot run it themselves.
     pub fn run(self) {
         let activation = self.activation.clone();
         activation.host().run(self);
@@ -226,8 +227,8 @@ impl<H: Host> Job<H> {
         self.activation.started(self.generation, object, changes)
     }
 
-    /// The method has returned. `answer` replies, or passes on the error if the state could not be stored; it runs when that is
-    /// known, on any thread. `state` is the encoded state after a turn; `None` keeps the stored one.
+    /// Completes a method. `answer` runs on any thread once the save has ended, and sends the reply or the save's error.
+    /// `state` is the encoded state after a turn; `None` keeps the stored one.
     pub fn done(
         mut self,
         answer: impl FnOnce(Result<()>) + Send + 'static,
@@ -255,7 +256,7 @@ impl<H: Host> Job<H> {
         self.activation.ended(self.generation, state)
     }
 
-    /// Returns the object with which an interleaved method asks for turns.
+    /// Returns the handle with which an interleaved method asks for turns.
     #[must_use]
     pub fn turns(&self) -> Turns<H> {
         Turns { activation: self.activation.clone(), generation: self.generation }
@@ -288,14 +289,14 @@ impl<H: Host> Job<H> {
     }
 }
 
-/// Asks for turns, for an interleaved method.
+/// Lets an interleaved method request turns.
 pub struct Turns<H: Host> {
     activation: Arc<Activation<H>>,
     generation: u32,
 }
 
 impl<H: Host> Turns<H> {
-    /// Asks for a turn, which comes as a job with this ticket.
+    /// Requests a turn, which the host receives as a job with this ticket.
     pub fn ask(&self, ticket: H::Ticket) {
         self.activation.clone().ask_turn(self.generation, ticket);
     }

@@ -1,4 +1,4 @@
-//! Saves the states of types that reply before they save: a while after the first change, and at the end of the actor.
+//! Deferred (write-behind) saves for types with `save_every`: a state is stored after that delay, or on deactivation.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,16 +11,16 @@ use crate::host::{Host, StoredState};
 use crate::lifecycle::EndReason;
 use crate::storage::{Record, Store, Tag};
 
-/// The attempts to learn the fate of a save, and the pause between them.
+/// The number of loads that try to determine the outcome of an unanswered save.
 const LOADS: u32 = 60;
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// The fate of a late save.
+/// The outcome of a deferred save.
 enum Saved {
     Yes(Tag),
-    /// Another silo has stored another state.
+    /// Another silo has written the record.
     Refused,
-    /// The store did not answer, or did not take it.
+    /// The store did not answer, or did not apply the write.
     NotYet,
 }
 
@@ -63,7 +63,8 @@ impl<H: Host> Activation<H> {
         }
     }
 
-    /// Begins to store a state that is newer than its record. Turns go on meanwhile; the next read or write of the record waits.
+    /// Begins to store a state that is newer than its record. Turns continue meanwhile; the next read or write of the record
+    /// waits.
     pub(crate) fn begin_late_save(self: &Arc<Self>, state: &mut State<H>) {
         let (Some(store), true) = (self.actor_type().options.store.clone(), state.stored.is_ahead) else {
             return;
@@ -75,7 +76,7 @@ impl<H: Host> Activation<H> {
         let (this, generation, work) = (self.clone(), state.generation, self.actor_type().alarm.work());
         self.actor_type().spawn(async move {
             if let Some(earlier) = earlier {
-                // Ends with its sender.
+                // Completes when the sender is dropped.
                 let _ = earlier.await;
             }
             let over = this.current(generation).map_or(over, |state| state.stored.tag);
@@ -97,7 +98,7 @@ impl<H: Host> Activation<H> {
             Ok(true) => return Saved::Yes(tag),
             Ok(false) => {}
             Err(error) if error.delivered() == Delivered::No => return Saved::NotYet,
-            // Only the record tells whether it was stored.
+            // Only the record shows whether the write was applied.
             Err(_) => match self.load_when_possible(store).await {
                 Some(found) if found == Some(tag) => return Saved::Yes(tag),
                 Some(found) if found != over => {}

@@ -11,11 +11,11 @@ use crate::restart_backoff::Pauses;
 /// The reason for an actor's deactivation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EndReason {
-    /// It had no call for the type's idle time, or deactivated itself.
+    /// The actor had no call within the idle timeout, or deactivated itself.
     Idle,
-    /// Another silo owns it.
+    /// Another silo owns the actor.
     Moved,
-    /// Its silo stops.
+    /// The actor's silo is stopping.
     Stopped,
     /// A turn failed after it had changed the state, or the type's policy demands it.
     Failed,
@@ -40,7 +40,7 @@ impl EndReason {
 /// The consequence of a failed turn.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnFailure {
-    /// The actor goes on, unless the turn had changed the state.
+    /// The actor stays active, unless the turn had changed the state.
     #[default]
     Resume,
     /// The actor is deactivated until its next request. Backoff applies after three restarts in a minute.
@@ -49,11 +49,11 @@ pub enum OnFailure {
     Stop,
 }
 
-/// The end of a turn.
+/// The outcome of a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TurnEnd {
     Done,
-    /// The program refused the request, which is no failure.
+    /// The program refused the request, which is not a failure.
     Refused {
         /// The state of the live object differs from the stored one.
         changed: bool,
@@ -91,7 +91,7 @@ pub(crate) struct Life<R> {
     end: Option<EndReason>,
     /// The actor leaves this silo after its deactivation, regardless of the reason in `end`.
     leaves: bool,
-    /// The interleaved methods that run.
+    /// The number of running interleaved methods.
     interleaved: u32,
     /// Requests that wait for a turn.
     queue: VecDeque<R>,
@@ -120,7 +120,7 @@ impl<R> Life<R> {
         self.phase
     }
 
-    /// Returns the number of requests that wait.
+    /// Returns the number of queued requests.
     pub(crate) fn waiting(&self) -> usize {
         self.queue.len() + self.early.len()
     }
@@ -143,7 +143,7 @@ impl<R> Life<R> {
     /// Adds a request that takes a turn.
     pub(crate) fn push(&mut self, request: R) {
         if self.queue.is_empty() {
-            // Usually the only one. Small blocks are allocated faster.
+            // The queue rarely holds more than one request, and small allocations are faster.
             self.queue.reserve_exact(1);
         }
         self.queue.push_back(request);
@@ -169,7 +169,7 @@ impl<R> Life<R> {
         [&mut self.early, &mut self.queue].into_iter().flat_map(|queue| extract(queue, &matches)).collect()
     }
 
-    /// Returns the next step, which the caller takes. Call it after each change, again and again until it returns `None`.
+    /// Returns the next step, for the caller to execute. After each change, call it until it returns `None`.
     pub(crate) fn next(&mut self, may_start: impl FnOnce() -> bool) -> Option<Step<R>> {
         match self.phase {
             Phase::Absent if self.waiting() > 0 && may_start() => {
@@ -208,7 +208,7 @@ impl<R> Life<R> {
         self.take_waiting()
     }
 
-    /// A turn has ended. Returns the requests to refuse.
+    /// Records the outcome of a turn and applies the failure policy. Returns the requests to refuse.
     pub(crate) fn turn_ended(&mut self, how: TurnEnd, policy: OnFailure, now: Duration) -> Vec<R> {
         debug_assert_eq!(self.phase, Phase::Turn);
         self.phase = Phase::Idle;
@@ -234,13 +234,13 @@ impl<R> Life<R> {
         }
     }
 
-    /// An interleaved method has ended.
+    /// Records the end of an interleaved method.
     pub(crate) fn interleaved_ended(&mut self) {
         self.interleaved = self.interleaved.saturating_sub(1);
     }
 
-    /// Ends the actor as soon as no turn runs. The first reason counts, with two exceptions: `Failed` replaces it, because the
-    /// host must drop the object's changes; `Deleted` replaces all.
+    /// Deactivates the actor as soon as no turn runs. The first reason wins, with two exceptions: `Failed` replaces it, because
+    /// the host must drop the object's changes; `Deleted` replaces all.
     pub(crate) fn end(&mut self, reason: EndReason) {
         if self.phase == Phase::Absent {
             return;
@@ -285,7 +285,7 @@ impl<R> Life<R> {
         std::mem::take(&mut self.leaves)
     }
 
-    /// Removes all requests that wait.
+    /// Removes all queued requests.
     pub(crate) fn take_waiting(&mut self) -> Vec<R> {
         self.early.drain(..).chain(self.queue.drain(..)).collect()
     }
@@ -397,7 +397,7 @@ mod tests {
     }
 
     proptest! {
-        /// Holds after any events: one turn at a time, in order, every request ends once, and nothing waits without a step.
+        /// After any sequence of events, turns ran one at a time and in order, and no request is lost or duplicated.
         #[test]
         fn every_request_ends_once_and_in_order(events in prop::collection::vec(0u8..10, 0..200)) {
             let (mut life, mut sent, mut running) = (Life::default(), 0u32, None);

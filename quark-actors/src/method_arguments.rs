@@ -1,11 +1,11 @@
-//! Decodes the arguments of a call for a method in Rust. Those that the caller left out are null, which suits an `Option`.
+//! Decodes the arguments of a call for a method in Rust. Omitted arguments are null, which suits an `Option`.
 
 use quark_core::Error;
 use serde::de::DeserializeOwned;
 
 use crate::actor_trait::MethodError;
 
-/// Decodes the positional arguments of a method, given by its name and the names of its parameters.
+/// Decodes a method's arguments, passed by position or by name.
 #[doc(hidden)]
 pub fn arguments<T: DeserializeOwned>(
     method: &str,
@@ -27,7 +27,7 @@ pub fn arguments<T: DeserializeOwned>(
     let mut positional = match parsed {
         Ok(Value::Null) => Vec::new(),
         Ok(Value::Array(positional)) => positional,
-        // By name, as Python sends them; positions are under the empty name.
+        // By name, as Python sends them; positional arguments are under the empty key.
         Ok(Value::Object(mut named)) => {
             let mut positional = match named.remove("") {
                 Some(Value::Array(positional)) => positional,

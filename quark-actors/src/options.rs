@@ -22,39 +22,40 @@ pub struct Options {
     pub idle: Duration,
     /// The maximum number of queued requests per actor.
     pub mailbox: usize,
-    /// The payload bytes of these requests.
+    /// The maximum total payload of an actor's queued requests, in bytes.
     pub mailbox_bytes: usize,
     /// The consequence of a failed turn.
     pub on_failure: OnFailure,
-    /// A turn that takes longer is cancelled or, if that is impossible, given up.
+    /// A turn that takes longer is cancelled or, if that is impossible, abandoned.
     pub turn_timeout: Duration,
     /// The timeout of activation and of deactivation.
     pub start_timeout: Duration,
     /// The methods that run concurrently with turns.
     pub interleaved: Vec<Text>,
-    /// The encoding of arguments, results and states. Requests that name another one are refused.
+    /// The encoding of arguments, results and states. Requests with a different encoding are refused.
     pub encoding: Text,
-    /// The version of the state's structure, which is stored with it. The host decides about states with another one.
+    /// The version of the state's structure, which is stored with it. The host upgrades or rejects states with a different
+    /// version.
     pub schema: u32,
-    /// The store of the states. Without one they live in memory, and a crash loses them.
+    /// The store of the states. Without a store, they live in memory, and a crash loses them.
     pub store: Option<Arc<dyn Store>>,
-    /// With a store: replies are sent before their changes are stored, which follows after this time or at the end of the actor,
-    /// whichever comes first. A crash loses the changes since. Default none: each reply waits.
+    /// With a store, defers saves: replies are sent at once, and changes are stored after this delay or on deactivation,
+    /// whichever comes first. A crash loses unsaved changes. Default none: each reply waits for its save.
     pub save_every: Option<Duration>,
     /// The largest state in memory, in bytes. A store has a limit of its own.
     pub max_state: usize,
     /// The clock for idle timeouts, timers, reminders, deferred saves and backoff. Tests can advance it.
     pub clock: Clock,
-    /// The encoded state of an actor that has none yet, which is stored with its first reminder.
+    /// The encoded default state. Stored when an actor without a state sets its first reminder.
     pub default_state: Bytes,
-    /// Returns the actor to tell of failures.
+    /// Returns the actor to notify of failures.
     pub supervisor: Option<Supervisor>,
     /// The methods with their signatures, for `quark actors`.
     pub methods: Vec<(String, String)>,
 }
 
 impl Options {
-    /// Returns the time after which changes are stored, if replies do not wait for that.
+    /// Returns the delay of deferred saves, if they are enabled.
     pub(crate) fn late_saves(&self) -> Option<Duration> {
         self.save_every.filter(|_| self.store.is_some())
     }

@@ -8,7 +8,7 @@ const WINDOW: Duration = Duration::from_secs(60);
 const FIRST_AFTER_START: Duration = Duration::from_millis(100);
 const FIRST_AFTER_RESTARTS: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(30);
-/// The longest pause while the store is unavailable. Short, so that actors start soon after its return.
+/// The longest pause while the store is unavailable. Short, so that actors start soon after it recovers.
 const LONGEST_WITHOUT_STORE: Duration = Duration::from_secs(1);
 
 #[derive(Default)]

@@ -30,7 +30,7 @@ pub trait WithActors: Sized {
         self.actor_with(Options::default(), new)
     }
 
-    /// Same as [`actor`](Self::actor), with other settings.
+    /// Same as [`actor`](Self::actor), with custom settings.
     #[must_use]
     fn actor_with<A: Actor>(self, options: Options, new: impl Fn(&str) -> A + Send + Sync + 'static) -> Self;
 }
@@ -80,7 +80,7 @@ struct Shared<A: Actor> {
     start_timeout: Duration,
     turn_timeout: Duration,
     schema: u32,
-    /// The encoded default state, so that an actor which only reads needs no stored one.
+    /// The encoded default state, so that an actor which only reads stores nothing.
     default_state: Bytes,
 }
 
@@ -104,7 +104,7 @@ impl<A: Actor> Shared<A> {
         })
     }
 
-    /// Reads a stored state. The actor converts one with another schema.
+    /// Reads a stored state. The actor upgrades it if its schema differs.
     fn read(&self, actor: &A, stored: Option<StoredState>) -> Result<A::State> {
         let own = self.schema;
         let (schema, data) = match stored {
@@ -150,7 +150,7 @@ struct Live<A: Actor> {
 struct Unstored {
     /// The stored bytes that were read, and the same state as this program encodes it, if that differs.
     loaded: Option<Box<(Bytes, Bytes)>>,
-    /// The state after the start, until a turn succeeds.
+    /// The state after activation, until a turn succeeds.
     started: Option<Box<Bytes>>,
 }
 
@@ -187,7 +187,7 @@ impl<A: Actor> Host for RustHost<A> {
     }
 }
 
-/// Polls a job once, which starts it in order; if it is not done, a task continues it.
+/// Polls a job once inline, so that jobs start in order, and spawns a task if it is still pending.
 fn begin<A: Actor>(shared: Arc<Shared<A>>, job: RustJob<A>) {
     let work = async move {
         let mut next = Some(job);
@@ -198,7 +198,7 @@ fn begin<A: Actor>(shared: Arc<Shared<A>>, job: RustJob<A>) {
         }
     };
     // A panic outside of the actor's methods must not end the task that starts the other actors. The job is dropped, which
-    // ends it.
+    // fails it.
     let mut work = Box::pin(AssertUnwindSafe(work).catch_unwind());
     if work.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
         tokio::spawn(work);
@@ -207,7 +207,8 @@ fn begin<A: Actor>(shared: Arc<Shared<A>>, job: RustJob<A>) {
 
 type RustJob<A> = Job<RustHost<A>>;
 
-/// Runs a job and returns the actor's next one. All but calls are boxed, because each call allocates and moves this future.
+/// Runs a job and returns the actor's next one. Rare kinds of work are boxed, because every call allocates and moves this
+/// future.
 async fn run<A: Actor>(shared: &Shared<A>, mut job: RustJob<A>) -> Option<RustJob<A>> {
     match (job.take_work()?, job.object().cloned()) {
         (Work::Start, _) => Box::pin(activate(shared, job)).await,
@@ -456,8 +457,8 @@ fn panicked(panic: &(dyn std::any::Any + Send)) -> MethodError {
     MethodError::Failed(Error::new(ErrorKind::HandlerFailed, message))
 }
 
-/// Errors of calls that the actor made become `HANDLER_FAILED`, because their delivery concerns those calls. `not_stored` is the
-/// error of the actor's own save.
+/// Maps errors of the actor's own calls to `HANDLER_FAILED`, because their delivery state would mislead its caller.
+/// `not_stored`, the error of the actor's save, passes unchanged.
 fn as_seen_by_the_caller(error: MethodError, not_stored: Option<&Error>) -> Error {
     match error {
         MethodError::Rejected(error) => error,

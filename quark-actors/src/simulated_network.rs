@@ -1,4 +1,4 @@
-//! Simulated networks in this process, for tests of programs. Silos find theirs by the name in `memory://name`.
+//! Simulated networks in this process, for application tests. A silo selects its network by the name in `memory://name`.
 
 use std::collections::HashMap;
 use std::sync::{LazyLock, Mutex, MutexGuard};
@@ -45,8 +45,8 @@ impl SimulatedNetwork {
         networks().get(name).cloned()
     }
 
-    /// Returns the network of a silo or client, if it is a simulated one. Sets the probes so that it gives up on an unresponsive
-    /// peer in time.
+    /// Returns the network of a silo or client, if it is simulated, and adapts the probe timing in `config` to the network's
+    /// `patience`.
     #[must_use]
     pub fn of(config: &mut SiloConfig) -> Option<Self> {
         let Some(MembershipUrl::Memory { name, .. }) = &config.membership else { return None };

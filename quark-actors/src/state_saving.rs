@@ -1,5 +1,5 @@
-//! Keeps the states of actors. With a store, a state is read before the actor starts and written before the reply is
-//! sent; without one, it stays in memory.
+//! Loads and saves actor states. With a store, a state is read before the actor starts and written before the reply is
+//! sent; without a store, it stays in memory.
 
 use std::sync::Arc;
 
@@ -41,11 +41,11 @@ pub(crate) struct Stored {
     pub(crate) own_tags: Option<Box<OwnTags>>,
     /// The state was read from the store.
     pub(crate) is_loaded: bool,
-    /// The state is newer than the record, and a late save follows.
+    /// The state is newer than the record, and a deferred save is scheduled.
     pub(crate) is_ahead: bool,
-    /// Set by a write, and closed when that has ended. The next read or write waits for it.
+    /// The completion signal of the running write. The next read or write waits for it.
     pub(crate) saving: Option<oneshot::Receiver<()>>,
-    /// That write is a late one, which leaves the state as it is.
+    /// The running write is a deferred save, which does not change `state`.
     pub(crate) is_saving_late: bool,
 }
 
@@ -57,7 +57,7 @@ impl Stored {
         is_settled && self.state.as_ref().is_some_and(|state| state.data == *encoded)
     }
 
-    /// Takes the end of the running write, if there is one.
+    /// Takes the completion signal of the running write, if there is one.
     pub(crate) fn take_saving(&mut self) -> Option<oneshot::Receiver<()>> {
         self.saving.take_if(|saving| saving.try_recv() == Err(TryRecvError::Empty)).or_else(|| {
             self.saving = None;
@@ -65,7 +65,8 @@ impl Stored {
         })
     }
 
-    /// Returns the sender to drop when a new write has ended, and the end of the one before it, if that is running.
+    /// Registers a write. Returns the sender to drop when it completes, and the completion signal of the previous write, if
+    /// any.
     pub(crate) fn begin_save(&mut self) -> (oneshot::Sender<()>, Option<oneshot::Receiver<()>>) {
         let (end, saving) = oneshot::channel();
         self.is_saving_late = false;
@@ -77,12 +78,12 @@ impl Stored {
         *self = Self { saving: self.saving.take(), ..Self::default() };
     }
 
-    /// Returns the change at the end of the actor: its last state, if it is not stored yet.
+    /// Returns the write to make on deactivation: the last state, if it is not stored yet.
     pub(crate) fn rest(&self) -> Option<Change> {
         self.state.clone().filter(|_| self.is_ahead).map(|state| Change::Write(state, Orders::default()))
     }
 
-    /// The record was read or written.
+    /// Caches a record that was just read or written.
     fn set(&mut self, record: Option<Record>) {
         self.tag = record.as_ref().map(|record| record.tag);
         // A turn may have ended since the write began.
@@ -140,7 +141,7 @@ impl<H: Host> Activation<H> {
         StoredState { data, schema: self.actor_type().options.schema }
     }
 
-    /// Carries out a change, if there is one, then calls `then`, which returns the actor's next job. If the change goes
+    /// Applies a change, if any, then calls `then`, which returns the actor's next job. If the change goes
     /// to a store, this returns `None`, and the job runs when the store has answered. Otherwise this returns the job.
     pub(crate) fn keep(
         self: &Arc<Self>,
@@ -188,7 +189,7 @@ impl<H: Host> Activation<H> {
         });
     }
 
-    /// Carries out a change when an earlier one has ended.
+    /// Writes a change to the store after the previous write has completed.
     fn keep_in_store(
         self: &Arc<Self>,
         generation: u32,

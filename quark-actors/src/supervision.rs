@@ -1,4 +1,4 @@
-//! Notifies supervisors of the failures of the actors that they supervise.
+//! Notifies supervisors of failed turns. The failure policy (resume, restart, stop) is applied in `lifecycle`.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;

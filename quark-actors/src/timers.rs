@@ -147,7 +147,7 @@ impl<H: Host> Activation<H> {
         self.actor_type().wake_at(due);
     }
 
-    /// Adds a tick to the mailbox unless one waits already, and queues the next one.
+    /// Adds a tick to the mailbox unless one is already there, and schedules the next tick.
     fn tick(self: &Arc<Self>, method: &Text, due: Duration, now: Duration) {
         let mut state = self.lock();
         let is_alive = matches!(state.life.phase(), Phase::Idle | Phase::Turn);

@@ -14,7 +14,7 @@ use crate::timers::Timer;
 use crate::turn_changes::TurnChanges;
 use crate::unknown_fields::UnknownFields;
 
-/// The turn of an actor. It gives access to the state, which is stored when the method returns `Ok` and is as before when it
+/// The turn of an actor. It gives access to the state, which is stored when the method returns `Ok` and rolled back when it
 /// fails.
 pub struct Turn<S> {
     pub(crate) state: S,
@@ -65,11 +65,11 @@ impl<S> Turn<S> {
         &self.caller
     }
 
-    /// Stores the state now. If the turn fails later, the state returns to this point.
+    /// Stores the state now. If the turn fails later, the state rolls back to this point.
     ///
     /// # Errors
-    /// `CONFLICT` if another silo has stored a newer state, `STORAGE_UNAVAILABLE` if the store does not answer. The actor then
-    /// ends after the turn.
+    /// `CONFLICT` if another silo has stored a newer state, `STORAGE_UNAVAILABLE` if the store does not answer. The actor is
+    /// then deactivated after the turn.
     pub async fn save(&mut self) -> Result<()>
     where
         S: Serialize,
@@ -86,7 +86,7 @@ impl<S> Turn<S> {
     }
 
     /// Calls a method without arguments at regular intervals, as turns, from the end of this turn until the actor ends. The
-    /// method's name may begin with `_`. Replaces the timer that the method has.
+    /// method's name may begin with `_`. Replaces the method's existing timer.
     ///
     /// Ticks are skipped while one is queued. Without [`keep_alive`](Timer::keep_alive), they do not prevent idle
     /// deactivation.
@@ -122,7 +122,7 @@ impl<S> Turn<S> {
         self.changes.cancel_reminder(name);
     }
 
-    /// Returns the reminder that has called this method, if one has.
+    /// Returns the reminder that triggered this turn, if any.
     #[must_use]
     pub fn reminder(&self) -> Option<&DueCall> {
         self.reminder.as_ref()

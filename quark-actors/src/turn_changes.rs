@@ -1,4 +1,4 @@
-//! Changes that a turn makes besides those of the state. They take effect when the turn has succeeded.
+//! The side effects that a turn requests: timers, reminders and deactivation. They apply only if the turn succeeds.
 
 use quark_core::{Error, MAX_TIMEOUT, Result, Text};
 
@@ -23,7 +23,7 @@ impl TurnChanges {
         }
     }
 
-    /// Calls a method at regular intervals while the actor lives. Replaces the timer that the method has.
+    /// Calls a method at regular intervals while the actor lives. Replaces the method's existing timer.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` if the interval is zero.

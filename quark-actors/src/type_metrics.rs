@@ -1,4 +1,4 @@
-//! Measurements of an actor type.
+//! The metrics of an actor type: activations, deactivations, reminder delay and store latency.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 /// The name of the encoding in the envelope.
 pub(crate) const JSON: &str = "json";
 
-/// An actor to call, by type and id. The attribute [`actor`](crate::actor) adds a typed one for each type.
+/// A reference to an actor, by type and id. The attribute [`actor`](crate::actor) generates a typed wrapper for each type.
 #[derive(Clone)]
 pub struct ActorRef {
     caller: Caller,
@@ -57,7 +57,7 @@ impl ActorRef {
     /// Calls a method that answers in parts; see [`Beside::send`](crate::Beside::send).
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` if the arguments cannot be encoded, and those of the call that are known at once. Later ones come with the
+    /// `INVALID_ARGUMENT` if the arguments cannot be encoded, and immediate errors of the call. Later errors come with the
     /// first part.
     pub fn parts<T: DeserializeOwned>(&self, method: &str, arguments: impl Serialize) -> Result<Parts<T>> {
         let actor = (self.actor_type.clone(), self.id.clone());
@@ -69,7 +69,7 @@ impl ActorRef {
         Ok(Parts { stream, method: format!("{}.{method}", self.actor_type), of: PhantomData })
     }
 
-    /// Calls a method without waiting for its end.
+    /// Calls a method without waiting for it to finish.
     ///
     /// # Errors
     /// Those of [`Caller::notify`].

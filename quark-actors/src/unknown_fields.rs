@@ -1,4 +1,4 @@
-//! Fields of a stored state that this program does not know, because a newer version of it wrote them. They are kept.
+//! Preserves the fields of a stored state that only a newer version of the program knows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,8 +48,8 @@ impl UnknownFields {
     }
 }
 
-/// Returns true if reading the `stored` state ignores a field. Serde refuses a known one that is there twice, also
-/// under an alias or if it is never written.
+/// Returns true if reading the `stored` state ignores a field. The test duplicates the field: serde rejects a duplicate of a
+/// known field, even an aliased or never serialized one.
 fn is_unknown<S: DeserializeOwned>(stored: &[u8], name: &str, value: &RawValue) -> bool {
     let Some(end) = stored.iter().rposition(|byte| *byte == b'}') else { return false };
     let again = format!(",{}:{value}}}", serde_json::Value::from(name));

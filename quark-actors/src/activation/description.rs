@@ -10,13 +10,13 @@ use crate::lifecycle::Phase;
 struct Description {
     /// `starting`, `idle`, `in a turn` or `ending`.
     phase: &'static str,
-    /// The time since its start, in seconds.
+    /// The time since activation, in seconds.
     age: f64,
-    /// The time that its turn, start or end has taken, in seconds; `None` while it is idle.
+    /// The duration of the running turn, activation or deactivation, in seconds; `None` while idle.
     turn: Option<f64>,
     /// The time since its last call, in seconds.
     idle: Option<f64>,
-    /// The requests that wait.
+    /// The number of queued requests.
     waiting: usize,
     /// The encoded size of its state, in bytes; `None` if it has none.
     state: Option<usize>,

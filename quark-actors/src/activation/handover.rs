@@ -41,7 +41,8 @@ impl<H: Host> Activation<H> {
         self.actor_type.forget_if_over(self);
     }
 
-    /// Forwards the waiting requests to the silo that won a conflict, if one has. Those that cannot be forwarded keep waiting.
+    /// Forwards the waiting requests to the silo that won a write conflict, if any. Requests that cannot be forwarded keep
+    /// waiting.
     fn forward_if_conceded(&self) {
         let winner = self.actor_type.conceded.winner(self.id());
         let Some((winner, caller)) = winner.zip(self.actor_type.caller.get()) else { return };

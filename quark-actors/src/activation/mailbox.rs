@@ -1,4 +1,4 @@
-//! Decides if an actor takes a request into its mailbox.
+//! An actor's mailbox: its entries, and the checks that admit a request (backoff, reentrancy, size limits).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Decides when a silo claims the positions that it misses. No clock, locks or I/O.
+//! Decides when a silo claims ring positions that it owns but was not handed. No clock, locks or I/O.
 //!
 //! A claim sends a request to every other silo, and is usually needless, because the positions are on their way. Without these
 //! delays, dozens of silos that start together overload each other until they are evicted.
@@ -7,18 +7,18 @@ use std::time::Duration;
 
 /// The delay in a small cluster.
 const SHORTEST: Duration = Duration::from_millis(20);
-/// The delay for each silo of a larger one.
+/// The delay per silo in a larger cluster.
 const PER_SILO: Duration = Duration::from_millis(5);
 /// The delay doubles with each claim, up to this many times.
 const MAX_DOUBLINGS: u32 = 3;
 /// The longest delay while requests wait.
 const LONGEST: Duration = Duration::from_secs(2);
-/// While no request waits, the delay is repeated once for each group of this many silos.
+/// While no request waits, the delay is multiplied by the cluster size divided by this, rounded up.
 const SILOS_PER_IDLE_DELAY: u32 = 8;
 
-/// The claims since positions began to be missing.
+/// The backoff state while positions are missing.
 pub(super) struct ClaimBackoff {
-    /// The time of the last claim or, before the first, since which positions are missing.
+    /// The time of the last claim or, before the first claim, the time at which positions went missing.
     since: Duration,
     claims: u32,
 }
@@ -45,7 +45,7 @@ impl ClaimBackoff {
 mod tests {
     use super::*;
 
-    /// Returns the requests of a silo whose claims fail for a minute.
+    /// Returns the number of requests sent by a silo whose claims fail for a minute.
     fn requests(silos: u32, requests_wait: bool) -> u32 {
         let mut backoff = ClaimBackoff::new(Duration::ZERO);
         loop {

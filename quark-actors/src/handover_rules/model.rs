@@ -1,8 +1,8 @@
-//! Explores every state that a few silos can reach with one actor, and checks in each:
+//! A model checker. Explores every state that a few silos can reach with one actor, and checks in each:
 //!
 //! - no two silos run the actor at once;
-//! - each turn begins with the state that the last one left;
-//! - the owner can still come to have the only right, without further joins, leaves or losses.
+//! - each turn begins with the state that the previous turn left;
+//! - the owner can still obtain the exclusive right, without further joins, leaves or losses.
 //!
 //! Views get changes one by one, late, in any order; messages are reordered. As with Redis, a silo is announced before it
 //! reads the member list, and a claim begins with such a read. There is no clock: a delayed event may happen at any step.
@@ -79,7 +79,7 @@ fn index(silo: &SiloId) -> usize {
     silo.as_str().parse().unwrap()
 }
 
-/// A step: its description, whether it happens by itself, and the world after it.
+/// A step: its description, true unless it is a join, leave or message loss, and the resulting world.
 type Step = (String, bool, Result<World, String>);
 
 impl World {
@@ -386,8 +386,8 @@ impl World {
     }
 }
 
-/// Explores breadth first, so that the steps to a failure are the fewest. Returns the number of states, and true if these
-/// are all: only then, the last rule was checked.
+/// Explores breadth first, to find the shortest trace to a failure. Returns the number of states, and true if the search was
+/// exhaustive; liveness is checked only then.
 fn explore(limits: Limits, most: usize) -> Result<(usize, bool), String> {
     let hasher = BuildHasherDefault::<DefaultHasher>::default();
     let start = World::start(limits).normalized();

@@ -15,7 +15,7 @@ use self::calls::{Calls, Ended};
 use crate::clock::{Alarm, Clock, ReadsStore};
 use crate::storage::{DueReminder, PARTITIONS, Store};
 
-/// The actor type whose ring distributes the partitions. Its ids are their numbers in hexadecimal.
+/// The actor type whose ring distributes the partitions. Its actor ids are the partition numbers in hexadecimal.
 const TYPE: &str = "quark.reminders";
 /// Tells the reader of a partition that a reminder was set and is due soon.
 const SOON: &str = "quark.soon";
@@ -23,10 +23,10 @@ const SOON: &str = "quark.soon";
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after a failed read.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The most new reminders that are read from a partition at a time.
+/// The maximum number of new reminders read from a partition at a time.
 const MAX_NEW: usize = 64;
 
-/// Tells the partition's reader about a reminder that was set and is due after this time.
+/// Tells the partition's reader about a new reminder. `due` is the time until its call.
 pub(super) fn tell(caller: &Caller, clock: &Clock, partition: u16, due: Duration) {
     // Regular polling finds reminders that are due later.
     if !clock.tell_readers(Some(partition)) && due < 2 * INTERVAL {
@@ -101,7 +101,7 @@ impl Handler for ReaderHandler {
 }
 
 impl Drop for ReaderHandler {
-    /// The silo is gone.
+    /// Stops the reader when the silo is dropped.
     fn drop(&mut self) {
         self.0.alarm.end();
     }
@@ -196,7 +196,7 @@ impl Reader {
     async fn read(&mut self, partitions: Vec<u16>) -> quark_core::Result<()> {
         let store = self.store.clone();
         let Some(reminders) = store.reminders() else { return Ok(()) };
-        // In this order, so that the next poll is never late. An early one is repeated.
+        // In this order, so that the next poll is never late. An early poll is repeated.
         let instant = self.clock.instant();
         let now = reminders.now().await? + self.clock.ahead();
         self.looks.extend(partitions.iter().map(|partition| (*partition, None)));

@@ -8,7 +8,8 @@ use crate::storage::Reminder;
 
 /// The number of consecutive silo crashes during a reminder's call after which it is set aside.
 const MAX_CRASHES: u32 = 5;
-/// The time for which a reminder may fail, and the least number of attempts. A reminder that repeats may fail for ever.
+/// A one-shot reminder is set aside after failing for this long and at least [`LEAST_ATTEMPTS`] times. Repeating reminders are
+/// retried forever.
 const LONGEST_FAILURE: Duration = Duration::from_secs(24 * 3600);
 const LEAST_ATTEMPTS: u32 = 10;
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
@@ -38,7 +39,7 @@ pub(crate) enum Verdict {
     Call,
     /// Store this number of crashes, then call.
     Count(u32),
-    /// Store this problem, and call no more.
+    /// Store this problem, and stop calling.
     SetAside(Text),
 }
 

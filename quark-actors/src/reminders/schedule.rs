@@ -1,4 +1,4 @@
-//! Reminder schedules as actors specify them, and their conversion to the stored form.
+//! Reminder schedules as actors specify them, their conversion to the stored form, and the next due time.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,9 +10,9 @@ use tokio::time::Instant;
 use crate::storage::{Reminder, ReminderChange, whole_millis};
 use crate::typed_calls::encode_arguments;
 
-/// The shortest interval. Timers have shorter ones.
+/// The shortest interval. Timers allow shorter intervals.
 const SHORTEST: Duration = Duration::from_secs(1);
-/// Longer times are cut to this, so that dates do not overflow.
+/// Longer times are clamped to this, so that dates do not overflow.
 const LONGEST: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
 
 /// The time, the arguments and the name of a reminder. A [`Duration`] converts to the time until a single call.
@@ -160,7 +160,7 @@ impl Orders {
         self.orders.iter().any(|order| order.name() == name)
     }
 
-    /// Returns what is to be stored. `now` is the time of the store.
+    /// Converts to the stored form. `now` is the time of the store.
     pub(crate) fn into_changes(self, now: SystemTime, encoding: &Text) -> Vec<ReminderChange> {
         let ordered = self.orders.into_iter().map(|order| order.into_change(now, encoding));
         self.done.into_iter().chain(ordered).collect()

@@ -76,7 +76,7 @@ impl<H: Host> State<H> {
 
 impl<H: Host> Activation<H> {
     /// # Errors
-    /// `INVALID_ARGUMENT` if reminders cannot be kept.
+    /// `INVALID_ARGUMENT` if there is no store, or it does not support reminders.
     pub(crate) fn check_reminders(&self) -> Result<()> {
         let problem = match &self.actor_type().options.store {
             None => "reminders need a store: give the silo storage=, such as sqlite:PATH or redis://HOST",

@@ -1,12 +1,12 @@
-//! The recent problem of a store, for the health of its silo.
+//! Tracks recent store failures for the silo's health.
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A problem is reported for this long after the last failure. A success does not end it: a full store still reads, and
-/// monitoring would miss a short outage.
+/// A problem is reported for this long after the last failure. A success does not clear it: a full store still serves reads,
+/// and monitoring would miss a short outage.
 const REPORTED_FOR: Duration = Duration::from_secs(30);
 
 /// The first of a series of failures, and the time of the last one.

@@ -1,4 +1,4 @@
-//! Measures the operations of a store, and reports their failures to its health.
+//! A store wrapper that records latencies and reports failures to [`StoreHealth`].
 
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};

@@ -33,7 +33,7 @@ struct Tables {
 }
 
 impl Tables {
-    /// Replaces or removes a record. Returns false if the stored one has another tag.
+    /// Replaces or removes a record. Returns false if the stored tag differs from `over`.
     fn write(&mut self, actor: ActorKey, over: Option<Tag>, record: Option<Record>) -> bool {
         if self.records.get(&actor).map(|stored| stored.tag) != over {
             return false;

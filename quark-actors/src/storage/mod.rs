@@ -4,7 +4,7 @@
 //! another write came first. So two silos that both run an actor cannot overwrite each other's states.
 //!
 //! [`open`] opens the store of a [`StorageUrl`]: a SQLite file, a Redis, or the memory of this process. Programs can implement
-//! [`Store`] for others; [`check_store`] tests them.
+//! [`Store`] for other databases, and test it with [`check_store`].
 //!
 //! ```
 //! # use quark_actors as quark;
@@ -49,7 +49,7 @@ pub use self::url::StorageUrl;
 
 /// The target of log events.
 const STORAGE: &str = "quark::storage";
-/// Bytes of states after which a list ends early.
+/// A page of a listing ends early after this many bytes of state.
 const MAX_LIST_BYTES: usize = 16 << 20;
 
 /// The actor to which a record belongs.
@@ -95,9 +95,9 @@ impl Tag {
 pub struct Record {
     /// Identifies the write.
     pub tag: Tag,
-    /// The form of the data, `json` for example.
+    /// The encoding of the data, `json` for example.
     pub encoding: Text,
-    /// The version of the data's structure, which the program counts.
+    /// The version of the data's structure, assigned by the program.
     pub schema: u32,
     /// The time of the write. Stores keep whole milliseconds.
     pub written: SystemTime,
@@ -129,9 +129,8 @@ impl Record {
 
 /// Keeps the states of actors.
 ///
-/// Errors of stores have the code `STORAGE_UNAVAILABLE`. After an error of a write whose `delivered` is not `no`, the write may
-/// have been stored or not: the tag of the record that [`load`](Self::load) then returns tells which. The same holds for a write
-/// whose future was dropped.
+/// Errors of stores have the code `STORAGE_UNAVAILABLE`. If a write fails and `delivered` is not `no`, its outcome is unknown
+/// until [`load`](Self::load) shows the record's tag. The same holds for a write whose future was dropped.
 pub trait Store: Send + Sync + 'static {
     /// Returns the random id that the store got when it was created. Two silos with equal ids use one store.
     fn id(&self) -> BoxFuture<'static, Result<String>>;

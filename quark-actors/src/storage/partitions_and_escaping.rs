@@ -1,4 +1,4 @@
-//! Names in stored data. All of this is frozen: another result would hide the states of all earlier releases.
+//! Partition numbers and the escaping of stored names. Frozen: a change would hide the states written by earlier releases.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ pub(super) fn partition(actor: &ActorKey) -> u16 {
     (position >> 22) as u16
 }
 
-/// Escapes a text that stands before the character `separator`.
+/// Escapes `separator` and `%` in a field that `separator` terminates.
 pub(super) fn escape(text: &str, separator: char) -> Cow<'_, str> {
     if !text.contains([separator, '%']) {
         return text.into();

@@ -18,13 +18,13 @@ pub struct Reminder {
     pub every: Option<Duration>,
     /// The method to call.
     pub method: Text,
-    /// The form of the arguments, `json` for example.
+    /// The encoding of the arguments, `json` for example.
     pub encoding: Text,
     /// The arguments of the call.
     pub arguments: Bytes,
     /// The number of consecutive calls during which the actor's silo died.
     pub crashes: u32,
-    /// The reason for which the reminder was set aside. Empty unless it was.
+    /// The reason why the reminder was set aside (kept, but no longer called); otherwise empty.
     pub problem: Text,
 }
 
@@ -70,15 +70,15 @@ pub trait ReminderStore: Send + Sync {
     /// Replaces the reminder with the same name and the same time. Returns false if there is none.
     fn update_reminder(&self, actor: ActorKey, reminder: Reminder) -> BoxFuture<'static, Result<bool>>;
 
-    /// Returns the next `most` reminders of each of these [partitions](ActorKey::partition), each partition in the order of their
-    /// times. Leaves out those that were set aside.
+    /// Returns the next `most` reminders of each of these [partitions](ActorKey::partition), sorted by due time within each
+    /// partition. Omits reminders that were set aside.
     fn next_reminders(
         &self,
         partitions: Vec<u16>,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<DueReminder>>>;
 
-    /// Returns up to `most` reminders that follow the one of `after`, under the rules of [`Store::list`](super::Store::list).
+    /// Returns up to `most` reminders that follow `after`, under the rules of [`Store::list`](super::Store::list).
     fn list_reminders(
         &self,
         actor_type: Option<Text>,

@@ -1,4 +1,4 @@
-//! The rules that every store must keep.
+//! The contract tests that every store must pass.
 
 /// Returns an error with the broken rule unless the condition holds.
 macro_rules! ensure {
@@ -19,13 +19,13 @@ use quark_core::Text;
 
 use super::{ActorKey, PARTITIONS, Record, Store, Tag};
 
-/// Records that the test of lists writes.
+/// The number of records in the listing test.
 const MANY: usize = 500;
 
 /// The error is the broken rule.
 type Checked<T = ()> = Result<T, String>;
 
-/// Tests whether a store keeps the rules of [`Store`]. For the tests of one's own store.
+/// Checks a store against the contract of [`Store`]. Use it to test a custom store.
 ///
 /// The store may contain other records. Those of the test have types that begin with `check-`, and are deleted at the end.
 ///
@@ -60,7 +60,7 @@ pub async fn check_store(store: &dyn Store) -> Result<(), String> {
 
 struct Check<'a> {
     store: &'a dyn Store,
-    /// The beginning of all type names in this run.
+    /// The prefix of all type names in this run.
     run: String,
 }
 
@@ -265,7 +265,7 @@ impl Check<'_> {
             let is_same = self.list(Some(actor_type), 64).await?.iter().eq(of_type);
             ensure!(is_same, "the list of a type differs from that of all types");
         }
-        // A list goes on after a record that was deleted meanwhile.
+        // A listing continues after a record that was deleted meanwhile.
         let (deleted, record) = &all[MANY / 2];
         self.delete(deleted, record).await?;
         let next = self.store.list(Some(deleted.actor_type.clone()), Some(deleted.clone()), 1).await;

@@ -61,7 +61,7 @@ impl FromStr for StorageUrl {
             let invalid = |_| Error::invalid("storage", server.to_string(), "replicas= must be a number");
             return Ok(Self::Redis { replicas: number.map_err(invalid)?, server });
         }
-        // Not repeated, because it may contain a password.
+        // The URL is not echoed, because it may contain a password.
         Err(Error::invalid("storage", "…", FORMS))
     }
 }

@@ -1,4 +1,4 @@
-"""Converts the arguments, results and state of actors to bytes and back, as their annotations say."""
+"""Converts the arguments, results and state of actors to bytes and back, according to their annotations."""
 
 import functools
 import inspect
@@ -53,7 +53,7 @@ def problem(error: Exception) -> str:
 
 
 def _to_plain(value: Any) -> Any:
-    """Encodes models of pydantic, which msgspec does not know."""
+    """Encodes pydantic models, which msgspec does not know."""
     if hasattr(value, "model_dump"):
         return value.model_dump(mode="json", by_alias=True)
     raise TypeError(f"{type(value).__name__} is not supported")
@@ -66,7 +66,7 @@ def _from_plain(kind: Any, value: Any) -> Any:
 
 
 class Codec:
-    """An encoding of msgspec."""
+    """The encoder and decoders of one msgspec format."""
 
     def __init__(self, name: str, module: Any, list_starts: FrozenSet[int]) -> None:
         self.name, self._module = name, module
@@ -134,7 +134,7 @@ class Method:
         self.signature = self._resolve(types)
 
     def _resolve(self, types: Mapping[Any, Any]) -> inspect.Signature:
-        """Returns the signature without ``self``, with types instead of their names and of type variables."""
+        """Returns the signature without ``self``, with string annotations and type variables resolved."""
         try:
             hints = typing.get_type_hints(self.function, include_extras=True)
         except Exception as error:
@@ -156,7 +156,7 @@ class Method:
 
     @property
     def signature_text(self) -> str:
-        """The signature as in the source: ``(item: str) -> None``. Python itself shows the class of None."""
+        """The signature as in the source: ``(item: str) -> None``. Python itself shows ``NoneType``."""
         return re.sub(r"\bNoneType\b", "None", str(self.signature))
 
     @cached_property
@@ -205,7 +205,7 @@ class Method:
                 try:
                     return values(decode(payload)), _NO_NAMES
                 except Exception:
-                    pass  # Happens again below, where the argument's name is known.
+                    pass  # Raised again below, where the argument's name is known.
             return self._bind(payload)
 
         return arguments
@@ -288,7 +288,7 @@ class Method:
 
 
 def _field(default: Any) -> Any:
-    """Returns the field of a struct with this very object as default. msgspec itself accepts only immutable defaults."""
+    """Returns a struct field with this exact object as its default. msgspec itself accepts only immutable defaults."""
     return msgspec.field(default_factory=lambda: default)
 
 
@@ -328,7 +328,7 @@ def methods_of(kind: Any) -> Dict[str, Method]:
 
 
 def functions_of(kind: Any) -> Dict[str, Tuple[Any, type]]:
-    """Returns the functions that an actor class and its bases define, also those with a leading ``_``, and their classes."""
+    """Returns the functions of an actor class and its bases, including private ones, each with its defining class."""
     found: Dict[str, Tuple[Any, type]] = {}
     for base in reversed(kind.__mro__[: kind.__mro__.index(Actor)]):
         found.update({name: (value, base) for name, value in vars(base).items()})
@@ -410,12 +410,12 @@ class State:
         return self.encode(converted)
 
     def complete(self, encoded: bytes, unknown: Dict[str, Any]) -> bytes:
-        """Adds fields of a stored state that its class does not have, because another version of the program uses them."""
+        """Restores the stored fields that the state's class lacks; another version of the program uses them."""
         return self.encode({**unknown, **(self._fields(encoded) or {})}) if unknown else encoded
 
     def read(self, stored: Optional[bytes]) -> Tuple[Any, bytes]:
-        """Returns the stored state, or the default, and its encoding. That differs from `stored` if another version of
-        the program wrote it.
+        """Returns the stored state, or the default, and its encoding. The encoding differs from `stored` if another
+        version of the program wrote it.
         """
         try:
             state = self._create() if stored is None else self._decode(stored)

@@ -65,7 +65,7 @@ class ActorError(Exception):
         return _restore, (raised or type(self), raised is not None, self.args, vars(self))
 
 
-#: The refusals of this program by class name. The latest definition counts.
+#: The refusals of this program by class name. The latest definition wins.
 _classes: "MutableMapping[str, Type[ActorError]]" = weakref.WeakValueDictionary()
 
 
@@ -99,7 +99,7 @@ def _received_class(raised: Type[ActorError]) -> Type[ActorError]:
 
 
 def own(error: QuarkError) -> QuarkError:
-    """Marks the error of an actor's own save. Unlike those of calls that the actor makes, it reaches the caller as it is."""
+    """Marks an error of the actor's own save, which reaches the caller unchanged, unlike errors of nested calls."""
     vars(error)["_quark_is_own"] = True
     return error
 
@@ -147,7 +147,7 @@ def received(message: str, data: bytes, *, delivered: str = "yes", retryable: bo
 
 
 def _typed(kind: Type[ActorError], fields: Dict[str, Any]) -> Dict[str, Any]:
-    """Converts fields to their annotated types where possible. Another version of the program may have sent others."""
+    """Converts fields to their annotated types where possible. Another program version may send other types."""
     import msgspec
 
     try:

@@ -1,4 +1,4 @@
-"""Runs the steps in the life of an actor: its start, turns, interleaved methods and end."""
+"""Runs the steps in the life of an actor: activation, turns, interleaved methods and deactivation."""
 
 import contextvars
 import functools
@@ -71,8 +71,8 @@ class Job(Protocol):
     def on_cancel(self, bridge: _quark.Bridge, cancel: Callable[[], object]) -> None:
         """Sets the function with which the silo cancels the step."""
     def scope(self, request: Optional[_quark.Request]) -> _quark.Scope:
-        """Returns the context for calls made in a start, an end, a timer's turn, or the turn that the method called by
-        `request` took.
+        """Returns the context for calls made in an activation, a deactivation, a timer tick, or a turn taken by the
+        interleaved method that handles `request`.
         """
 
 
@@ -171,7 +171,7 @@ class Runner:
         self._check_call(name, b"")
 
     def reminder_arguments(self, name: str, values: Sequence[Any]) -> bytes:
-        """Encodes the arguments of a reminder's call. Raises an error if it could not be made."""
+        """Encodes the arguments of a reminder's call. Raises an error if they do not fit the method."""
         encoded = payload(f"{self.actor_type}.{name}", self._codec, tuple(values), {})
         self._check_call(name, encoded)
         return encoded
@@ -198,7 +198,7 @@ class Runner:
             following = job.finish(None, reply)
         elif method is self._on_activate:
             actor._quark_turn = NO_TURN
-            following = job.finish(actor)  # The first turn stores what the start changed.
+            following = job.finish(actor)  # The first turn stores the changes made during activation.
         elif method is self._on_deactivate:
             state, _ = self.leave_turn(actor)
             following = job.finish(None, None, state)
@@ -277,7 +277,7 @@ class Runner:
         log: bool = True,
         is_left_running: bool = False,
     ) -> Optional[Job]:
-        """Ends a step that raised. One that is left running must not store anything more."""
+        """Ends a step that raised. A step that is left running must not store anything more."""
         message, data, is_refusal = failure(error)
         changed = False
         if method is not None and not method.is_interleaved:
@@ -381,7 +381,7 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
             return runner.fail(job, actor, method, error)
         except BaseException as error:
             is_on_thread = method is not None and not method.is_async
-            # A cancellation is no failure, but a timed-out deactivation has no caller, so it is logged.
+            # A cancellation is not a failure, but a timed-out deactivation has no caller, so it is logged.
             is_cut_off = job.reason is not None and bool(error.args)
             following = runner.fail(job, actor, method, error, log=is_cut_off, is_left_running=is_on_thread)
             if is_on_thread or not isinstance(error, (KeyboardInterrupt, SystemExit)):
@@ -478,7 +478,7 @@ def native_actor(
     if has_loop and coroutine is None:  # Timers may call coroutine functions with a leading `_`.
         coroutine = next(filter(_needs_loop, (function for function, _ in functions_of(kind).values())), None)
     for method in methods.values():
-        method.arguments, result_decoder(method)  # Unsupported types are noticed now.
+        method.arguments, result_decoder(method)  # Unsupported types fail early.
     hooks = [
         _Hook(_do_nothing if coroutine is not None and function in vars(Actor).values() else function)
         for function in functions[-2:]

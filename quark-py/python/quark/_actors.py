@@ -51,7 +51,7 @@ else:
 
     StateT = TypeVar("StateT")
 
-#: The most `def` turns that run at the same time beside an event loop, and the most interleaved `def` methods.
+#: The size of each thread pool: one for `def` turns beside an event loop, one for interleaved `def` methods.
 _MAX_THREADS = 32
 
 _Result = TypeVar("_Result")
@@ -84,11 +84,11 @@ class Actor(Generic[StateT]):
                 return sum(self.state.items.values())
 
     Other programs can call all methods without a leading ``_``, inherited ones too. An actor runs one method at a time,
-    across every ``await``: its turn. The reply leaves when the changed ``state`` is stored. A method that raises
-    changes nothing. :func:`quark.interleaved` methods run beside the turns.
+    across every ``await``: its turn. The reply is sent once the changed ``state`` is stored. A method that raises
+    changes nothing. :func:`quark.interleaved` methods run concurrently with turns.
 
-    Arguments, results and the state are converted by msgspec as their annotations say. The class of the state needs a
-    default. Methods cannot have ``*args`` or ``**kwargs``.
+    Arguments, results and the state are converted by msgspec according to their annotations. The class of the state
+    needs a default. Methods cannot have ``*args`` or ``**kwargs``.
     """
 
     __slots__ = ("id", "_quark_runner", "_quark_turn", "_quark_state", "_quark_stored", "_quark_unknown", "_quark_end")
@@ -108,17 +108,17 @@ class Actor(Generic[StateT]):
     type_name: ClassVar[str] = "Actor"
     #: Seconds without a call after which an actor is deactivated.
     idle: ClassVar[float] = 900.0
-    #: Calls that can wait for an actor. More raise :class:`quark.OverloadedError` at their callers.
+    #: The maximum number of queued calls per actor. Further calls raise :class:`quark.OverloadedError`.
     mailbox: ClassVar[int] = 1024
     #: The consequence of a failed turn.
     on_failure: "ClassVar[Literal['resume', 'restart', 'stop']]" = "resume"
-    #: The form of arguments, results and state. With ``raw``, all of them are bytes.
+    #: The encoding of arguments, results and state. With ``raw``, all of them are bytes.
     encoding: "ClassVar[_Encoding]" = "json"
-    #: The version of the state's structure, stored with it. :meth:`upgrade` converts states with another one.
+    #: The version of the state's structure, stored with it. :meth:`upgrade` converts states of other versions.
     schema: ClassVar[int] = 1
     #: With a store: seconds within which changes are stored, without making replies wait. None: replies wait.
     save_every: ClassVar[Optional[float]] = None
-    #: Seconds after which a turn is cancelled. A ``def`` method runs on, but stores nothing more.
+    #: Seconds after which a turn is cancelled. A ``def`` method keeps running, but stores nothing more.
     turn_timeout: ClassVar[float] = 300.0
     #: Seconds after which an activation or deactivation is cancelled.
     start_timeout: ClassVar[float] = 30.0
@@ -137,7 +137,7 @@ class Actor(Generic[StateT]):
 
     @staticmethod
     def supervisor(actor_id: str) -> "Optional[Tuple[Union[str, Type[Actor[Any]]], str]]":
-        """Returns class (or type name) and id of the actor that is told about the failures of this one, or None."""
+        """Returns class (or type name) and id of the actor that is notified of this actor's failures, or None."""
         return None
 
     def on_activate(self) -> Optional[Awaitable[None]]:
@@ -153,9 +153,9 @@ class Actor(Generic[StateT]):
         return None
 
     def upgrade(self, schema: int, data: Any) -> Any:
-        """Converts a stored state whose ``schema`` is not that of the class; it may also be higher.
+        """Converts a stored state whose ``schema`` is lower or higher than the class's.
 
-        ``data`` is the decoded state, a dict for example. Returns the same in the form of this class, or an object of the
+        ``data`` is the decoded state, a dict for example. Returns that data in the current schema, or an object of the
         state's class. None declines, and the actor does not start. Called before ``__init__``.
         """
         return None
@@ -190,20 +190,21 @@ class Actor(Generic[StateT]):
 
     def save(self) -> "Awaitable[None]":
         """Stores the state now, in the middle of a turn: ``await self.save()``, or ``self.save()`` in a ``def`` method. If the
-        turn fails later, the state returns to this point.
+        turn fails later, the state rolls back to this point.
 
         Raises :class:`quark.ConflictError` if another silo has stored a newer state, and
-        :class:`quark.StorageUnavailableError` if the store does not answer. The actor then ends after the turn.
+        :class:`quark.StorageUnavailableError` if the store does not answer. The actor is then deactivated after the
+        turn.
         """
         self._quark_require_turn("save() works")
         return self._quark_runner.save(self)
 
     def set_timer(self, method: str, every: float, *, keep_alive: bool = False) -> None:
         """Calls a method without arguments every ``every`` seconds, as a turn, until the actor ends. The first call is
-        due that long after this turn. The method's name may begin with ``_``. Replaces the timer that the method has.
+        due that long after this turn. The method's name may begin with ``_``. Replaces the method's existing timer.
 
-        If the actor is busy, one call waits, and further ones are left out. An actor with only such calls is idle,
-        except with ``keep_alive``.
+        If the actor is busy, one call is queued and further calls are skipped. Timer calls do not prevent idle
+        deactivation unless ``keep_alive`` is set.
         """
         self._quark_require_turn("set_timer() works")
         self._quark_runner.check_timer(method)
@@ -242,7 +243,7 @@ class Actor(Generic[StateT]):
         return Done()
 
     def deactivate(self) -> None:
-        """Deactivates the actor after this turn. The next call starts it anew."""
+        """Deactivates the actor after this turn. The next call activates it again."""
         self._quark_require_turn("deactivate() works")
         self._quark_end = self._quark_end or "deactivate"
 
@@ -389,7 +390,7 @@ class Turn:
 
             stored, _ = finish(bridge())
             try:
-                await stored  # If this is cancelled, the state is stored all the same, and the actor goes on.
+                await stored  # If this is cancelled, the state is still stored, and the actor continues.
             except QuarkError as problem:
                 raise own(problem)
             self._show_end()
@@ -491,7 +492,7 @@ def native_actors(
 
     @functools.lru_cache(maxsize=None)
     def executor(is_interleaved: bool) -> "Executor":
-        """Returns the threads for `def` methods. Interleaved ones may wait for turns, which have their own."""
+        """Returns a thread pool for `def` methods. Interleaved methods have their own: they may wait for turns."""
         from concurrent.futures import ThreadPoolExecutor
 
         return ThreadPoolExecutor(_MAX_THREADS, "quark-interleaved" if is_interleaved else "quark-turn")

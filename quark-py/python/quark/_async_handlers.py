@@ -27,7 +27,7 @@ def wrap(handler: Callable[[Request], Any], handler_context: _handlers.HandlerCo
         except Exception as error:
             fail(request, error)
         except (asyncio.CancelledError, KeyboardInterrupt, SystemExit) as error:
-            fail(request, error, log=False)  # A cancellation is no failure. The others end the loop, which raises them.
+            fail(request, error, log=False)  # A cancellation is not a failure; the loop re-raises the others.
             _mark_exception_retrieved(asyncio.current_task(loop))
             raise
         except BaseException as error:

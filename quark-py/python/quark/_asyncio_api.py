@@ -113,7 +113,7 @@ class _AsyncMethods(Base):
         ended. With ``view``, the reply is a read-only memoryview, which saves copying it to ``bytes``; its memory
         is freed when all views of it are gone or released.
 
-        ``encoding`` names the form of payload and reply for handlers that support several.
+        ``encoding`` names the format of payload and reply for handlers that support several.
 
         Raises a :class:`quark.QuarkError` if the call fails.
         """
@@ -142,7 +142,8 @@ class _AsyncMethods(Base):
         """Calls an actor that answers in parts: ``async for part in silo.call_stream(…)``.
 
         The handler sends the parts with :meth:`quark.Request.send_part`, or yields them. They arrive in order, each once. A
-        loop that reads slowly makes the handler wait; leaving the loop ends it. ``timeout`` is the time until the first part.
+        loop that reads slowly makes the handler wait; leaving the loop stops the handler. ``timeout`` applies to the
+        first part.
         """
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
         return AsyncParts(lambda: self._native.call_parts(message, timeout, current.get()), bytes)

@@ -12,8 +12,8 @@ from . import _clock, _logging, _quark
 from ._errors import HandlerFailedError
 from ._quark import Request, Scope
 
-#: The request handled by the running code, or the scope of an actor's step that is no method. Calls inherit its correlation
-#: id and trace and, until it is answered, its deadline and the chain of waiting actors.
+#: The request handled by the running code, or the scope of an actor's step that is not a method. Calls inherit its
+#: correlation id and trace and, until it is answered, its deadline and the chain of waiting actors.
 current: "contextvars.ContextVar[Union[Request, Scope, None]]" = contextvars.ContextVar("quark_request", default=None)
 
 #: Actor type, function that starts the handler, and whether it also takes the bridge of its event loop.
@@ -163,8 +163,8 @@ def _wrap_sync(handler: Callable[[Request], Any], handler_context: HandlerContex
 
 
 def _exit_child(error: Optional[BaseException]) -> "NoReturn":
-    """Ends a child in which a handler that forked has returned. This is its only thread, and the request belongs to
-    the parent.
+    """Exits a forked child when the handler that forked returns. This is the child's only thread, and the request
+    belongs to the parent.
     """
     if isinstance(error, SystemExit):
         os._exit(error.code if isinstance(error.code, int) else 0 if error.code is None else 1)

@@ -40,7 +40,7 @@ def _emit(level: int, target: str, message: str, fields: Dict[str, Any]) -> None
 
 
 class _LevelCache(Dict[int, bool]):
-    """Replaces Python's cache of enabled levels. Python clears it when any level changes, which has no other
+    """Replaces Python's cache of enabled levels. Python clears it when any level changes, and offers no other
     notification.
     """
 
@@ -77,7 +77,7 @@ def close() -> None:
     _quark.set_log(None)
 
 
-#: Tracebacks of the same kind that are logged per second.
+#: The maximum number of tracebacks of one kind logged per second.
 _MAX_PER_SECOND = 10
 
 #: Logger name, subject of the failure, and exception type.

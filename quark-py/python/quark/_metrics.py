@@ -27,7 +27,7 @@ class Metric(NamedTuple):
 
 
 def of_native(metrics: Any) -> List[Metric]:
-    """Converts what the native module returns."""
+    """Converts the native module's metric tuples."""
     return [
         Metric(
             name,

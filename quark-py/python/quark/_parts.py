@@ -10,9 +10,9 @@ T = TypeVar("T")
 
 
 class AsyncParts(Generic[T]):
-    """The parts of an answer, for ``async for``. Each loop makes the call anew.
+    """The parts of an answer, for ``async for``. Each loop makes a new call.
 
-    The loop has an iterator of its own, which nothing else refers to. So its handler learns at once when the loop is left.
+    Only the loop refers to its iterator, so leaving the loop frees it and notifies the handler at once.
     """
 
     def __init__(self, call: Callable[[], Parts], decode: Callable[[bytes], T]) -> None:
@@ -60,7 +60,7 @@ class _AsyncIterator(AsyncIterator[T]):
 
 
 class BlockingParts(Generic[T]):
-    """The parts of an answer, for ``for``. Each loop makes the call anew; see :class:`AsyncParts`."""
+    """The parts of an answer, for ``for``. Each loop makes a new call; see :class:`AsyncParts`."""
 
     def __init__(self, call: Callable[[], Parts], decode: Callable[[bytes], T]) -> None:
         self._call, self._decode = call, decode
@@ -91,7 +91,7 @@ class _BlockingIterator(Iterator[T]):
 
 
 def send_part(request: Request, part: Any) -> Awaitable[None]:
-    """Sends a part, and waits if the caller reads more slowly."""
+    """Sends a part, and waits if the caller falls behind."""
     if request._push_part(part):
         return Done()
     if has_running_loop():
@@ -117,8 +117,8 @@ async def send_all(
     encode: Callable[[Any], Any],
     outside_turn: Callable[[Callable[[], object]], None] = _at_once,
 ) -> None:
-    """Sends what an asynchronous generator yields. If the caller leaves, the generator ends at its `yield`, or is cancelled where
-    it waits. `outside_turn` calls a function when the generator has no turn that must not be cancelled.
+    """Sends what an asynchronous generator yields. If the caller stops reading, the generator is closed at its `yield`
+    or cancelled at its `await`. `outside_turn` defers the cancellation until the generator holds no turn.
     """
     import asyncio
 

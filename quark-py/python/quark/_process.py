@@ -47,7 +47,7 @@ def has_running_loop() -> bool:
 
 
 class Done:
-    """The result of a method that may be awaited, but has waited already."""
+    """An already completed awaitable, for methods that work with or without ``await``."""
 
     def __await__(self) -> Generator[Any, None, None]:
         yield from ()

@@ -124,13 +124,13 @@ class Request:
         """True if the request is one-way, so that the caller expects no reply."""
     @property
     def reminder(self) -> Optional[Reminder]:
-        """The reminder that has called this method of an actor, if one has."""
+        """The reminder that triggered this call, if any."""
     def send_part(self, part: Payload) -> Awaitable[None]:
         """Sends a part of the answer, before the reply: ``await request.send_part(data)``, or without ``await`` in ``def``
-        handlers. Waits if the caller reads more slowly.
+        handlers. Waits if the caller falls behind.
 
-        Raises :class:`quark.CallCancelledError` if the caller reads no more, and :class:`quark.InvalidArgumentError` if it waits for
-        a single reply.
+        Raises :class:`quark.CallCancelledError` if the caller has stopped reading, and
+        :class:`quark.InvalidArgumentError` if it waits for a single reply.
         """
     def _check_parts(self) -> None: ...
     def _push_part(self, part: Payload) -> bool: ...

@@ -243,8 +243,8 @@ class SiloBase(Base):
             inbox_bytes: Total payload of these requests (default 256 MiB).
             outbox_capacity: Requests queued for one silo (default 16,384); each KiB of payload counts as another one. Beyond
                 that, calls wait until their deadline.
-            max_pending: Calls in progress (default 262,144). Beyond that, calls wait until their deadline, and those to the
-                own silo raise :class:`quark.OverloadedError`.
+            max_pending: Calls in progress (default 262,144). Beyond that, calls wait until their deadline, and calls to this
+                silo raise :class:`quark.OverloadedError`.
             answer_capacity: Bytes of answers queued for one peer (default 64 MiB). While there are more, its requests
                 are refused with :class:`quark.OverloadedError`.
             transport: The protocols to listen on and to dial with: ``http2``, ``http3`` or ``http2+http3``. HTTP/3

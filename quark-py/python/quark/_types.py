@@ -45,7 +45,7 @@ class Tls:
 
     #: Certificates of the trusted authorities.
     authority: Union[str, "os.PathLike[str]"]
-    #: The certificate, followed by intermediate ones, if any. That of a silo identifies it by the URI
+    #: The certificate, followed by intermediate ones, if any. A silo's certificate names it by the URI
     #: ``quark://<cluster>/silo/<id>``. None for a client of a cluster with ``anonymous_clients``.
     certificate: Union[str, "os.PathLike[str]", None] = None
     #: The private key of the certificate.
@@ -67,7 +67,7 @@ class Reminder(NamedTuple):
     name: str
     #: The time at which it was due, in UTC.
     due: datetime
-    #: The number of later times that have also passed. They get no calls of their own.
+    #: The number of later occurrences that were missed. They get no calls of their own.
     missed: int
 
 

@@ -131,7 +131,7 @@ def _traced_call(tracer: Tracer, original: Callable[..., Any]) -> Callable[..., 
 
 
 def _begin_request(tracer: Tracer, request: Request) -> None:
-    """Begins the span of a request, in whose context the running code stays."""
+    """Starts the span of a request and makes it current for the rest of the running context."""
     caller = _PROPAGATOR.extract({"traceparent": request.traceparent, "tracestate": request.tracestate})
     span = tracer.start_span(
         f"{request.actor_type}/{request.method_name}",

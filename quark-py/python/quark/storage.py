@@ -1,4 +1,4 @@
-"""Stores of your own, to keep the states of actors in another database: ``quark.Silo(…, storage=MyStore())``."""
+"""Custom stores, which keep actor states in another database: ``quark.Silo(…, storage=MyStore())``."""
 
 import abc
 import inspect
@@ -17,7 +17,7 @@ class Record(NamedTuple):
 
     #: Identifies the write: an unsigned integer of 64 bits.
     tag: int
-    #: The form of the data, ``json`` for example.
+    #: The encoding of the data, ``json`` for example.
     encoding: str
     #: The version of the data's structure: an unsigned integer of 32 bits.
     schema: int
@@ -30,7 +30,7 @@ class Record(NamedTuple):
 
 
 class Store(abc.ABC):
-    """Keeps one record for each actor of one cluster. An actor is a pair of type and id. There are no reminders.
+    """Keeps one record for each actor of one cluster. An actor is a pair of type and id. Reminders are not supported.
 
     The methods run on up to 32 threads at once, and may block. An exception, or 20 seconds without a result, makes the store
     count as unavailable. The text of the exception reaches the actor's caller and the log.
@@ -91,7 +91,7 @@ def _dispatcher(store: object) -> Callable[[str, Tuple[Any, ...]], Any]:
     def dispatch(method: str, arguments: Tuple[Any, ...]) -> Tuple[Any, Optional[str]]:
         try:
             return call(method, arguments), None
-        except BaseException as error:  # Formatted and freed here, because both may run code of the program.
+        except BaseException as error:  # Formatted and freed here, because both may run user code.
             return None, f"{type(error).__name__}: {error}"
 
     return dispatch

@@ -40,7 +40,7 @@ class Cluster:
 
     def __init__(self, *, patience: float = 1.0) -> None:
         """``patience`` is the time in seconds after which a silo gives up on a link without answers to its probes.
-        Calls sent on that link then raise :class:`quark.ConnectionLostError`. On a real network it is 8.
+        Calls sent on that link then raise :class:`quark.ConnectionLostError`. On a real network, it is 8 s.
         """
         name = f"test-{uuid4().hex}"
         #: The membership URL for the silos and clients of this cluster.
@@ -124,10 +124,10 @@ class Cluster:
     def advance(
         self, seconds: float = 0.0, *, minutes: float = 0.0, hours: float = 0.0, days: float = 0.0
     ) -> "Awaitable[None]":
-        """Moves the clock of this cluster, as if that time passed: ``await cluster.advance(hours=25)``, or without ``await`` in
+        """Advances the clock of this cluster: ``await cluster.advance(hours=25)``, or without ``await`` in
         programs without an event loop.
 
-        Timers, reminders, idle ends, late saves and pauses after failures go by this clock, and so does
+        Timers, reminders, idle timeouts, deferred saves and backoff follow this clock, and so does
         :func:`quark.now`. Everything that becomes due runs at its time, one after the other. Returns when the last has
         ended. Timeouts of calls are not affected.
         """

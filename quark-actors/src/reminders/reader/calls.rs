@@ -14,7 +14,7 @@ use super::super::retries::Failures;
 use crate::clock::{Alarm, DueWork};
 use crate::storage::{ActorKey, DueReminder};
 
-/// The most actors that are called at the same time. After a downtime, many reminders are due.
+/// The maximum number of concurrent calls. After downtime, many reminders are due.
 const MOST_AT_ONCE: usize = 256;
 /// Call timeout. Longer than usual turns, so that a retry does not overlap the previous attempt.
 const LIMIT: Duration = Duration::from_secs(3600);
@@ -146,7 +146,7 @@ impl Calls {
         }
     }
 
-    /// Forgets the reminders of other partitions. Calls that have begun go on.
+    /// Forgets the reminders of other partitions. Running calls continue.
     pub(super) fn retain(&mut self, is_owned: impl Fn(u16) -> bool) {
         self.known.retain(|partition, _| is_owned(*partition));
         self.queues.retain(|actor, _| is_owned(actor.partition()));

@@ -1,4 +1,4 @@
-//! The connection that all operations share. It is opened when it is needed, and anew after errors.
+//! The connection that all operations share. Opened lazily, reopened after errors, and checks the server on connecting.
 
 use std::time::{Duration, Instant};
 
@@ -45,7 +45,7 @@ impl Link {
         id
     }
 
-    /// Sends commands together, once.
+    /// Sends commands as one pipeline, without retries.
     pub(super) async fn run(&self, commands: Vec<RedisCommand>) -> Result<Vec<RedisValue>> {
         let (number, connection) = self.connected().await?;
         let result = connection.run(commands).await;
@@ -98,7 +98,7 @@ impl Link {
         Ok(connection)
     }
 
-    /// Refuses a Redis that deletes states when its memory is full.
+    /// Refuses a Redis that evicts states when its memory is full.
     async fn check_policy(&self, connection: &RedisConnection) -> Result<()> {
         let info = RedisCommand::new("INFO").arg("memory");
         for info in connection.run_on_all_servers(info).await.map_err(|error| self.named(&error))? {
@@ -148,7 +148,7 @@ impl Link {
         time.map(drop).map_err(|error| self.named(&error))
     }
 
-    /// Reads the format and the id of the store. Its first user creates them.
+    /// Reads the format and the id of the store. Creates them on first use.
     async fn check_id(&self, connection: &RedisConnection) -> Result<String> {
         let (key, known) = (store_key(&self.cluster), self.known_id.get());
         let id = known.clone().unwrap_or_else(new_store_id);

@@ -1,4 +1,4 @@
-//! The keys in Redis and the form of the records. Frozen: records of every release stay readable.
+//! The keys in Redis and the record format. Frozen: records of every release stay readable.
 //!
 //! ```text
 //! <cluster>:store                  "<format> <id of the store>"
@@ -10,13 +10,13 @@
 //! <cluster>:{1a3}:reminders        sorted set: "Cart:ann:close" with the score 0, for lists and deletions
 //! ```
 //!
-//! `1a3` is the partition of the actor. The braces make it the slot of a Redis Cluster.
+//! `1a3` is the partition of the actor. The braces make it the hash tag in a Redis Cluster.
 
 use bytes::Bytes;
 
 use crate::storage::{ActorKey, Record, Tag, from_millis, partitions_and_escaping, to_millis};
 
-/// The format of the keys and records. A higher one is refused.
+/// The format of the keys and records. A newer format is refused.
 pub(super) const FORMAT: u32 = 1;
 
 pub(super) fn store_key(cluster: &str) -> String {

@@ -1,13 +1,13 @@
-//! Lists of records: by partition, and in the order of its index.
+//! Paged listing of records, ordered by partition and then by index entry.
 
 use quark_core::{RedisCommand, RedisValue, Result};
 
 use super::{Inner, keys_and_records};
 use crate::storage::{ActorKey, MAX_LIST_BYTES, Record, partitions_and_escaping};
 
-/// The most partitions that one pipeline searches.
+/// The maximum number of partitions that one pipeline searches.
 const MAX_PARTITIONS: u16 = 64;
-/// The most records that one pipeline reads.
+/// The maximum number of records that one pipeline reads.
 const MAX_RECORDS: usize = 64;
 
 impl Inner {
@@ -75,7 +75,7 @@ impl Inner {
         Ok(found)
     }
 
-    /// Reads the records of these actors, in order, until there are enough bytes.
+    /// Reads the records of these actors, in order, until their size reaches [`MAX_LIST_BYTES`].
     async fn read_records(&self, actors: &[ActorKey]) -> Result<Vec<(ActorKey, Record)>> {
         let (mut records, mut bytes) = (Vec::new(), 0);
         for actors in actors.chunks(MAX_RECORDS) {

@@ -23,7 +23,7 @@ pub(super) struct RedisStore(Arc<Inner>);
 
 struct Inner {
     link: Link,
-    /// The link for writes, if they wait for replicas. Redis handles nothing else on that connection meanwhile.
+    /// A separate connection for writes that wait for replicas, because `WAIT` blocks its connection.
     waiting_link: Option<Link>,
     /// The URL without passwords, for errors.
     url: String,
@@ -58,7 +58,7 @@ impl RedisStore {
 }
 
 impl Inner {
-    /// Reads something. Makes a second attempt on a new connection, because Redis may have closed an idle one.
+    /// Runs read commands. Retries once on a new connection, because Redis may have closed an idle one.
     async fn read(&self, commands: impl Fn() -> Vec<RedisCommand>) -> Result<Vec<RedisValue>> {
         match self.link.run(commands()).await {
             Err(error) if error.is_retryable() || error.delivered() != Delivered::No => {

@@ -14,7 +14,7 @@ use crate::storage::{
     to_millis, unavailable,
 };
 
-/// The most commands in one pipeline: one for each reminder or partition that is read.
+/// The maximum number of commands in one pipeline: one for each reminder or partition that is read.
 const MAX_COMMANDS: usize = 64;
 
 /// Returns the key of a reminder in its partition. With an empty `name`, it is the prefix of all the actor's keys.

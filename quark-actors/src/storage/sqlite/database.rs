@@ -24,7 +24,7 @@ pub(super) struct DatabaseFile {
     pub(super) known_id: KnownId,
 }
 
-/// A connection that is opened when it is needed, and anew after errors. Used by one thread.
+/// A connection that is opened lazily, and reopened after errors. Used by one thread.
 pub(super) struct Database {
     file: Arc<DatabaseFile>,
     open: Option<OpenFile>,
@@ -173,7 +173,7 @@ fn connect(path: &Path) -> rusqlite::Result<Connection> {
     Ok(connection)
 }
 
-/// Counts all tables and indexes, and the tables `quark_store`.
+/// Counts all tables and indexes, and separately those named `quark_store`.
 fn count_tables(connection: &Connection) -> rusqlite::Result<(u32, u32)> {
     let count = "SELECT count(*), count(*) FILTER (WHERE name = 'quark_store') FROM sqlite_schema";
     connection.query_row(count, (), |row| Ok((row.get(0)?, row.get(1)?)))

@@ -1,5 +1,5 @@
-//! Finds file systems that damage SQLite files. The connections to a file in WAL mode share memory through a second file, which
-//! network file systems and the shared folders of virtual machines do not keep the same for all.
+//! Detects file systems that corrupt SQLite files. The connections to a file in WAL mode share memory through a second file,
+//! which network file systems and the shared folders of virtual machines do not keep coherent.
 
 use std::path::Path;
 

@@ -5,7 +5,7 @@ use rusqlite::{Connection, OptionalExtension as _, Row, params};
 use super::reminders;
 use crate::storage::{ActorKey, Record, Reminder, ReminderChange, Tag, from_millis, to_millis};
 
-/// The format of the tables. A higher one is refused.
+/// The format of the tables. A newer format is refused.
 pub(super) const FORMAT: u32 = 1;
 
 /// Format and id of the store. This table stays the same in all formats.
@@ -27,8 +27,8 @@ pub(super) const CREATE_STATE: &str = "CREATE TABLE state (
     PRIMARY KEY (cluster, type, id)
 ) STRICT";
 
-/// `part` is the partition of the actor. `every_ms` is 0 if the reminder does not repeat. `problem` is empty unless it was set
-/// aside, and the index leaves out those that were.
+/// `part` is the partition of the actor. `every_ms` is 0 if the reminder does not repeat. `problem` is empty unless the
+/// reminder was set aside; the index omits such reminders.
 pub(super) const CREATE_REMINDER: &str = "CREATE TABLE reminder (
     cluster TEXT NOT NULL,
     type TEXT NOT NULL,
@@ -76,7 +76,7 @@ pub(super) enum What {
 }
 
 impl Write {
-    /// Returns false if the store does not have what this write replaces.
+    /// Returns false if the expected tag or due time does not match.
     pub(super) fn apply(&self, connection: &Connection, cluster: &str) -> rusqlite::Result<bool> {
         match &self.what {
             What::Save(over, record, changes) => {
@@ -182,7 +182,7 @@ fn read(row: &Row<'_>) -> rusqlite::Result<(ActorKey, Record)> {
     Ok((ActorKey { actor_type: text(0)?, actor_id: text(1)? }, record))
 }
 
-/// The number of a tag in the file, where numbers are signed.
+/// Converts a tag to SQLite's signed integer.
 fn number(tag: Tag) -> i64 {
     tag.0.cast_signed()
 }

@@ -7,13 +7,13 @@ use tokio::sync::{mpsc, oneshot};
 use super::database::Database;
 use super::schema::Write;
 
-/// The most writes in one transaction, and the most operations that wait for a thread.
+/// The maximum number of writes per transaction, and the capacity of each thread's queue.
 pub(super) const MAX_BATCH: usize = 64;
 
-/// A write, and the receiver of its result.
+/// A write, and the channel for its result.
 pub(super) type QueuedWrite = (Write, oneshot::Sender<Result<bool>>);
 
-/// Reads something and sends the result.
+/// Runs a query and sends the result.
 pub(super) type Read = Box<dyn FnOnce(&mut Database) + Send>;
 
 pub(super) fn run_reads(mut database: Database, mut reads: mpsc::Receiver<Read>) {

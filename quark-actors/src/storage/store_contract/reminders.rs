@@ -1,4 +1,4 @@
-//! The rules for stores that keep reminders.
+//! The contract tests for stores that support reminders.
 
 use std::time::{Duration, SystemTime};
 
@@ -9,7 +9,7 @@ use crate::storage::{
     ActorKey, DueReminder, Reminder, ReminderChange, ReminderStore, Tag, from_millis, to_millis,
 };
 
-/// Reminders that the test of lists writes.
+/// The number of reminders in the listing test.
 const MANY: u32 = 200;
 
 impl Check<'_> {

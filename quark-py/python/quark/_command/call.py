@@ -80,7 +80,7 @@ def run(options: Options) -> int:
 
 
 def _print_parts(parts: Parts, is_json: bool) -> None:
-    """Prints the parts of an answer as they come, and what follows them."""
+    """Prints the parts of an answer as they arrive, then the final reply."""
     while True:
         ready = parts.next(None)
         for part in ready:

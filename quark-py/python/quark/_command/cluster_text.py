@@ -49,7 +49,7 @@ def rates(requests: Dict[str, float]) -> List[str]:
 
 
 def methods(report: Report, most: int) -> List[str]:
-    """Returns a table of the methods with most requests."""
+    """Returns a table of the methods with the most requests."""
     rows = [["method", "requests/s", "errors/s", "mean ms", "p99 ms", ""]]
     for method in report["methods"][:most]:
         errors = ", ".join(sorted(method["errors"], key=lambda code: -float(method["errors"][code])))
@@ -68,7 +68,7 @@ def actors(report: Report, most: int) -> List[str]:
 
 
 def events(report: Report, most: int) -> List[str]:
-    """Returns the last events, one in each line."""
+    """Returns the last events, one per line."""
     lines = []
     for event in report["events"][:most]:
         at = time.strftime("%H:%M:%S", time.localtime(event["time"]))

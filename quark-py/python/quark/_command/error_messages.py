@@ -41,7 +41,7 @@ def _hint(error: BaseException, options: Optional[Options]) -> str:
 
 
 def _is_logged(error: errors.HandlerFailedError) -> bool:
-    """Returns whether the traceback is in the silo's log: those in Python log it, except for refusals."""
+    """Returns whether the traceback is in the silo's log: Python silos log it, except for refusals."""
     return error.exception_type is not None and not isinstance(error, ActorError)
 
 

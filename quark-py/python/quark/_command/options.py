@@ -100,7 +100,7 @@ class Options(argparse.Namespace):
         )
 
     def check_discovery(self) -> None:
-        """Refuses a URL that lists the silos."""
+        """Rejects ``static://`` URLs, which provide only the addresses of silos."""
         if self.url().startswith("static:"):
             raise self.refused("static:// tells only the addresses of silos; gossip:// and redis:// tell the rest")
 
@@ -228,7 +228,7 @@ def seconds(text: str) -> float:
 
 
 def count(text: str) -> int:
-    """Parses a number from 1 on."""
+    """Parses a positive integer."""
     try:
         number = int(text)
     except ValueError:

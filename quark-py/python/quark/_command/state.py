@@ -29,7 +29,7 @@ CONFLICT, and the next one begins with what is stored."""
 
 ACTIONS = ("list", "show", "export", "import", "delete", "reminders", "retry")
 
-#: The least and the largest number of words that follow each action: type, id, and the name of a reminder.
+#: The minimum and maximum number of arguments of each action: type, id, and the name of a reminder.
 _WORDS = {
     "list": (0, 1),
     "show": (2, 2),

@@ -1,4 +1,4 @@
-"""Stored states and reminders, and the lines of JSON by which ``quark state`` moves them to another store."""
+"""Stored states and reminders, and the JSON Lines format in which ``quark state`` moves them to another store."""
 
 import base64
 from typing import Annotated, Any, BinaryIO, Dict, Iterator, List, NamedTuple, Optional, Tuple
@@ -82,7 +82,7 @@ def _encoded(name: str, encoding: str, data: bytes) -> Dict[str, Any]:
 
 
 def _line_types() -> Tuple[Any, Any, Any]:
-    """Returns a class that tells lines with states and reminders apart, and the classes of both, which keep JSON as written."""
+    """Returns the structs for a line's kind, for a state and for a reminder. Embedded JSON stays unparsed."""
     import msgspec
 
     number = Annotated[int, msgspec.Meta(ge=0, lt=2**32)]
@@ -136,7 +136,7 @@ def _import_state(store: _quark.Store, line: Any, replace: bool) -> bool:
         over = None if existing is None else Record(*existing).tag
         if store.save(line.type, line.id, over, line.encoding, line.schema, _WRITER, data):
             return True
-        # A silo has just stored another one.
+        # A silo has just changed the record; retry.
 
 
 def _import_reminder(store: _quark.Store, line: Any, replace: bool) -> bool:

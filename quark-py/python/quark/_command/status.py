@@ -13,7 +13,7 @@ DESCRIPTION = """\
 Shows the silos of a cluster with their health, and problems. The exit code is 1 if a silo does not answer, is not
 healthy, or sees other silos than most do. With KEY, shows which silo owns an actor, the reason, and the actor's state."""
 
-#: The silos that are shown without ``--all``.
+#: The maximum number of silos shown without ``--all``.
 MOST = 40
 
 
