@@ -3,6 +3,7 @@
 //! Each event locks the actor and advances its state machine. Requests are answered and jobs are run without the lock,
 //! because both may call the actor again.
 
+mod deactivation;
 mod description;
 mod handover;
 mod mailbox;
@@ -13,17 +14,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 use std::time::Duration;
 
-use bytes::Bytes;
 use quark_core::host::{self, RequestScope, Turn};
-use quark_core::{Error, ErrorKind, Request, Text, hash_actor};
+use quark_core::{Error, ErrorKind, Text, hash_actor};
 
+pub(crate) use self::mailbox::Waiting;
 use crate::actor_type::Type;
 use crate::clock::DueWork;
 use crate::handover_rules::Place;
 use crate::host::{Host, Job, StoredState, Work};
-use crate::lifecycle::{EndReason, Life, Phase, Step};
+use crate::lifecycle::{Life, Phase, Step};
 use crate::reminders::{PendingReminders, REMIND};
-use crate::state_saving::Stored;
+use crate::load_and_save::Stored;
 use crate::timers::Timers;
 
 /// Cancels a running turn.
@@ -64,15 +65,6 @@ pub(crate) struct State<H: Host> {
     is_tick: bool,
     /// Makes a test clock wait for the running turn or deactivation, if the clock triggered it.
     pub(crate) due_work: DueWork,
-}
-
-/// An entry of a mailbox.
-pub(crate) enum Waiting<H: Host> {
-    Request(Request),
-    /// An interleaved method that wants a turn.
-    Ticket(u32, H::Ticket),
-    /// The timer of a method is due.
-    Tick(Text, DueWork),
 }
 
 /// Numbers the turns of all actors. Starts at a random value, so that two silos never give one actor the same number.
@@ -291,61 +283,6 @@ impl<H: Host> Activation<H> {
         state.last_used = self.actor_type.now();
         drop(state);
         self.advance()
-    }
-
-    /// Completes a deactivation. `encoded` is the final state, if it changed.
-    pub(crate) fn ended(self: &Arc<Self>, generation: u32, encoded: Option<Bytes>) -> Option<Job<H>> {
-        let mut state = self.current(generation)?;
-        let orders = state.orders(Vec::new(), true);
-        let change = self.change(&state, encoded, orders).or_else(|| state.stored.rest());
-        let change = change.filter(|_| !state.life.is_deleted());
-        drop(state);
-        let this = self.clone();
-        self.keep(generation, change, move |kept| {
-            if let Err(error) = kept {
-                tracing::warn!(target: quark_core::HANDLER, actor_type = %this.actor_type.name, actor_id = %this.id(), %error, "an actor's last state is not stored");
-            }
-            this.gone(generation)
-        })
-    }
-
-    /// Drops the object. The state stays in the store or, without one, in memory.
-    fn gone(self: &Arc<Self>, generation: u32) -> Option<Job<H>> {
-        let mut state = self.current(generation)?;
-        let leaves = state.life.ended();
-        state.cancel = None;
-        // Dropped without the lock, because it may run user code.
-        let object = state.object.take();
-        let due_work = std::mem::take(&mut state.due_work);
-        if self.actor_type.options.store.is_some() {
-            state.stored.forget();
-        }
-        let no_more_turns = state.life.remove(|waiting| !matches!(waiting, Waiting::Request(_)));
-        state.timers = None;
-        let returned = if leaves { state.life.take_waiting() } else { Vec::new() };
-        let is_paused = state.life.is_paused(self.actor_type.now());
-        let refused = if is_paused { state.life.take_waiting() } else { Vec::new() };
-        state.forget_bytes(&returned);
-        state.forget_bytes(&refused);
-        drop(state);
-        drop(object);
-        self.actor_type.living.fetch_sub(1, Ordering::AcqRel);
-        self.refuse(no_more_turns, &self.gone_error());
-        self.refuse(refused, &self.pause_error());
-        give_back(returned);
-        self.actor_type.moves.actor_ended(&self.place);
-        let next = self.advance();
-        if next.is_none() {
-            self.actor_type.forget_if_over(self);
-        }
-        drop(due_work);
-        next
-    }
-
-    /// Deactivates the actor after its turn.
-    pub(crate) fn end(self: &Arc<Self>, reason: EndReason) {
-        self.lock().life.end(reason);
-        self.run_next();
     }
 
     /// Advances the state machine after an external event.

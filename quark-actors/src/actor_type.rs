@@ -17,8 +17,8 @@ use tokio::time::Instant;
 use crate::activation::Activation;
 use crate::clock::Alarm;
 use crate::deadlocks_and_timeouts::{self, Waits, look_after_waits};
-use crate::due_queue::ActivationQueue;
-use crate::due_work::do_what_is_due;
+use crate::deadline_queue::ActivationQueue;
+use crate::scheduler::do_what_is_due;
 use crate::fencing::Conceded;
 use crate::handover::{self, Moves, move_actors};
 use crate::handover_rules::Place;
@@ -159,6 +159,13 @@ impl<H: Host> Type<H> {
     /// Returns the type's age by the system clock, for timeouts that a test clock must not affect.
     pub(crate) fn elapsed(&self) -> Duration {
         self.began.elapsed()
+    }
+
+    /// Spawns a task on the silo's runtime, from any thread.
+    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        if let Some(runtime) = self.runtime.get() {
+            runtime.spawn(work);
+        }
     }
 
     fn table(&self, id: &str) -> MutexGuard<'_, Table<H>> {

@@ -2,7 +2,7 @@
 
 mod claim_backoff;
 mod encoding;
-mod ended_actors;
+mod queue;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use self::claim_backoff::ClaimBackoff;
 use self::encoding::Incarnations;
-use self::ended_actors::Following;
+use self::queue::Following;
 use crate::activation::Activation;
 use crate::actor_type::Type;
 use crate::handover_rules::{Place, Rights};
@@ -375,12 +375,6 @@ impl<H: Host> Type<H> {
             if locked(&self.moves.receivers).insert(to.clone()) {
                 self.spawn(send_to(Arc::downgrade(self), to));
             }
-        }
-    }
-
-    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        if let Some(runtime) = self.runtime.get() {
-            runtime.spawn(work);
         }
     }
 

@@ -1,4 +1,10 @@
-//! Runs actors written in Rust on the silo's tokio runtime.
+//! Runs actors written in Rust on the silo's tokio runtime. The submodules have the API that those actors use.
+
+pub(crate) mod actor_trait;
+pub(crate) mod interleaved_methods;
+pub(crate) mod method_arguments;
+pub(crate) mod turn;
+mod unknown_fields;
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::panic::AssertUnwindSafe;
@@ -13,14 +19,14 @@ use quark_core::host::{RequestScope, Starters};
 use quark_core::{Caller, Error, ErrorKind, Request, Result, SiloBuilder, Text};
 
 use crate::activation::Activation;
-use crate::actor_trait::{Actor, MethodError};
+use self::actor_trait::{Actor, MethodError};
 use crate::actor_type::ActorType;
 use crate::host::{Failure, Host, Job, Options, StoredState, TurnChanges, Turns, Work};
-use crate::interleaved_methods::{Beside, Change, TakeTurn};
+use self::interleaved_methods::{Beside, Change, TakeTurn};
 use crate::lifecycle::EndReason;
 use crate::reminders::Order;
-use crate::turn::{SaveState, Saves, Turn};
-use crate::unknown_fields::UnknownFields;
+use self::turn::{SaveState, Saves, Turn};
+use self::unknown_fields::UnknownFields;
 
 /// Adds actors to a silo.
 pub trait WithActors: Sized {

@@ -2,11 +2,21 @@
 
 use std::sync::Arc;
 
-use quark_core::{Error, ErrorKind, Request};
+use quark_core::{Error, ErrorKind, Request, Text};
 
-use super::{Activation, State, Waiting};
+use super::{Activation, State};
+use crate::clock::DueWork;
 use crate::host::Host;
 use crate::lifecycle::Phase;
+
+/// An entry of a mailbox.
+pub(crate) enum Waiting<H: Host> {
+    Request(Request),
+    /// An interleaved method that wants a turn.
+    Ticket(u32, H::Ticket),
+    /// The timer of a method is due.
+    Tick(Text, DueWork),
+}
 
 impl<H: Host> Activation<H> {
     /// Adds a request to the mailbox.

@@ -8,7 +8,7 @@ use quark_core::{Error, ErrorKind, Result};
 use super::Activation;
 use crate::host::{Host, Job, Then};
 use crate::lifecycle::{EndReason, TurnEnd};
-use crate::state_saving::Change;
+use crate::load_and_save::Change;
 use crate::turn_changes::TurnChanges;
 
 impl<H: Host> Activation<H> {

@@ -1,6 +1,6 @@
 //! Polls the reminder partitions that this silo owns, and notifies the actors of due reminders.
 
-mod calls;
+mod delivery;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, Weak};
@@ -11,7 +11,7 @@ use quark_core::{Caller, Handler, Request, SiloBuilder, View};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 
-use self::calls::{Calls, Ended};
+use self::delivery::{Calls, Ended};
 use crate::clock::{Alarm, Clock, ReadsStore};
 use crate::storage::{DueReminder, PARTITIONS, Store};
 

@@ -166,3 +166,28 @@ impl Orders {
         self.done.into_iter().chain(ordered).collect()
     }
 }
+
+/// Returns the number of missed occurrences and the next due time, which is `None` for a one-shot reminder.
+pub(crate) fn next_occurrence(due: SystemTime, every: Option<Duration>, now: SystemTime) -> (u64, Option<SystemTime>) {
+    let Some(every) = every.filter(|every| !every.is_zero()) else { return (0, None) };
+    let late = now.duration_since(due).unwrap_or_default();
+    let missed = late.as_millis() / every.as_millis().max(1);
+    let passed = u32::try_from(missed + 1).ok().and_then(|count| every.checked_mul(count));
+    // After more than 2^32 missed intervals, the next time is no longer aligned with the schedule.
+    (missed.try_into().unwrap_or(u64::MAX), Some(passed.map_or(now + every, |passed| due + passed)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn missed_times_are_counted_and_the_next_one_is_on_the_grid() {
+        let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+        let every = Some(Duration::from_secs(10));
+        for (now, missed, following) in [(100, 0, 110), (109, 0, 110), (110, 1, 120), (1_234, 113, 1_240)] {
+            assert_eq!(next_occurrence(at(100), every, at(now)), (missed, Some(at(following))), "at {now}");
+        }
+        assert_eq!(next_occurrence(at(100), None, at(1_234)), (0, None));
+    }
+}

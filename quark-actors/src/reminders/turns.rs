@@ -8,7 +8,8 @@ use prost::Message as _;
 use quark_core::{Error, ErrorKind, Request, Result, Text, host};
 
 use super::notice::Notice;
-use super::retries::{Verdict, decide, next};
+use super::retries::{Verdict, decide};
+use super::schedule::next_occurrence;
 use super::{Order, Orders, reader};
 use crate::activation::{Activation, State};
 use crate::host::{DueCall, Host, Job, Work};
@@ -176,7 +177,7 @@ impl<H: Host> Activation<H> {
             }
         }
         self.actor_type().metrics.reminded(now.duration_since(due).unwrap_or_default());
-        let (missed, following) = next(due, reminder.every, now);
+        let (missed, following) = next_occurrence(due, reminder.every, now);
         Ok(Some((reminder, missed, following)))
     }
 

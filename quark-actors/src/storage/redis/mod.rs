@@ -2,7 +2,7 @@
 
 mod connection;
 mod keys_and_records;
-mod lists;
+mod listing;
 mod lua_scripts;
 mod reminders;
 

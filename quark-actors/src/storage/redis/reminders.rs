@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use quark_core::{BoxFuture, RedisCommand, RedisValue, Result, Text};
 
 use super::keys_and_records::partition_key;
-use super::lists::entries;
+use super::listing::entries;
 use super::{Inner, RedisStore, keys_and_records, lua_scripts};
 use crate::storage::partitions_and_escaping::{escape, unescape};
 use crate::storage::{

@@ -12,7 +12,7 @@ use crate::host::{DueCall, Then};
 use crate::reminders::{Order, Schedule};
 use crate::timers::Timer;
 use crate::turn_changes::TurnChanges;
-use crate::unknown_fields::UnknownFields;
+use super::unknown_fields::UnknownFields;
 
 /// The turn of an actor. It gives access to the state, which is stored when the method returns `Ok` and rolled back when it
 /// fails.

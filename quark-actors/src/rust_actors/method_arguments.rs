@@ -3,7 +3,7 @@
 use quark_core::Error;
 use serde::de::DeserializeOwned;
 
-use crate::actor_trait::MethodError;
+use super::actor_trait::MethodError;
 
 /// Decodes a method's arguments, passed by position or by name.
 #[doc(hidden)]

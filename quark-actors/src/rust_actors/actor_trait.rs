@@ -5,9 +5,9 @@ use quark_core::{Error, Result};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::interleaved_methods::Beside;
+use super::interleaved_methods::Beside;
 use crate::lifecycle::EndReason;
-use crate::turn::Turn;
+use super::turn::Turn;
 
 /// An actor type. Implemented by the attribute [`actor`](crate::actor).
 pub trait Actor: Send + Sync + 'static {

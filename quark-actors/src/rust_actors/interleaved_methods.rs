@@ -7,7 +7,7 @@ use quark_core::{Caller, Error, ErrorKind, PartSender, Result, Text};
 use serde::Serialize;
 use tokio::sync::oneshot;
 
-use crate::turn::Turn;
+use super::turn::Turn;
 use crate::typed_calls::encode;
 
 /// The context of an interleaved method: a copy of the last stored state, and a way to request turns.
