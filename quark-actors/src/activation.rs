@@ -17,14 +17,14 @@ use std::time::Duration;
 use quark_core::host::{self, RequestScope, Turn};
 use quark_core::{Error, ErrorKind, Text, hash_actor};
 
-pub(crate) use self::mailbox::Waiting;
+pub(crate) use self::mailbox::MailboxEntry;
 use crate::actor_type::Type;
-use crate::clock::DueWork;
-use crate::handover_rules::Place;
+use crate::clock::WorkGuard;
+use crate::handover_rules::RingKey;
 use crate::host::{Host, Job, StoredState, Work};
-use crate::lifecycle::{Life, Phase, Step};
+use crate::lifecycle::{ActorLifecycle, LifecycleStep, Phase};
+use crate::load_and_save::CachedRecord;
 use crate::reminders::{PendingReminders, REMIND};
-use crate::load_and_save::Stored;
 use crate::timers::Timers;
 
 /// Cancels a running turn.
@@ -32,15 +32,15 @@ pub(crate) type Cancel = Box<dyn FnOnce() + Send>;
 
 pub(crate) struct Activation<H: Host> {
     actor_type: Arc<Type<H>>,
-    place: Place,
-    state: Mutex<State<H>>,
+    ring_key: RingKey,
+    state: Mutex<ActivationState<H>>,
 }
 
 /// The mutable part of an activation, behind its lock.
-pub(crate) struct State<H: Host> {
-    pub(crate) life: Life<Waiting<H>>,
+pub(crate) struct ActivationState<H: Host> {
+    pub(crate) lifecycle: ActorLifecycle<MailboxEntry<H>>,
     pub(crate) object: Option<Arc<H::Object>>,
-    pub(crate) stored: Stored,
+    pub(crate) stored: CachedRecord,
     /// The payload bytes of the queued requests.
     waiting_bytes: usize,
     /// The number of the current or last turn, activation or deactivation.
@@ -49,7 +49,7 @@ pub(crate) struct State<H: Host> {
     /// The end of the last call.
     pub(crate) last_used: Duration,
     /// The activation time of the current object.
-    pub(crate) lives_since: Duration,
+    pub(crate) activated_at: Duration,
     /// Distinguishes the successive objects of this actor.
     pub(crate) generation: u32,
     pub(crate) cancel: Option<Cancel>,
@@ -64,26 +64,26 @@ pub(crate) struct State<H: Host> {
     /// The running turn is a timer tick.
     is_tick: bool,
     /// Makes a test clock wait for the running turn or deactivation, if the clock triggered it.
-    pub(crate) due_work: DueWork,
+    pub(crate) work_guard: WorkGuard,
 }
 
 /// Numbers the turns of all actors. Starts at a random value, so that two silos never give one actor the same number.
 static NEXT_TURN: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(fastrand::u64(1..1 << 62)));
 
-impl<H: Host> State<H> {
+impl<H: Host> ActivationState<H> {
     pub(crate) fn object(&self) -> Option<Arc<H::Object>> {
         self.object.clone()
     }
 
     /// Returns true if the actor can be removed from the table without losing anything.
-    pub(crate) fn is_forgettable(&self, now: Duration) -> bool {
-        self.life.is_over() && self.stored.state.is_none() && !self.life.failed_lately(now)
+    pub(crate) fn is_removable(&self, now: Duration) -> bool {
+        self.lifecycle.is_over() && self.stored.state.is_none() && !self.lifecycle.failed_recently(now)
     }
 
     /// Subtracts the payloads of requests removed from the mailbox.
-    pub(crate) fn forget_bytes(&mut self, gone: &[Waiting<H>]) {
+    pub(crate) fn release_bytes(&mut self, gone: &[MailboxEntry<H>]) {
         for one in gone {
-            if let Waiting::Request(request) = one {
+            if let MailboxEntry::Request(request) = one {
                 self.waiting_bytes -= request.payload().len();
             }
         }
@@ -92,15 +92,15 @@ impl<H: Host> State<H> {
 
 impl<H: Host> Activation<H> {
     pub(crate) fn new(actor_type: Arc<Type<H>>, id: Text) -> Arc<Self> {
-        let state = State {
-            life: Life::default(),
+        let state = ActivationState {
+            lifecycle: ActorLifecycle::default(),
             object: None,
-            stored: Stored::default(),
+            stored: CachedRecord::default(),
             waiting_bytes: 0,
             turn: 0,
             turn_began: Duration::ZERO,
             last_used: Duration::ZERO,
-            lives_since: Duration::ZERO,
+            activated_at: Duration::ZERO,
             generation: 0,
             cancel: None,
             in_idle_queue: false,
@@ -109,18 +109,18 @@ impl<H: Host> Activation<H> {
             timers: None,
             reminders: None,
             is_tick: false,
-            due_work: DueWork::default(),
+            work_guard: WorkGuard::default(),
         };
-        let place = (hash_actor(&actor_type.name, &id), id);
-        Arc::new(Self { actor_type, place, state: Mutex::new(state) })
+        let ring_key = (hash_actor(&actor_type.name, &id), id);
+        Arc::new(Self { actor_type, ring_key, state: Mutex::new(state) })
     }
 
     pub(crate) fn id(&self) -> &Text {
-        &self.place.1
+        &self.ring_key.1
     }
 
-    pub(crate) fn place(&self) -> &Place {
-        &self.place
+    pub(crate) fn ring_key(&self) -> &RingKey {
+        &self.ring_key
     }
 
     pub(crate) fn actor_type(&self) -> &Arc<Type<H>> {
@@ -131,7 +131,7 @@ impl<H: Host> Activation<H> {
         &self.actor_type.host
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, State<H>> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, ActivationState<H>> {
         self.state.lock().expect("no panic while an actor is locked")
     }
 
@@ -141,7 +141,7 @@ impl<H: Host> Activation<H> {
 
     /// Returns true if the object of this generation is gone.
     pub(crate) fn has_ended(&self, generation: u32) -> bool {
-        self.current(generation).is_none_or(|state| state.life.phase() == Phase::Absent)
+        self.current(generation).is_none_or(|state| state.lifecycle.phase() == Phase::Absent)
     }
 
     /// Returns the running turn as an entry of a call chain.
@@ -150,9 +150,9 @@ impl<H: Host> Activation<H> {
     }
 
     /// Starts monitoring the running turn for deadlocks and timeouts.
-    fn watch(self: &Arc<Self>, state: &mut State<H>) {
+    fn watch(self: &Arc<Self>, state: &mut ActivationState<H>) {
         if !std::mem::replace(&mut state.is_watched, true) {
-            self.actor_type.waits.push(self.clone());
+            self.actor_type.watch_list.push(self.clone());
         }
     }
 
@@ -160,43 +160,45 @@ impl<H: Host> Activation<H> {
     pub(crate) fn advance(self: &Arc<Self>) -> Option<Job<H>> {
         loop {
             let mut state = self.lock();
-            let Some(step) = state.life.next(|| self.actor_type.may_start(&self.place)) else {
+            let Some(step) = state.lifecycle.next(|| self.actor_type.may_start(&self.ring_key)) else {
                 self.block_if_held_back(state);
                 return None;
             };
-            if !matches!(step, Step::Interleaved(_)) {
+            if !matches!(step, LifecycleStep::Interleaved(_)) {
                 state.turn = NEXT_TURN.fetch_add(1, Ordering::Relaxed);
                 state.turn_began = self.actor_type.elapsed();
             }
-            if matches!(step, Step::Turn(_)) && state.life.waiting() > 0 || state.life.leaves() {
+            if matches!(step, LifecycleStep::Turn(_)) && state.lifecycle.waiting() > 0
+                || state.lifecycle.leaves()
+            {
                 self.watch(&mut state);
             }
             let (object, generation, number) = (state.object.clone(), state.generation, state.turn);
             let job = |work, scope| Some(Job::new(self.clone(), object.clone(), generation, work, scope));
             match step {
-                Step::Start => {
+                LifecycleStep::Start => {
                     state.generation += 1;
                     let generation = state.generation;
-                    let first = state.life.queue().find_map(|waiting| match waiting {
-                        Waiting::Request(request) => Some(request),
-                        Waiting::Ticket(..) | Waiting::Tick(..) => None,
+                    let first = state.lifecycle.queue().find_map(|waiting| match waiting {
+                        MailboxEntry::Request(request) => Some(request),
+                        MailboxEntry::Ticket(..) | MailboxEntry::Tick(..) => None,
                     });
                     let scope = RequestScope::of_hook(first, self.turn(number));
                     let is_loaded = state.stored.is_loaded;
                     drop(state);
-                    self.actor_type.living.fetch_add(1, Ordering::AcqRel);
+                    self.actor_type.live_count.fetch_add(1, Ordering::AcqRel);
                     if let Some(store) = self.actor_type.options.store.clone().filter(|_| !is_loaded) {
                         self.load(store, generation, scope);
                         return None;
                     }
                     return Some(Job::new(self.clone(), None, generation, Work::Start, Some(scope)));
                 }
-                Step::End(reason) => {
+                LifecycleStep::End(reason) => {
                     drop(state);
                     self.actor_type.metrics.ended(reason);
                     return job(Work::End(reason), Some(RequestScope::of_hook(None, self.turn(number))));
                 }
-                Step::Turn(Waiting::Request(request)) => {
+                LifecycleStep::Turn(MailboxEntry::Request(request)) => {
                     state.waiting_bytes -= request.payload().len();
                     drop(state);
                     match host::unless_abandoned(request) {
@@ -211,7 +213,7 @@ impl<H: Host> Activation<H> {
                         None => self.skip_turn(),
                     }
                 }
-                Step::Turn(Waiting::Ticket(asked_by, ticket)) => {
+                LifecycleStep::Turn(MailboxEntry::Ticket(asked_by, ticket)) => {
                     drop(state);
                     if asked_by == generation {
                         let scope = RequestScope::of_hook(None, self.turn(number));
@@ -220,9 +222,9 @@ impl<H: Host> Activation<H> {
                     self.host().refuse(ticket, self.gone_error());
                     self.skip_turn();
                 }
-                Step::Turn(Waiting::Tick(method, work)) => {
+                LifecycleStep::Turn(MailboxEntry::Tick(method, work)) => {
                     let is_set = state.timers.as_mut().is_some_and(|timers| timers.begin(&method));
-                    (state.is_tick, state.due_work) = (true, work);
+                    (state.is_tick, state.work_guard) = (true, work);
                     drop(state);
                     if is_set {
                         let scope = RequestScope::of_hook(None, self.turn(number));
@@ -230,17 +232,17 @@ impl<H: Host> Activation<H> {
                     }
                     self.skip_turn();
                 }
-                Step::Interleaved(Waiting::Request(request)) => {
+                LifecycleStep::Interleaved(MailboxEntry::Request(request)) => {
                     state.waiting_bytes -= request.payload().len();
                     drop(state);
                     match host::unless_abandoned(request)
                         .and_then(|request| job(Work::Interleaved(request), None))
                     {
                         Some(job) => self.host().run(job),
-                        None => self.lock().life.interleaved_ended(),
+                        None => self.lock().lifecycle.interleaved_ended(),
                     }
                 }
-                Step::Interleaved(_) => {}
+                LifecycleStep::Interleaved(_) => {}
             }
         }
     }
@@ -252,7 +254,7 @@ impl<H: Host> Activation<H> {
     }
 
     /// The error of a turn whose object was abandoned.
-    pub(crate) fn given_up_error(&self) -> Error {
+    pub(crate) fn abandoned_error(&self) -> Error {
         let message = format!(
             "{}/{} took too long and was given up; nothing is stored",
             self.actor_type.name,
@@ -267,19 +269,19 @@ impl<H: Host> Activation<H> {
     }
 
     /// Fails entries that were removed from the mailbox.
-    pub(crate) fn refuse(&self, waiting: Vec<Waiting<H>>, error: &Error) {
+    pub(crate) fn refuse(&self, waiting: Vec<MailboxEntry<H>>, error: &Error) {
         for one in waiting {
             match one {
-                Waiting::Request(request) => request.refuse(error.clone()),
-                Waiting::Ticket(_, ticket) => self.host().refuse(ticket, error.clone()),
-                Waiting::Tick(..) => {}
+                MailboxEntry::Request(request) => request.refuse(error.clone()),
+                MailboxEntry::Ticket(_, ticket) => self.host().refuse(ticket, error.clone()),
+                MailboxEntry::Tick(..) => {}
             }
         }
     }
 
     pub(crate) fn interleaved_ended(self: &Arc<Self>, generation: u32) -> Option<Job<H>> {
         let mut state = self.current(generation)?;
-        state.life.interleaved_ended();
+        state.lifecycle.interleaved_ended();
         state.last_used = self.actor_type.now();
         drop(state);
         self.advance()
@@ -294,12 +296,12 @@ impl<H: Host> Activation<H> {
 
     pub(crate) fn ask_turn(self: Arc<Self>, generation: u32, ticket: H::Ticket) {
         let mut state = self.lock();
-        let has_object = matches!(state.life.phase(), Phase::Idle | Phase::Turn);
+        let has_object = matches!(state.lifecycle.phase(), Phase::Idle | Phase::Turn);
         if state.generation != generation || !has_object {
             drop(state);
             return self.host().refuse(ticket, self.gone_error());
         }
-        state.life.push(Waiting::Ticket(generation, ticket));
+        state.lifecycle.push(MailboxEntry::Ticket(generation, ticket));
         drop(state);
         self.run_next();
     }
@@ -311,14 +313,14 @@ impl<H: Host> Activation<H> {
     }
 
     /// Locks the actor if its object is still of this generation.
-    pub(crate) fn current(&self, generation: u32) -> Option<MutexGuard<'_, State<H>>> {
+    pub(crate) fn current(&self, generation: u32) -> Option<MutexGuard<'_, ActivationState<H>>> {
         Some(self.lock()).filter(|state| state.generation == generation)
     }
 }
 
-fn give_back<H: Host>(returned: Vec<Waiting<H>>) {
+fn give_back<H: Host>(returned: Vec<MailboxEntry<H>>) {
     for waiting in returned {
-        if let Waiting::Request(request) = waiting {
+        if let MailboxEntry::Request(request) = waiting {
             request.give_back();
         }
     }

@@ -16,14 +16,14 @@ use tokio::time::Instant;
 
 use crate::activation::Activation;
 use crate::clock::Alarm;
-use crate::deadlocks_and_timeouts::{self, Waits, look_after_waits};
-use crate::deadline_queue::ActivationQueue;
-use crate::scheduler::do_what_is_due;
+use crate::deadline_queue::DeadlineQueue;
+use crate::deadlocks_and_timeouts::{self, WatchList, run_watchdog};
 use crate::fencing::Conceded;
-use crate::handover::{self, Moves, move_actors};
-use crate::handover_rules::Place;
+use crate::handover::{self, HandoverState, run_handovers};
+use crate::handover_rules::RingKey;
 use crate::host::{Host, Options, StoredState};
 use crate::reminders::{self, REMIND};
+use crate::scheduler::run_scheduler;
 use crate::storage::Store;
 use crate::storage::health::StoreHealth;
 use crate::storage::measured::MeasuredStore;
@@ -72,16 +72,16 @@ pub(crate) struct Type<H: Host> {
     /// The creation time by the system clock.
     began: Instant,
     /// The number of actors that are live or activating.
-    pub(crate) living: AtomicUsize,
+    pub(crate) live_count: AtomicUsize,
     /// Wakes the task that runs scheduled work.
     pub(crate) alarm: Arc<Alarm>,
     pub(crate) ticks: TickQueue<H>,
     /// Actors that may have become idle.
-    pub(crate) idle: ActivationQueue<H>,
+    pub(crate) idle: DeadlineQueue<H>,
     /// Actors whose state is newer than its record.
-    pub(crate) unsaved: ActivationQueue<H>,
-    pub(crate) waits: Waits<H>,
-    pub(crate) moves: Moves<H>,
+    pub(crate) unsaved: DeadlineQueue<H>,
+    pub(crate) watch_list: WatchList<H>,
+    pub(crate) handover: HandoverState<H>,
     pub(crate) conceded: Conceded,
     pub(crate) store_health: Arc<StoreHealth>,
     pub(crate) metrics: TypeMetrics,
@@ -118,12 +118,12 @@ impl<H: Host> ActorType<H> {
             alarm: Alarm::new(options.clock.clone()),
             options,
             host,
-            living: AtomicUsize::new(0),
+            live_count: AtomicUsize::new(0),
             ticks: TickQueue::default(),
-            idle: ActivationQueue::default(),
-            unsaved: ActivationQueue::default(),
-            waits: Waits::default(),
-            moves: Moves::default(),
+            idle: DeadlineQueue::default(),
+            unsaved: DeadlineQueue::default(),
+            watch_list: WatchList::default(),
+            handover: HandoverState::default(),
             conceded: Conceded::default(),
             store_health,
             metrics,
@@ -199,39 +199,39 @@ impl<H: Host> Type<H> {
     }
 
     /// Adopts the state of an actor handed over by another silo.
-    pub(crate) fn adopt(self: &Arc<Self>, place: &Place, state: Option<StoredState>, replaces: bool) {
+    pub(crate) fn adopt(self: &Arc<Self>, ring_key: &RingKey, state: Option<StoredState>, replaces: bool) {
         if state.is_some() {
-            let (_table, activation) = self.find_or_add(&place.1);
+            let (_table, activation) = self.find_or_add(&ring_key.1);
             activation.adopt(state, replaces);
-        } else if let Some(activation) = self.find(&place.1).filter(|_| replaces) {
+        } else if let Some(activation) = self.find(&ring_key.1).filter(|_| replaces) {
             activation.adopt(None, true);
         }
     }
 
     /// Forgets an actor that was handed over.
-    pub(crate) fn forget(&self, place: &Place) {
-        if let Some(activation) = self.find(&place.1) {
+    pub(crate) fn forget(&self, ring_key: &RingKey) {
+        if let Some(activation) = self.find(&ring_key.1) {
             activation.forget_state();
-            self.forget_if_over(&activation);
+            self.remove_if_unused(&activation);
         }
     }
 
     /// Returns true if this silo has the right to start the actor, and has not conceded it to another silo.
-    pub(crate) fn may_start(&self, place: &Place) -> bool {
-        self.moves.may_start(place) && self.conceded.winner(&place.1).is_none()
+    pub(crate) fn may_start(&self, ring_key: &RingKey) -> bool {
+        self.handover.may_start(ring_key) && self.conceded.winner(&ring_key.1).is_none()
     }
 
     /// Returns true if no actor has an object.
     pub(crate) fn has_ended(&self) -> bool {
-        self.living.load(Ordering::Acquire) == 0
+        self.live_count.load(Ordering::Acquire) == 0
     }
 
     fn begin(self: &Arc<Self>, caller: &Caller) {
         let _ = self.caller.set(caller.clone());
-        tokio::spawn(do_what_is_due(Arc::downgrade(self)));
-        tokio::spawn(look_after_waits(Arc::downgrade(self)));
-        self.begin_moves(caller);
-        tokio::spawn(move_actors(Arc::downgrade(self), caller.watch()));
+        tokio::spawn(run_scheduler(Arc::downgrade(self)));
+        tokio::spawn(run_watchdog(Arc::downgrade(self)));
+        self.start_handovers(caller);
+        tokio::spawn(run_handovers(Arc::downgrade(self), caller.watch()));
     }
 
     /// Answers an internal request without activating an actor.
@@ -244,7 +244,7 @@ impl<H: Host> Type<H> {
                 )
             }
             METHODS => serde_json::to_vec(&self.options.methods).unwrap_or_default().into(),
-            handover::TAKE | handover::CLAIM => match self.answer_move(&request) {
+            handover::TAKE | handover::CLAIM => match self.answer_handover(&request) {
                 Some(answer) => answer,
                 None => {
                     return request.refuse(Error::new(
@@ -269,10 +269,10 @@ impl<H: Host> Type<H> {
     }
 
     /// Forgets an actor that has neither an object nor a stored state.
-    pub(crate) fn forget_if_over(&self, activation: &Arc<Activation<H>>) {
+    pub(crate) fn remove_if_unused(&self, activation: &Arc<Activation<H>>) {
         let mut table = self.table(activation.id());
         let is_it = table.get(&**activation.id()).is_some_and(|known| Arc::ptr_eq(&known.0, activation));
-        if is_it && activation.lock().is_forgettable(self.now()) {
+        if is_it && activation.lock().is_removable(self.now()) {
             table.remove(&**activation.id());
         }
     }
@@ -311,11 +311,11 @@ impl<H: Host> Handler for ActorType<H> {
     }
 
     fn live_actors(&self) -> Option<usize> {
-        Some(self.0.living.load(Ordering::Acquire))
+        Some(self.0.live_count.load(Ordering::Acquire))
     }
 
     fn longest_queue(&self) -> Option<(Text, usize)> {
-        self.0.waits.longest()
+        self.0.watch_list.longest()
     }
 
     fn describe_actor(&self, actor_id: &str) -> Option<String> {
@@ -340,7 +340,7 @@ impl<H: Host> Drop for ActorType<H> {
             drop(actors);
         }
         self.0.alarm.end();
-        self.0.waits.clear();
-        self.0.moves.clear();
+        self.0.watch_list.clear();
+        self.0.handover.clear();
     }
 }

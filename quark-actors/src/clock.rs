@@ -10,14 +10,14 @@ use tokio::time::Instant;
 ///
 /// The default is the system's clock. Tests give all silos of a cluster a clock [`for_tests`](Self::for_tests), and advance it.
 #[derive(Clone, Default)]
-pub struct Clock(Option<Arc<MovedClock>>);
+pub struct Clock(Option<Arc<TestClock>>);
 
 #[derive(Default)]
-struct MovedClock {
+struct TestClock {
     /// The time by which this clock is ahead of the system's.
     ahead: Mutex<Duration>,
     alarms: Mutex<Vec<Weak<Alarm>>>,
-    readers: Mutex<Vec<Weak<dyn ReadsStore>>>,
+    readers: Mutex<Vec<Weak<dyn ReminderPoller>>>,
     /// Notified when scheduled work completes.
     progress: Notify,
 }
@@ -38,12 +38,12 @@ impl Clock {
     /// Advances the clock. Work that becomes due runs in order, each item at its scheduled time. Returns when all of it has
     /// completed. The system clock cannot be advanced.
     pub async fn advance(&self, by: Duration) {
-        let Some(moved) = &self.0 else { return };
+        let Some(test_clock) = &self.0 else { return };
         let end = self.instant() + by;
-        self.tell_readers(None);
+        self.wake_readers(None);
         loop {
             self.settled().await;
-            let next = moved.alarms().iter().filter_map(|alarm| alarm.due()).min();
+            let next = test_clock.alarms().iter().filter_map(|alarm| alarm.due()).min();
             let is_over = next.is_none_or(|next| next > end);
             self.move_to(next.filter(|_| !is_over).unwrap_or(end));
             if is_over {
@@ -54,16 +54,16 @@ impl Clock {
 
     /// Makes all reminder readers poll one partition or, with `None`, all. Returns false for the system clock, which does
     /// not track readers; the caller must send them a message.
-    pub(crate) fn tell_readers(&self, partition: Option<u16>) -> bool {
-        let Some(moved) = &self.0 else { return false };
-        let readers: Vec<_> = locked(&moved.readers).iter().filter_map(Weak::upgrade).collect();
-        readers.iter().for_each(|reader| reader.look(partition));
+    pub(crate) fn wake_readers(&self, partition: Option<u16>) -> bool {
+        let Some(test_clock) = &self.0 else { return false };
+        let readers: Vec<_> = locked(&test_clock.readers).iter().filter_map(Weak::upgrade).collect();
+        readers.iter().for_each(|reader| reader.request_poll(partition));
         true
     }
 
-    pub(crate) fn add_reader(&self, reader: Weak<dyn ReadsStore>) {
-        if let Some(moved) = &self.0 {
-            let mut readers = locked(&moved.readers);
+    pub(crate) fn add_reader(&self, reader: Weak<dyn ReminderPoller>) {
+        if let Some(test_clock) = &self.0 {
+            let mut readers = locked(&test_clock.readers);
             readers.retain(|reader| reader.strong_count() > 0);
             readers.push(reader);
         }
@@ -71,7 +71,7 @@ impl Clock {
 
     /// Returns the time by which this clock is ahead of the system's.
     pub(crate) fn ahead(&self) -> Duration {
-        self.0.as_ref().map_or(Duration::ZERO, |moved| *locked(&moved.ahead))
+        self.0.as_ref().map_or(Duration::ZERO, |test_clock| *locked(&test_clock.ahead))
     }
 
     pub(crate) fn instant(&self) -> Instant {
@@ -79,25 +79,25 @@ impl Clock {
     }
 
     /// Returns true if tests can advance the clock.
-    pub(crate) fn is_movable(&self) -> bool {
+    pub(crate) fn is_test_clock(&self) -> bool {
         self.0.is_some()
     }
 
     fn move_to(&self, time: Instant) {
-        let Some(moved) = &self.0 else { return };
+        let Some(test_clock) = &self.0 else { return };
         let missing = time.saturating_duration_since(self.instant());
-        *locked(&moved.ahead) += missing;
-        moved.alarms().iter().for_each(|alarm| alarm.changed.notify_one());
+        *locked(&test_clock.ahead) += missing;
+        test_clock.alarms().iter().for_each(|alarm| alarm.changed.notify_one());
     }
 
     /// Waits until everything that is due has been done.
     async fn settled(&self) {
-        let Some(moved) = &self.0 else { return };
+        let Some(test_clock) = &self.0 else { return };
         loop {
-            let mut progress = std::pin::pin!(moved.progress.notified());
+            let mut progress = std::pin::pin!(test_clock.progress.notified());
             progress.as_mut().enable();
             let now = self.instant();
-            if moved.alarms().iter().all(|alarm| alarm.is_settled(now)) {
+            if test_clock.alarms().iter().all(|alarm| alarm.is_settled(now)) {
                 return;
             }
             progress.await;
@@ -105,7 +105,7 @@ impl Clock {
     }
 }
 
-impl MovedClock {
+impl TestClock {
     fn alarms(&self) -> Vec<Arc<Alarm>> {
         let mut alarms = locked(&self.alarms);
         alarms.retain(|alarm| alarm.strong_count() > 0);
@@ -118,9 +118,9 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Polls a store for due reminders.
-pub(crate) trait ReadsStore: Send + Sync {
+pub(crate) trait ReminderPoller: Send + Sync {
     /// Schedules a poll of one partition or, with `None`, of all.
-    fn look(&self, partition: Option<u16>);
+    fn request_poll(&self, partition: Option<u16>);
 }
 
 /// Wakes a task when something is due.
@@ -135,7 +135,7 @@ struct AlarmState {
     due: Option<Instant>,
     /// The task is running.
     is_awake: bool,
-    /// The number of [`DueWork`] objects.
+    /// The number of [`WorkGuard`] objects.
     running: usize,
     is_over: bool,
 }
@@ -143,8 +143,8 @@ struct AlarmState {
 impl Alarm {
     pub(crate) fn new(clock: Clock) -> Arc<Self> {
         let this = Arc::new(Self { clock, state: Mutex::default(), changed: Notify::new() });
-        if let Some(moved) = &this.clock.0 {
-            locked(&moved.alarms).push(Arc::downgrade(&this));
+        if let Some(test_clock) = &this.clock.0 {
+            locked(&test_clock.alarms).push(Arc::downgrade(&this));
         }
         this
     }
@@ -165,7 +165,7 @@ impl Alarm {
     }
 
     /// Waits until the alarm is due, and clears it. Returns false once it has been shut down.
-    pub(crate) async fn ring(&self) -> bool {
+    pub(crate) async fn wait(&self) -> bool {
         loop {
             let due = {
                 let mut state = locked(&self.state);
@@ -198,8 +198,8 @@ impl Alarm {
     }
 
     /// Marks scheduled work as running. An [`advance`](Clock::advance) waits until the guard is dropped.
-    pub(crate) fn work(self: &Arc<Self>) -> DueWork {
-        DueWork(self.clock.is_movable().then(|| {
+    pub(crate) fn work(self: &Arc<Self>) -> WorkGuard {
+        WorkGuard(self.clock.is_test_clock().then(|| {
             locked(&self.state).running += 1;
             self.clone()
         }))
@@ -217,17 +217,17 @@ impl Alarm {
     }
 
     fn report(&self) {
-        if let Some(moved) = &self.clock.0 {
-            moved.progress.notify_waiters();
+        if let Some(test_clock) = &self.clock.0 {
+            test_clock.progress.notify_waiters();
         }
     }
 }
 
 /// Guard for scheduled work in progress. Empty except with a test clock.
 #[derive(Default)]
-pub(crate) struct DueWork(Option<Arc<Alarm>>);
+pub(crate) struct WorkGuard(Option<Arc<Alarm>>);
 
-impl Drop for DueWork {
+impl Drop for WorkGuard {
     fn drop(&mut self) {
         if let Some(alarm) = self.0.take() {
             locked(&alarm.state).running -= 1;
@@ -250,7 +250,7 @@ mod tests {
         let notes = noted.clone();
         tokio::spawn(async move {
             for number in 1.. {
-                alarm.ring().await;
+                alarm.wait().await;
                 alarm.set(began + (number + 1) * period);
                 let (work, notes) = (alarm.work(), notes.clone());
                 tokio::spawn(async move {

@@ -8,17 +8,17 @@ use crate::activation::Activation;
 use crate::host::Host;
 
 /// Actors with the times at which they are due.
-pub(crate) struct ActivationQueue<H: Host>(Mutex<Entries<H>>);
+pub(crate) struct DeadlineQueue<H: Host>(Mutex<Entries<H>>);
 
 type Entries<H> = VecDeque<(Weak<Activation<H>>, Duration)>;
 
-impl<H: Host> Default for ActivationQueue<H> {
+impl<H: Host> Default for DeadlineQueue<H> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<H: Host> ActivationQueue<H> {
+impl<H: Host> DeadlineQueue<H> {
     fn lock(&self) -> MutexGuard<'_, Entries<H>> {
         self.0.lock().expect("no panic while locked")
     }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quark_core::host::{Turn, set_actor_problem};
 use quark_core::{Error, ErrorKind, Request, Result, Text};
 
-use crate::activation::{Activation, State, Waiting};
+use crate::activation::{Activation, ActivationState, MailboxEntry};
 use crate::actor_type::Type;
 use crate::host::Host;
 use crate::lifecycle::{EndReason, Phase};
@@ -19,21 +19,26 @@ use crate::lifecycle::{EndReason, Phase};
 /// The deadlock probe: asks an actor whether a request from a given turn is in its mailbox.
 pub(crate) const WAITS: &str = "quark.waits";
 /// The interval between checks.
-const PERIOD: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The turn duration after which deadlock detection starts.
-const PATIENCE: Duration = Duration::from_millis(100);
+const DEADLOCK_CHECK_AFTER: Duration = Duration::from_millis(100);
 
 /// Grace period for the host to end a timed-out turn before its object is abandoned.
 const GRACE: Duration = Duration::from_secs(5);
 /// Turns longer than this are reported in the silo's health.
-const LONG: Duration = Duration::from_secs(30);
+const SLOW_TURN: Duration = Duration::from_secs(30);
 
 impl<H: Host> Activation<H> {
     /// # Errors
     /// `REENTRANT` if the request comes from a turn of this actor, and would wait for that turn's end.
-    pub(crate) fn check_chain(&self, state: &State<H>, request: &Request, runs_beside: bool) -> Result<()> {
+    pub(crate) fn check_chain(
+        &self,
+        state: &ActivationState<H>,
+        request: &Request,
+        runs_interleaved: bool,
+    ) -> Result<()> {
         let chain = &request.envelope().chain;
-        if !chain.is_empty() && !runs_beside && state.life.phase() != Phase::Absent {
+        if !chain.is_empty() && !runs_interleaved && state.lifecycle.phase() != Phase::Absent {
             let mut turns =
                 Turn::parse_chain(chain).skip_while(|turn| !self.is_running(state, turn)).peekable();
             if turns.peek().is_some() {
@@ -44,8 +49,8 @@ impl<H: Host> Activation<H> {
             }
         }
         if !chain.is_empty()
-            && state.life.phase() == Phase::Absent
-            && !self.actor_type().moves.may_start(self.place())
+            && state.lifecycle.phase() == Phase::Absent
+            && !self.actor_type().handover.may_start(self.ring_key())
         {
             let is_this =
                 |turn: &Turn| turn.actor_type == self.actor_type().name && turn.actor_id == *self.id();
@@ -62,66 +67,66 @@ impl<H: Host> Activation<H> {
     }
 
     /// Returns true if `turn` is this actor's running activation, turn or deactivation.
-    fn is_running(&self, state: &State<H>, turn: &Turn) -> bool {
+    fn is_running(&self, state: &ActivationState<H>, turn: &Turn) -> bool {
         turn.number == state.turn
             && turn.actor_id == *self.id()
             && turn.actor_type == self.actor_type().name
-            && matches!(state.life.phase(), Phase::Starting | Phase::Turn | Phase::Ending)
+            && matches!(state.lifecycle.phase(), Phase::Starting | Phase::Turn | Phase::Ending)
     }
 
     /// Cancels a timed-out turn, activation or deactivation. If that is impossible, abandons its object.
-    pub(crate) fn give_up(self: &Arc<Self>, number: u64) {
+    pub(crate) fn abort_step(self: &Arc<Self>, number: u64) {
         let mut state = self.lock();
         // The turn may have ended meanwhile.
-        if state.turn != number || matches!(state.life.phase(), Phase::Absent | Phase::Idle) {
+        if state.turn != number || matches!(state.lifecycle.phase(), Phase::Absent | Phase::Idle) {
             return;
         }
         if let Some(cancel) = state.cancel.take() {
             drop(state);
             return cancel();
         }
-        if state.life.phase() == Phase::Turn {
+        if state.lifecycle.phase() == Phase::Turn {
             self.actor_type().metrics.ended(EndReason::Failed);
         }
-        self.begin_late_save(&mut state);
+        self.begin_deferred_save(&mut state);
         (state.generation, state.timers) = (state.generation + 1, None);
-        let (object, due_work) = (state.object.take(), std::mem::take(&mut state.due_work));
-        let refused = match state.life.phase() {
-            Phase::Starting => state.life.start_failed(self.actor_type().now(), false),
+        let (object, work_guard) = (state.object.take(), std::mem::take(&mut state.work_guard));
+        let refused = match state.lifecycle.phase() {
+            Phase::Starting => state.lifecycle.start_failed(self.actor_type().now(), false),
             _ => {
-                state.life.ended();
-                state.life.remove(|waiting| !matches!(waiting, Waiting::Request(_)))
+                state.lifecycle.ended();
+                state.lifecycle.remove(|waiting| !matches!(waiting, MailboxEntry::Request(_)))
             }
         };
-        state.forget_bytes(&refused);
+        state.release_bytes(&refused);
         let saving = state.stored.take_saving();
         if self.actor_type().options.store.is_some() {
             state.stored.forget();
         }
         drop(state);
-        drop((object, due_work));
+        drop((object, work_guard));
         let message = format!("{}/{} took too long and was given up", self.actor_type().name, self.id());
         self.refuse(refused, &Error::new(ErrorKind::ActivationFailed, message));
         let this = self.clone();
-        let go_on = move || {
-            this.actor_type().living.fetch_sub(1, Ordering::AcqRel);
-            this.actor_type().moves.actor_ended(this.place());
+        let resume = move || {
+            this.actor_type().live_count.fetch_sub(1, Ordering::AcqRel);
+            this.actor_type().handover.actor_ended(this.ring_key());
             this.run_next();
         };
         match saving {
             // The next object, here or elsewhere, must see what this save writes.
             Some(saving) => self.actor_type().spawn(async move {
                 let _ = saving.await;
-                go_on();
+                resume();
             }),
-            None => go_on(),
+            None => resume(),
         }
     }
 
     /// Aborts the running step at the silo's shutdown deadline.
-    pub(crate) fn give_up_now(self: &Arc<Self>) {
+    pub(crate) fn abort_current_step(self: &Arc<Self>) {
         let number = self.lock().turn;
-        self.give_up(number);
+        self.abort_step(number);
     }
 }
 
@@ -131,15 +136,15 @@ fn cycle(names: &[String]) -> Error {
 }
 
 /// The actors with requests queued behind a running turn.
-pub(crate) struct Waits<H: Host>(Mutex<Vec<Arc<Activation<H>>>>);
+pub(crate) struct WatchList<H: Host>(Mutex<Vec<Arc<Activation<H>>>>);
 
-impl<H: Host> Default for Waits<H> {
+impl<H: Host> Default for WatchList<H> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<H: Host> Waits<H> {
+impl<H: Host> WatchList<H> {
     pub(crate) fn push(&self, activation: Arc<Activation<H>>) {
         self.0.lock().expect("no panic while locked").push(activation);
     }
@@ -148,7 +153,7 @@ impl<H: Host> Waits<H> {
     pub(crate) fn longest(&self) -> Option<(Text, usize)> {
         let all = self.0.lock().expect("no panic while locked").clone();
         let waiting = all.into_iter().map(|activation| {
-            let waiting = activation.lock().life.waiting();
+            let waiting = activation.lock().lifecycle.waiting();
             (activation.id().clone(), waiting)
         });
         waiting.filter(|(_, waiting)| *waiting > 0).max_by_key(|(_, waiting)| *waiting)
@@ -164,15 +169,15 @@ impl<H: Host> Waits<H> {
 }
 
 /// Checks the monitored actors periodically and updates the silo's health, until the type is dropped.
-pub(crate) async fn look_after_waits<H: Host>(of: Weak<Type<H>>) {
+pub(crate) async fn run_watchdog<H: Host>(actor_type: Weak<Type<H>>) {
     let mut reported = None;
     loop {
-        tokio::time::sleep(PERIOD).await;
-        let Some(this) = of.upgrade() else { return };
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let Some(this) = actor_type.upgrade() else { return };
         let mut long = None;
-        for activation in this.waits.take() {
-            let took = look_at(&this, activation.clone());
-            if took >= LONG && long.is_none() {
+        for activation in this.watch_list.take() {
+            let took = check_actor(&this, activation.clone());
+            if took >= SLOW_TURN && long.is_none() {
                 long = Some(format!(
                     "{}/{} keeps others waiting with a turn of over 30 s",
                     this.name,
@@ -189,61 +194,67 @@ pub(crate) async fn look_after_waits<H: Host>(of: Weak<Type<H>>) {
 }
 
 /// Checks a turn for timeout and deadlock. Returns its duration; zero if no request or handover waits for it.
-fn look_at<H: Host>(of: &Arc<Type<H>>, activation: Arc<Activation<H>>) -> Duration {
+fn check_actor<H: Host>(actor_type: &Arc<Type<H>>, activation: Arc<Activation<H>>) -> Duration {
     let mut state = activation.lock();
-    let is_awaited = state.life.waiting() > 0 || state.life.leaves();
-    if matches!(state.life.phase(), Phase::Absent | Phase::Idle) || !is_awaited {
+    let is_awaited = state.lifecycle.waiting() > 0 || state.lifecycle.leaves();
+    if matches!(state.lifecycle.phase(), Phase::Absent | Phase::Idle) || !is_awaited {
         state.is_watched = false;
         return Duration::ZERO;
     }
-    let (number, took) = (state.turn, of.elapsed().saturating_sub(state.turn_began));
-    let is_due = took >= PATIENCE && (took.as_millis() / PERIOD.as_millis()).is_power_of_two();
+    let (number, took) = (state.turn, actor_type.elapsed().saturating_sub(state.turn_began));
+    let is_due =
+        took >= DEADLOCK_CHECK_AFTER && (took.as_millis() / CHECK_INTERVAL.as_millis()).is_power_of_two();
     let chains: Vec<Text> = match is_due {
-        true => state.life.queue().filter_map(chain_of).map(Text::clone).collect(),
+        true => state.lifecycle.queue().filter_map(chain_of).map(Text::clone).collect(),
         false => Vec::new(),
     };
-    let limit = match state.life.phase() {
-        Phase::Turn => of.options.turn_timeout,
-        _ => of.options.start_timeout,
+    let limit = match state.lifecycle.phase() {
+        Phase::Turn => actor_type.options.turn_timeout,
+        _ => actor_type.options.start_timeout,
     };
     drop(state);
     if took >= limit + GRACE {
-        tracing::warn!(target: quark_core::HANDLER, actor_type = %of.name, actor_id = %activation.id(), ?took, "a turn takes too long and is ended");
-        activation.give_up(number);
+        tracing::warn!(target: quark_core::HANDLER, actor_type = %actor_type.name, actor_id = %activation.id(), ?took, "a turn takes too long and is ended");
+        activation.abort_step(number);
     }
     for chain in chains {
-        tokio::spawn(resolve(of.clone(), activation.clone(), activation.turn(number), chain));
+        tokio::spawn(break_deadlock(actor_type.clone(), activation.clone(), activation.turn(number), chain));
     }
-    of.waits.push(activation);
+    actor_type.watch_list.push(activation);
     took
 }
 
-fn chain_of<H: Host>(waiting: &Waiting<H>) -> Option<&Text> {
+fn chain_of<H: Host>(waiting: &MailboxEntry<H>) -> Option<&Text> {
     match waiting {
-        Waiting::Request(request) => Some(&request.envelope().chain).filter(|chain| !chain.is_empty()),
-        Waiting::Ticket(..) | Waiting::Tick(..) => None,
+        MailboxEntry::Request(request) => Some(&request.envelope().chain).filter(|chain| !chain.is_empty()),
+        MailboxEntry::Ticket(..) | MailboxEntry::Tick(..) => None,
     }
 }
 
 /// Refuses the requests with this chain that wait behind `running`, if that turn itself waits for one of the chain's actors.
-async fn resolve<H: Host>(of: Arc<Type<H>>, activation: Arc<Activation<H>>, running: Turn, chain: Text) {
-    let Some(caller) = of.caller.get() else { return };
+async fn break_deadlock<H: Host>(
+    actor_type: Arc<Type<H>>,
+    activation: Arc<Activation<H>>,
+    running: Turn,
+    chain: Text,
+) {
+    let Some(caller) = actor_type.caller.get() else { return };
     for turn in Turn::parse_chain(&chain).rev() {
         // Of two turns in a cycle, only the one with the higher number fails.
         if turn.number < running.number {
             continue;
         }
         let actor = (turn.actor_type.clone(), turn.actor_id.clone());
-        let question = caller.call(actor, WAITS, running.to_string()).timeout(Duration::from_secs(1));
-        if !matches!(question.await.as_deref(), Ok(b"yes")) {
+        let probe = caller.call(actor, WAITS, running.to_string()).timeout(Duration::from_secs(1));
+        if !matches!(probe.await.as_deref(), Ok(b"yes")) {
             continue;
         }
         let mut state = activation.lock();
         if state.turn != running.number {
             return;
         }
-        let refused = state.life.remove(|waiting| chain_of(waiting).is_some_and(|its| *its == chain));
-        state.forget_bytes(&refused);
+        let refused = state.lifecycle.remove(|waiting| chain_of(waiting).is_some_and(|its| *its == chain));
+        state.release_bytes(&refused);
         drop(state);
         let names = [&turn, &running, &turn].map(|turn| format!("{}/{}", turn.actor_type, turn.actor_id));
         activation.refuse(refused, &cycle(&names));
@@ -256,13 +267,13 @@ pub(crate) fn answer<H: Host>(activation: Option<&Arc<Activation<H>>>, payload: 
     let line = String::from_utf8_lossy(payload);
     let waits = activation.is_some_and(|activation| {
         let state = activation.lock();
-        let waits = |waiting: &Waiting<H>| chain_of(waiting).is_some_and(|chain| chain.contains(&*line));
+        let waits = |waiting: &MailboxEntry<H>| chain_of(waiting).is_some_and(|chain| chain.contains(&*line));
         // A request stays queued after its caller has given up, but no longer counts.
-        let is_awaited = |waiting: &Waiting<H>| match waiting {
-            Waiting::Request(request) => !request.is_abandoned(),
-            Waiting::Ticket(..) | Waiting::Tick(..) => true,
+        let is_awaited = |waiting: &MailboxEntry<H>| match waiting {
+            MailboxEntry::Request(request) => !request.is_abandoned(),
+            MailboxEntry::Ticket(..) | MailboxEntry::Tick(..) => true,
         };
-        state.life.queue().any(|waiting| waits(waiting) && is_awaited(waiting))
+        state.lifecycle.queue().any(|waiting| waits(waiting) && is_awaited(waiting))
     });
     if waits { "yes" } else { "" }
 }

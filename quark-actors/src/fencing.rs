@@ -70,7 +70,7 @@ impl<H: Host> Activation<H> {
             }
             let is_own =
                 self.actor_type().caller.get().is_some_and(|caller| record.silo == caller.id().as_str());
-            if is_own || !self.actor_type().moves.was_claimed(self.place()) {
+            if is_own || !self.actor_type().handover.was_claimed(self.ring_key()) {
                 return Ok(Some(record));
             }
             let again = self.record(StoredState { data: record.data.clone(), schema: record.schema });

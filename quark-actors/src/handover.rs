@@ -16,10 +16,10 @@ use tokio::time::Instant;
 
 use self::claim_backoff::ClaimBackoff;
 use self::encoding::Incarnations;
-use self::queue::Following;
+use self::queue::HandoverQueue;
 use crate::activation::Activation;
 use crate::actor_type::Type;
-use crate::handover_rules::{Place, Rights};
+use crate::handover_rules::{Rights, RingKey};
 use crate::host::Host;
 use crate::lifecycle::EndReason;
 
@@ -31,22 +31,22 @@ pub(crate) const CLAIM: &str = "quark.claim";
 const NO_ACTOR: &str = "-";
 
 /// The delay before a retry.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// The request timeout.
-const ANSWER: Duration = Duration::from_millis(500);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// The maximum size of the states, or of the list of actors, in one message, unless a single state is larger.
 const MAX_BYTES: usize = 512 << 10;
 /// The retry delay if the receiver's settings reject a message, and the interval of checks for absent silos.
-const LONG_PAUSE: Duration = Duration::from_secs(1);
+const LONG_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Grace period after the stop deadline, for cancelled turns to end and their actors to be handed over.
-const FAREWELL: Duration = Duration::from_secs(1);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 
 /// The handover state of one actor type.
-pub(crate) struct Moves<H: Host> {
+pub(crate) struct HandoverState<H: Host> {
     /// `None` until the silo has joined.
     rights: Mutex<Option<Rights>>,
-    seen: Mutex<Seen>,
-    following: Mutex<Following>,
+    seen: Mutex<ProcessedView>,
+    queue: Mutex<HandoverQueue>,
     /// Actors with requests that may not start yet.
     blocked: Mutex<Vec<Arc<Activation<H>>>>,
     /// Silos for which a sender task is running.
@@ -56,7 +56,7 @@ pub(crate) struct Moves<H: Host> {
 
 /// The last processed view.
 #[derive(Default)]
-struct Seen {
+struct ProcessedView {
     view: Arc<View>,
     /// This silo's incarnation. It changes when the silo rejoins after an eviction.
     incarnation: Option<u64>,
@@ -69,7 +69,7 @@ struct Seen {
     next_release: Duration,
 }
 
-impl Seen {
+impl ProcessedView {
     fn incarnations(&self, silo: &SiloId) -> Incarnations {
         let receiver = self.view.silo(silo.as_str()).map_or(0, |info| info.incarnation);
         Incarnations { sender: self.incarnation.unwrap_or_default(), receiver }
@@ -84,12 +84,12 @@ impl Seen {
     }
 }
 
-impl<H: Host> Default for Moves<H> {
+impl<H: Host> Default for HandoverState<H> {
     fn default() -> Self {
         Self {
             rights: Mutex::default(),
             seen: Mutex::default(),
-            following: Mutex::default(),
+            queue: Mutex::default(),
             blocked: Mutex::default(),
             receivers: Mutex::default(),
             wake: Arc::default(),
@@ -101,20 +101,20 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no panic while locked")
 }
 
-impl<H: Host> Moves<H> {
+impl<H: Host> HandoverState<H> {
     /// Gives access to the rights. `work` must take no other lock of this type.
     fn with<T: Default>(&self, work: impl FnOnce(&mut Rights) -> T) -> T {
         locked(&self.rights).as_mut().map_or_else(T::default, work)
     }
 
     /// Returns true if this silo may start the actor.
-    pub(crate) fn may_start(&self, place: &Place) -> bool {
-        self.with(|rights| rights.may_start(place))
+    pub(crate) fn may_start(&self, ring_key: &RingKey) -> bool {
+        self.with(|rights| rights.may_start(ring_key))
     }
 
     /// Returns true if this silo has claimed the actor's position after another silo had gone.
-    pub(crate) fn was_claimed(&self, place: &Place) -> bool {
-        self.with(|rights| rights.was_claimed(place))
+    pub(crate) fn was_claimed(&self, ring_key: &RingKey) -> bool {
+        self.with(|rights| rights.was_claimed(ring_key))
     }
 
     /// Registers an actor whose requests wait for the right to start it.
@@ -124,9 +124,9 @@ impl<H: Host> Moves<H> {
     }
 
     /// Queues a deactivated actor for handover if its position belongs to another silo.
-    pub(crate) fn actor_ended(&self, place: &Place) {
-        if self.with(|rights| rights.is_owed(place)) {
-            locked(&self.following).add([place.clone()]);
+    pub(crate) fn actor_ended(&self, ring_key: &RingKey) {
+        if self.with(|rights| rights.is_owed(ring_key)) {
+            locked(&self.queue).add([ring_key.clone()]);
             self.wake.notify_one();
         }
     }
@@ -137,14 +137,14 @@ impl<H: Host> Moves<H> {
 }
 
 /// Moves actors until the type or its silo is gone.
-pub(crate) async fn move_actors<H: Host>(of: Weak<Type<H>>, mut views: watch::Receiver<Arc<View>>) {
-    let Some(wake) = of.upgrade().map(|this| this.moves.wake.clone()) else { return };
+pub(crate) async fn run_handovers<H: Host>(of: Weak<Type<H>>, mut views: watch::Receiver<Arc<View>>) {
+    let Some(wake) = of.upgrade().map(|this| this.handover.wake.clone()) else { return };
     loop {
         let is_waiting = match of.upgrade() {
-            Some(this) => this.look_at(&views.borrow_and_update().clone()),
+            Some(this) => this.reconcile(&views.borrow_and_update().clone()),
             None => return,
         };
-        let pause = if is_waiting { PAUSE } else { Duration::from_secs(3600) };
+        let pause = if is_waiting { RETRY_DELAY } else { Duration::from_secs(3600) };
         tokio::select! {
             changed = views.changed() => if changed.is_err() { return },
             () = wake.notified() => {}
@@ -155,24 +155,24 @@ pub(crate) async fn move_actors<H: Host>(of: Weak<Type<H>>, mut views: watch::Re
 
 impl<H: Host> Type<H> {
     /// Initializes the rights as empty. A silo without peers takes all of them at once.
-    pub(crate) fn begin_moves(self: &Arc<Self>, caller: &Caller) {
+    pub(crate) fn start_handovers(self: &Arc<Self>, caller: &Caller) {
         // Higher than all numbers of an earlier incarnation.
         let millis = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
         let max_listed = MAX_BYTES.min(caller.max_payload() / 2);
-        *locked(&self.moves.rights) = Some(Rights::new(caller.id().clone(), millis << 20, max_listed));
-        self.look_at(&caller.view());
+        *locked(&self.handover.rights) = Some(Rights::new(caller.id().clone(), millis << 20, max_listed));
+        self.reconcile(&caller.view());
     }
 
     /// Hands over and claims positions according to the view. Returns true while it waits for other silos.
-    fn look_at(self: &Arc<Self>, view: &Arc<View>) -> bool {
+    fn reconcile(self: &Arc<Self>, view: &Arc<View>) -> bool {
         let Some(local) = self.caller.get().map(|caller| caller.id().clone()) else { return false };
-        let mut seen = locked(&self.moves.seen);
+        let mut seen = locked(&self.handover.seen);
         if !Arc::ptr_eq(&seen.view, view) {
-            self.note_own_status(&mut seen, view, &local);
-            self.note_departures(&seen.view, view, &local);
+            self.handle_own_status(&mut seen, view, &local);
+            self.handle_peer_changes(&seen.view, view, &local);
             seen.view = view.clone();
         }
-        let leaving = self.moves.with(|rights| rights.leaving().cloned().collect::<Vec<_>>());
+        let leaving = self.handover.with(|rights| rights.leaving().cloned().collect::<Vec<_>>());
         let mut ring = view.ring(&self.name).clone();
         for silo in &leaving {
             ring.remove(silo.as_str());
@@ -180,54 +180,54 @@ impl<H: Host> Type<H> {
         if ring != seen.ring {
             seen.owned = ring.ranges(local.as_str());
             seen.ring = ring;
-            locked(&self.moves.following).reassign();
+            locked(&self.handover.queue).reassign();
         }
         self.hand_over(&seen.ring, &local);
-        self.follow(&seen.ring, &local);
+        self.send_actors(&seen.ring, &local);
         let misses = self.claim(&mut seen, &local);
         self.release_absent(&mut seen);
         drop(seen);
-        let waits = self.look_at_blocked(&local);
+        let waits = self.resume_blocked(&local);
         self.send();
         misses || waits
     }
 
     /// Periodically releases actors held by silos that are absent from the view.
-    fn release_absent(&self, seen: &mut Seen) {
+    fn release_absent(&self, seen: &mut ProcessedView) {
         let now = self.elapsed();
         if now < seen.next_release {
             return;
         }
-        seen.next_release = now + LONG_PAUSE;
+        seen.next_release = now + LONG_RETRY_DELAY;
         let is_in_view = |silo: &SiloId, incarnation| {
             let info = seen.view.silo(silo.as_str());
             info.is_some_and(|info| incarnation == 0 || info.incarnation <= incarnation)
         };
-        self.moves.with(|rights| rights.release_absent(now, is_in_view));
+        self.handover.with(|rights| rights.release_absent(now, is_in_view));
     }
 
     /// Handles this silo's eviction or shutdown.
-    fn note_own_status(&self, seen: &mut Seen, view: &View, local: &SiloId) {
+    fn handle_own_status(&self, seen: &mut ProcessedView, view: &View, local: &SiloId) {
         let Some(info) = view.silo(local.as_str()) else { return };
         let before = seen.incarnation.replace(info.incarnation);
-        self.moves.with(|rights| rights.set_incarnation(info.incarnation));
+        self.handover.with(|rights| rights.set_incarnation(info.incarnation));
         if before.is_some_and(|before| before != info.incarnation) {
-            self.moves.with(|rights| rights.withdraw(&HashRanges::all()));
+            self.handover.with(|rights| rights.withdraw(&HashRanges::all()));
             let here = self.end_all_within(&HashRanges::all(), EndReason::Moved);
-            self.moves.with(|rights| rights.evicted(here.clone()));
-            locked(&self.moves.following).add(here);
+            self.handover.with(|rights| rights.evicted(here.clone()));
+            locked(&self.handover.queue).add(here);
         }
         if info.status == SiloStatus::ShuttingDown {
-            self.moves.with(Rights::leave);
+            self.handover.with(Rights::leave);
         }
     }
 
     /// Handles peers that left, joined or restarted.
-    fn note_departures(&self, before: &View, after: &View, local: &SiloId) {
+    fn handle_peer_changes(&self, before: &View, after: &View, local: &SiloId) {
         for old in before.silos().filter(|old| old.silo_id != *local) {
             if after.silo(old.silo_id.as_str()).is_none_or(|new| new.incarnation != old.incarnation) {
-                let again = self.moves.with(|rights| rights.gone(&old.silo_id, old.incarnation));
-                locked(&self.moves.following).add(again);
+                let again = self.handover.with(|rights| rights.gone(&old.silo_id, old.incarnation));
+                locked(&self.handover.queue).add(again);
             }
         }
         // An incarnation is lower than the last one if Redis has lost its data.
@@ -235,76 +235,78 @@ impl<H: Host> Type<H> {
             before.silo(new.silo_id.as_str()).is_none_or(|old| new.incarnation < old.incarnation)
         };
         for new in after.silos().filter(is_new) {
-            self.moves.with(|rights| rights.joined(&new.silo_id));
+            self.handover.with(|rights| rights.joined(&new.silo_id));
         }
     }
 
     /// Hands over the positions that other silos own.
     fn hand_over(self: &Arc<Self>, ring: &HashRing, local: &SiloId) {
-        let held = self.moves.with(|rights| rights.held().clone());
+        let held = self.handover.with(|rights| rights.held().clone());
         let mut parts = ring.split(&held);
         parts.retain(|(owner, _)| owner != local);
         if parts.is_empty() {
             return;
         }
         let lost = parts.iter().fold(HashRanges::new(), |all, (_, part)| all.union(part));
-        let leaves = self.moves.with(|rights| {
+        let leaves = self.handover.with(|rights| {
             rights.withdraw(&lost);
             rights.leaves()
         });
         // After the withdrawal, so that no new activation is missed.
         let here = self.end_all_within(&lost, if leaves { EndReason::Stopped } else { EndReason::Moved });
-        let mut here_by_owner: BTreeMap<&SiloId, Vec<Place>> = BTreeMap::new();
-        for place in here {
-            if let Some(owner) = ring.owner_at(place.0) {
-                here_by_owner.entry(owner).or_default().push(place);
+        let mut here_by_owner: BTreeMap<&SiloId, Vec<RingKey>> = BTreeMap::new();
+        for ring_key in here {
+            if let Some(owner) = ring.owner_at(ring_key.0) {
+                here_by_owner.entry(owner).or_default().push(ring_key);
             }
         }
         for (owner, part) in parts {
             let here = here_by_owner.remove(&owner).unwrap_or_default();
-            self.moves.with(|rights| rights.hand_over(&owner, part, here.clone()));
+            self.handover.with(|rights| rights.hand_over(&owner, part, here.clone()));
             // Some are already inactive, so no deactivation would queue them.
-            locked(&self.moves.following).add(here);
+            locked(&self.handover.queue).add(here);
         }
     }
 
     /// Deactivates the actors at these positions. Returns those that have something to hand over.
-    fn end_all_within(&self, ranges: &HashRanges, reason: EndReason) -> Vec<Place> {
-        let there = self.all(|activation| ranges.contains(activation.place().0));
+    fn end_all_within(&self, ranges: &HashRanges, reason: EndReason) -> Vec<RingKey> {
+        let there = self.all(|activation| ranges.contains(activation.ring_key().0));
         there
             .into_iter()
             .filter(|activation| activation.leave(reason))
-            .map(|one| one.place().clone())
+            .map(|one| one.ring_key().clone())
             .collect()
     }
 
     /// Sends deactivated actors to their new owners, one message at a time for each receiver.
-    fn follow(&self, ring: &HashRing, local: &SiloId) {
+    fn send_actors(&self, ring: &HashRing, local: &SiloId) {
         let max_bytes = MAX_BYTES.min(self.caller.get().map_or(0, Caller::max_payload) / 2);
-        let mut following = locked(&self.moves.following);
-        for to in following.receivers(ring, local) {
-            if self.moves.with(|rights| rights.is_sending_to(&to)) {
+        let mut queue = locked(&self.handover.queue);
+        for to in queue.receivers(ring, local) {
+            if self.handover.with(|rights| rights.is_sending_to(&to)) {
                 continue;
             }
             let (mut actors, mut bytes) = (Vec::new(), 0);
             while bytes < max_bytes
-                && let Some(place) = following.next(&to)
+                && let Some(ring_key) = queue.next(&to)
             {
                 // A live actor is queued again when it is deactivated.
-                let state = self.find(&place.1).map_or(Some(None), |activation| activation.state_if_ended());
-                if let Some(state) = state.filter(|_| self.moves.with(|rights| rights.is_owed(&place))) {
-                    bytes += place.1.len() + state.as_ref().map_or(0, |state| state.data.len());
-                    actors.push((place, state));
+                let state =
+                    self.find(&ring_key.1).map_or(Some(None), |activation| activation.state_if_ended());
+                if let Some(state) = state.filter(|_| self.handover.with(|rights| rights.is_owed(&ring_key)))
+                {
+                    bytes += ring_key.1.len() + state.as_ref().map_or(0, |state| state.data.len());
+                    actors.push((ring_key, state));
                 }
             }
-            self.moves.with(|rights| rights.follow(&to, actors));
+            self.handover.with(|rights| rights.send_actors(&to, actors));
         }
     }
 
     /// Claims owned positions that were not handed over. Returns true if some are missing.
-    fn claim(self: &Arc<Self>, seen: &mut Seen, local: &SiloId) -> bool {
+    fn claim(self: &Arc<Self>, seen: &mut ProcessedView, local: &SiloId) -> bool {
         let now = self.elapsed();
-        if self.moves.with(|rights| rights.missing(now, &seen.owned).is_empty() || rights.leaves()) {
+        if self.handover.with(|rights| rights.missing(now, &seen.owned).is_empty() || rights.leaves()) {
             seen.claim_backoff = None;
             return false;
         }
@@ -313,32 +315,33 @@ impl<H: Host> Type<H> {
         let others = seen.view.silos().filter(runs_type).map(|silo| silo.silo_id.clone());
         let mut others = others.filter(|silo| silo != local).peekable();
         let backoff = seen.claim_backoff.get_or_insert_with(|| ClaimBackoff::new(now));
-        let at_least = if self.moves.with(|rights| rights.is_claiming()) { ANSWER } else { Duration::ZERO };
-        let requests_wait = !locked(&self.moves.blocked).is_empty();
+        let at_least =
+            if self.handover.with(|rights| rights.is_claiming()) { REQUEST_TIMEOUT } else { Duration::ZERO };
+        let requests_wait = !locked(&self.handover.blocked).is_empty();
         if now < backoff.next(seen.ring.len() as u32, requests_wait, at_least) && others.peek().is_some() {
             return true;
         }
         backoff.claimed(now);
         let others: BTreeSet<SiloId> = others.collect();
-        let claim = self.moves.with(|rights| rights.claim(now, &seen.owned, others.clone()));
+        let claim = self.handover.with(|rights| rights.claim(now, &seen.owned, others.clone()));
         let Some((number, ranges)) = claim.filter(|_| !others.is_empty()) else { return false };
-        let question = encoding::encode_ranges(&ranges);
+        let payload = encoding::encode_ranges(&ranges);
         for silo in others {
             // A silo of a static list is a member even if it has not started.
             let info = seen.view.silo(silo.as_str());
             let is_listed = info.is_some_and(|info| info.protocol_version.is_none());
-            let (this, question) = (Arc::downgrade(self), seen.incarnations(&silo).before(&question));
+            let (this, payload) = (Arc::downgrade(self), seen.incarnations(&silo).before(&payload));
             self.spawn(async move {
-                let refused = match ask(&this, &silo, CLAIM, question).await {
+                let refused = match call_peer(&this, &silo, CLAIM, payload).await {
                     Some(Ok(answer)) => encoding::decode_ranges(&answer),
                     Some(Err(ErrorKind::NoHandler)) => Some(HashRanges::new()),
                     Some(Err(ErrorKind::Unreachable)) if is_listed => Some(HashRanges::new()),
                     _ => None,
                 };
                 if let (Some(refused), Some(this)) = (refused, this.upgrade())
-                    && this.moves.with(|rights| rights.claim_answered(number, &silo, &refused))
+                    && this.handover.with(|rights| rights.claim_answered(number, &silo, &refused))
                 {
-                    this.moves.wake.notify_one();
+                    this.handover.wake.notify_one();
                 }
             });
         }
@@ -347,41 +350,42 @@ impl<H: Host> Type<H> {
 
     /// Starts the actors whose right has arrived, and gives back the requests of those that belong elsewhere. Returns true if
     /// some still wait.
-    fn look_at_blocked(self: &Arc<Self>, local: &SiloId) -> bool {
-        let blocked = std::mem::take(&mut *locked(&self.moves.blocked));
+    fn resume_blocked(self: &Arc<Self>, local: &SiloId) -> bool {
+        let blocked = std::mem::take(&mut *locked(&self.handover.blocked));
         for activation in blocked {
-            if self.may_start(activation.place()) {
+            if self.may_start(activation.ring_key()) {
                 activation.unblock();
                 // All its requests may have been forwarded.
-                self.forget_if_over(&activation);
-            } else if self.owner(activation.place()).is_some_and(|owner| owner != *local) {
+                self.remove_if_unused(&activation);
+            } else if self.owner(activation.ring_key()).is_some_and(|owner| owner != *local) {
                 activation.give_back_waiting();
             } else {
-                locked(&self.moves.blocked).push(activation);
+                locked(&self.handover.blocked).push(activation);
             }
         }
-        !locked(&self.moves.blocked).is_empty()
+        !locked(&self.handover.blocked).is_empty()
     }
 
     /// Returns the silo that owns an actor by the newest view.
-    pub(crate) fn owner(&self, place: &Place) -> Option<SiloId> {
-        self.caller.get()?.view().ring(&self.name).owner_at(place.0).cloned()
+    pub(crate) fn owner(&self, ring_key: &RingKey) -> Option<SiloId> {
+        self.caller.get()?.view().ring(&self.name).owner_at(ring_key.0).cloned()
     }
 
     /// Sends the queued messages, with one task for each receiver.
     fn send(self: &Arc<Self>) {
-        let to = self.moves.with(|rights| rights.unanswered().map(|(to, _)| to.clone()).collect::<Vec<_>>());
+        let to =
+            self.handover.with(|rights| rights.unanswered().map(|(to, _)| to.clone()).collect::<Vec<_>>());
         for to in to {
-            if locked(&self.moves.receivers).insert(to.clone()) {
+            if locked(&self.handover.receivers).insert(to.clone()) {
                 self.spawn(send_to(Arc::downgrade(self), to));
             }
         }
     }
 
     /// Answers [`TAKE`] and [`CLAIM`].
-    pub(crate) fn answer_move(self: &Arc<Self>, request: &Request) -> Option<Bytes> {
+    pub(crate) fn answer_handover(self: &Arc<Self>, request: &Request) -> Option<Bytes> {
         let from = request.caller().clone();
-        let seen = locked(&self.moves.seen);
+        let seen = locked(&self.handover.seen);
         if !seen.is_same_incarnation(&from, Incarnations::of(request.payload())?) {
             return None;
         }
@@ -391,33 +395,33 @@ impl<H: Host> Type<H> {
             let owned =
                 self.caller.get()?.view().ring(&self.name).ranges(from.as_str()).intersection(&claimed);
             let now = self.elapsed();
-            let refused = self.moves.with(|rights| rights.answer_claim(now, &from, &owned));
+            let refused = self.handover.with(|rights| rights.answer_claim(now, &from, &owned));
             return Some(encoding::encode_ranges(&refused.union(&claimed.difference(&owned))));
         }
         let message = encoding::decode_hand_over(request.payload())?;
-        let (reply, expected) = self.moves.with(|rights| rights.take(&from, &message));
+        let (reply, expected) = self.handover.with(|rights| rights.take(&from, &message));
         for (index, is_listed) in expected {
             let arrival = &message.arrivals[index];
-            self.adopt(&arrival.place, arrival.state.clone(), is_listed);
-            self.moves.with(|rights| rights.arrived(&arrival.place));
+            self.adopt(&arrival.ring_key, arrival.state.clone(), is_listed);
+            self.handover.with(|rights| rights.arrived(&arrival.ring_key));
         }
-        self.moves.wake.notify_one();
+        self.handover.wake.notify_one();
         Some(encoding::encode_reply(&reply))
     }
 
     /// Deactivates all actors and hands them over. Turns still running at the deadline are cancelled.
     pub(crate) async fn leave(self: Arc<Self>, deadline: Instant) {
-        self.moves.with(Rights::leave);
+        self.handover.with(Rights::leave);
         if let Some(caller) = self.caller.get() {
             // A silo that joined a moment ago may be missing from the view, and may be the only peer.
             let _ = tokio::time::timeout_at(deadline, host::refresh_view(caller)).await;
-            self.look_at(&caller.watch().borrow().clone());
+            self.reconcile(&caller.watch().borrow().clone());
         }
         self.end_all_within(&HashRanges::all(), EndReason::Stopped);
         if !self.has_left(deadline).await {
             // Callers still get an answer, and no turn overlaps with the activations on the new owners.
-            self.all(|_| true).iter().for_each(Activation::give_up_now);
-            self.has_left(Instant::now() + FAREWELL).await;
+            self.all(|_| true).iter().for_each(Activation::abort_current_step);
+            self.has_left(Instant::now() + SHUTDOWN_GRACE).await;
         }
     }
 
@@ -434,7 +438,7 @@ impl<H: Host> Type<H> {
 
     /// Returns true if no handover is outstanding.
     fn has_handed_over(&self) -> bool {
-        self.moves.with(|rights| rights.is_free()) || locked(&self.moves.seen).ring.is_empty()
+        self.handover.with(|rights| rights.is_free()) || locked(&self.handover.seen).ring.is_empty()
     }
 }
 
@@ -444,8 +448,8 @@ async fn send_to<H: Host>(of: Weak<Type<H>>, to: SiloId) {
         let Some(this) = of.upgrade() else { return };
         let next = {
             // The incarnations and the message belong to the same view.
-            let incarnations = locked(&this.moves.seen).incarnations(&to);
-            this.moves.with(|rights| {
+            let incarnations = locked(&this.handover.seen).incarnations(&to);
+            this.handover.with(|rights| {
                 let message = rights.unanswered().find(|(silo, _)| **silo == to);
                 message.map(|(_, message)| {
                     (message.number, incarnations.before(&encoding::encode_hand_over(message)))
@@ -453,12 +457,12 @@ async fn send_to<H: Host>(of: Weak<Type<H>>, to: SiloId) {
             })
         };
         let Some((number, message)) = next else {
-            locked(&this.moves.receivers).remove(&to);
+            locked(&this.handover.receivers).remove(&to);
             // A message may have been queued meanwhile.
-            return this.moves.wake.notify_one();
+            return this.handover.wake.notify_one();
         };
         drop(this);
-        let answer = ask(&of, &to, TAKE, message).await;
+        let answer = call_peer(&of, &to, TAKE, message).await;
         let Some(this) = of.upgrade() else { return };
         let now = this.elapsed();
         let reply = match &answer {
@@ -466,36 +470,36 @@ async fn send_to<H: Host>(of: Weak<Type<H>>, to: SiloId) {
             _ => None,
         };
         let Some(reply) = reply else {
-            let mut pause = PAUSE;
+            let mut pause = RETRY_DELAY;
             if let Some(Err(ErrorKind::PayloadTooLarge)) = answer {
-                pause = LONG_PAUSE;
+                pause = LONG_RETRY_DELAY;
                 tracing::error!(target: quark_core::HANDLER, actor_type = %this.name, silo = %to, "a state is too large for that silo, so its actor cannot move");
             }
             drop(this);
             tokio::time::sleep(pause).await;
             continue;
         };
-        let (gone, again) = this.moves.with(|rights| rights.answered(now, &to, number, &reply));
-        gone.iter().for_each(|place| this.forget(place));
+        let (gone, again) = this.handover.with(|rights| rights.answered(now, &to, number, &reply));
+        gone.iter().for_each(|ring_key| this.forget(ring_key));
         if !again.is_empty() {
             // The position is on its way to yet another silo.
-            tokio::time::sleep(PAUSE).await;
-            locked(&this.moves.following).add(again);
+            tokio::time::sleep(RETRY_DELAY).await;
+            locked(&this.handover.queue).add(again);
         }
-        this.moves.wake.notify_one();
+        this.handover.wake.notify_one();
     }
 }
 
 /// Sends a request to another silo. Returns `None` if the type was dropped.
-async fn ask<H: Host>(
+async fn call_peer<H: Host>(
     of: &Weak<Type<H>>,
     silo: &SiloId,
     method: &'static str,
-    question: Bytes,
+    payload: Bytes,
 ) -> Option<Result<Bytes, ErrorKind>> {
     let call = {
         let this = of.upgrade()?;
-        this.caller.get()?.call((this.name.clone(), NO_ACTOR), method, question)
+        this.caller.get()?.call((this.name.clone(), NO_ACTOR), method, payload)
     };
-    Some(call.to_silo(silo.clone()).timeout(ANSWER).await.map_err(|error| error.kind()))
+    Some(call.to_silo(silo.clone()).timeout(REQUEST_TIMEOUT).await.map_err(|error| error.kind()))
 }

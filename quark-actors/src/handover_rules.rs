@@ -25,7 +25,7 @@ use crate::host::StoredState;
 
 /// A message that hands actors to another silo.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct HandOver {
+pub(crate) struct HandoverMessage {
     /// Increases with each message of a silo, also from one incarnation to the next.
     pub(crate) number: u64,
     /// The sender is leaving the cluster.
@@ -35,13 +35,13 @@ pub(crate) struct HandOver {
     /// The part of `ranges` that was claimed after a silo had gone. That silo may still run actors there.
     pub(crate) claimed: HashRanges,
     /// Actors in `ranges` that still run, each with its silo: the sender or another one.
-    pub(crate) elsewhere: Vec<(Place, Holder)>,
+    pub(crate) elsewhere: Vec<(RingKey, Holder)>,
     /// Deactivated actors whose positions were handed over by an earlier message.
     pub(crate) arrivals: Vec<Arrival>,
 }
 
 /// An actor's ring position and id.
-pub(crate) type Place = (u32, Text);
+pub(crate) type RingKey = (u32, Text);
 
 /// A silo that still has an actor, and the number under which it will hand it over.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -55,15 +55,15 @@ pub(crate) struct Holder {
 /// A deactivated actor in transit to its new owner.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Arrival {
-    pub(crate) place: Place,
+    pub(crate) ring_key: RingKey,
     pub(crate) number: u64,
     /// `None` if nothing was stored.
     pub(crate) state: Option<StoredState>,
 }
 
-/// The answer to a [`HandOver`].
+/// The answer to a [`HandoverMessage`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Reply {
+pub(crate) struct HandoverReply {
     /// The receiver is leaving and accepted nothing.
     pub(crate) leaves: bool,
     /// Indexes of the arrivals that belong elsewhere by now.
@@ -88,17 +88,17 @@ pub(crate) struct Rights {
     leaves: bool,
     held: HashRanges,
     /// Actors at held positions that other silos still have.
-    elsewhere: BTreeMap<Place, Holder>,
+    elsewhere: BTreeMap<RingKey, Holder>,
     /// Holders of such actors that are absent from the view, with the start of the absence.
     absent: BTreeMap<(SiloId, u64), Duration>,
     /// The last incarnations of silos that have gone, the latest at the end. A late message may still name them.
     gone: VecDeque<(SiloId, u64)>,
     /// Actors that this silo still has at positions that it handed over.
-    owed: BTreeMap<Place, Owed>,
+    owed: BTreeMap<RingKey, Owed>,
     /// Messages to each silo. Only the first of each queue is in flight.
-    outgoing: BTreeMap<SiloId, VecDeque<HandOver>>,
+    outgoing: BTreeMap<SiloId, VecDeque<HandoverMessage>>,
     /// The number of the last message from each silo, and the answer.
-    incoming: BTreeMap<SiloId, (u64, Reply)>,
+    incoming: BTreeMap<SiloId, (u64, HandoverReply)>,
     /// Silos that announced that they are leaving.
     leaving: BTreeSet<SiloId>,
     /// Rights handed over recently.
@@ -158,13 +158,13 @@ impl Rights {
     }
 
     /// Returns true if this silo may start an actor.
-    pub(crate) fn may_start(&self, place: &Place) -> bool {
-        self.held.contains(place.0) && !self.elsewhere.contains_key(place)
+    pub(crate) fn may_start(&self, ring_key: &RingKey) -> bool {
+        self.held.contains(ring_key.0) && !self.elsewhere.contains_key(ring_key)
     }
 
     /// Returns true if this silo has claimed the actor's position after another silo had gone.
-    pub(crate) fn was_claimed(&self, place: &Place) -> bool {
-        self.claimed.contains(place.0)
+    pub(crate) fn was_claimed(&self, ring_key: &RingKey) -> bool {
+        self.claimed.contains(ring_key.0)
     }
 
     /// Returns the positions to which this silo has the right.
@@ -173,8 +173,8 @@ impl Rights {
     }
 
     /// Returns true if the actor's position was handed over, but the actor itself not yet.
-    pub(crate) fn is_owed(&self, place: &Place) -> bool {
-        self.owed.contains_key(place)
+    pub(crate) fn is_owed(&self, ring_key: &RingKey) -> bool {
+        self.owed.contains_key(ring_key)
     }
 
     /// Returns true if nothing is left to hand over.
@@ -210,25 +210,26 @@ impl Rights {
     }
 
     /// Hands withdrawn positions to another silo. `here` lists the actors at these positions that still run on this silo.
-    pub(crate) fn hand_over(&mut self, to: &SiloId, mut ranges: HashRanges, here: Vec<Place>) {
+    pub(crate) fn hand_over(&mut self, to: &SiloId, mut ranges: HashRanges, here: Vec<RingKey>) {
         let max_listed = self.max_listed;
         let mut listed = take_within(&mut self.elsewhere, &ranges);
-        for place in here {
+        for ring_key in here {
             let number = self.next_number();
-            self.owed.insert(place.clone(), Owed { number, is_sent: false });
-            listed.push((place, Holder { silo: self.local.clone(), incarnation: self.incarnation, number }));
+            self.owed.insert(ring_key.clone(), Owed { number, is_sent: false });
+            listed
+                .push((ring_key, Holder { silo: self.local.clone(), incarnation: self.incarnation, number }));
         }
         listed.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         let claimed = self.claimed.clone();
         self.claimed = claimed.difference(&ranges);
         let mut push = |ranges: HashRanges, elsewhere| {
             let claimed = claimed.intersection(&ranges);
-            self.push(to, HandOver { ranges, claimed, elsewhere, ..HandOver::default() });
+            self.push(to, HandoverMessage { ranges, claimed, elsewhere, ..HandoverMessage::default() });
         };
         while let Some(position) = full_at(&listed, max_listed) {
             // The actors of one position are never split across messages.
             let up_to: HashRanges = [HashRange { first: 0, last: position }].into_iter().collect();
-            let later = listed.split_off(listed.partition_point(|((place, _), _)| *place <= position));
+            let later = listed.split_off(listed.partition_point(|((at, _), _)| *at <= position));
             push(ranges.intersection(&up_to), listed);
             ranges = ranges.difference(&up_to);
             listed = later;
@@ -239,29 +240,29 @@ impl Rights {
     }
 
     /// Sends deactivated actors to the new owner of their positions.
-    pub(crate) fn follow(
+    pub(crate) fn send_actors(
         &mut self,
         to: &SiloId,
-        ended: impl IntoIterator<Item = (Place, Option<StoredState>)>,
+        ended: impl IntoIterator<Item = (RingKey, Option<StoredState>)>,
     ) {
-        let arrivals = ended.into_iter().filter_map(|(place, state)| {
-            let owed = self.owed.get_mut(&place).filter(|owed| !owed.is_sent)?;
+        let arrivals = ended.into_iter().filter_map(|(ring_key, state)| {
+            let owed = self.owed.get_mut(&ring_key).filter(|owed| !owed.is_sent)?;
             owed.is_sent = true;
-            Some(Arrival { place, number: owed.number, state })
+            Some(Arrival { ring_key, number: owed.number, state })
         });
         let arrivals: Vec<_> = arrivals.collect();
         if !arrivals.is_empty() {
-            self.push(to, HandOver { arrivals, ..HandOver::default() });
+            self.push(to, HandoverMessage { arrivals, ..HandoverMessage::default() });
         }
     }
 
-    fn push(&mut self, to: &SiloId, message: HandOver) {
-        let message = HandOver { number: self.next_number(), leaves: self.leaves, ..message };
+    fn push(&mut self, to: &SiloId, message: HandoverMessage) {
+        let message = HandoverMessage { number: self.next_number(), leaves: self.leaves, ..message };
         self.outgoing.entry(to.clone()).or_default().push_back(message);
     }
 
     /// Returns the messages that wait for an answer, one for each receiver.
-    pub(crate) fn unanswered(&self) -> impl Iterator<Item = (&SiloId, &HandOver)> {
+    pub(crate) fn unanswered(&self) -> impl Iterator<Item = (&SiloId, &HandoverMessage)> {
         self.outgoing.iter().filter_map(|(to, messages)| Some((to, messages.front()?)))
     }
 
@@ -276,8 +277,8 @@ impl Rights {
         now: Duration,
         by: &SiloId,
         number: u64,
-        reply: &Reply,
-    ) -> (Vec<Place>, Vec<Place>) {
+        reply: &HandoverReply,
+    ) -> (Vec<RingKey>, Vec<RingKey>) {
         let Some(messages) = self.outgoing.get_mut(by) else { return Default::default() };
         if messages.front().is_none_or(|message| message.number != number) {
             return Default::default();
@@ -294,16 +295,17 @@ impl Rights {
         let (mut gone, mut again) = (Vec::new(), Vec::new());
         for (index, arrival) in (0u32..).zip(message.arrivals) {
             // The actor may have come back meanwhile, and be owed under another number.
-            let Some(owed) = self.owed.get_mut(&arrival.place).filter(|owed| owed.number == arrival.number)
+            let Some(owed) =
+                self.owed.get_mut(&arrival.ring_key).filter(|owed| owed.number == arrival.number)
             else {
                 continue;
             };
             if reply.not_here.contains(&index) {
                 owed.is_sent = false;
-                again.push(arrival.place);
+                again.push(arrival.ring_key);
             } else {
-                self.owed.remove(&arrival.place);
-                gone.push(arrival.place);
+                self.owed.remove(&arrival.ring_key);
+                gone.push(arrival.ring_key);
             }
         }
         (gone, again)
@@ -319,16 +321,16 @@ impl Rights {
     }
 
     /// Reclaims the handovers that a silo has not accepted. Returns the actors that have to be sent elsewhere.
-    fn take_back(&mut self, from: &SiloId) -> Vec<Place> {
+    fn take_back(&mut self, from: &SiloId) -> Vec<RingKey> {
         let messages = self.outgoing.remove(from).unwrap_or_default();
         let mut again = Vec::new();
         for message in messages {
             self.claimed = self.claimed.union(&message.claimed);
             self.absorb(&message.ranges, message.elsewhere);
             for arrival in message.arrivals {
-                if let Some(owed) = self.owed.get_mut(&arrival.place) {
+                if let Some(owed) = self.owed.get_mut(&arrival.ring_key) {
                     owed.is_sent = false;
-                    again.push(arrival.place);
+                    again.push(arrival.ring_key);
                 }
             }
         }
@@ -340,26 +342,33 @@ impl Rights {
     /// Accepts a handover. Returns the reply and the indexes of the accepted arrivals, each with a flag: true if its state
     /// replaces the local state, false if the local state may be newer. The caller stores the states, calls
     /// [`arrived`](Self::arrived) for each, and then sends the answer.
-    pub(crate) fn take(&mut self, from: &SiloId, message: &HandOver) -> (Reply, Vec<(usize, bool)>) {
+    pub(crate) fn take(
+        &mut self,
+        from: &SiloId,
+        message: &HandoverMessage,
+    ) -> (HandoverReply, Vec<(usize, bool)>) {
         if message.leaves {
             self.leaving.insert(from.clone());
         }
         if let Some((last, reply)) = self.incoming.get(from).filter(|(last, _)| message.number <= *last) {
             // A duplicate, or an original that its retry has overtaken.
-            return (if *last == message.number { reply.clone() } else { Reply::default() }, Vec::new());
+            return (
+                if *last == message.number { reply.clone() } else { HandoverReply::default() },
+                Vec::new(),
+            );
         }
         if self.leaves {
-            return (Reply { leaves: true, not_here: Vec::new() }, Vec::new());
+            return (HandoverReply { leaves: true, not_here: Vec::new() }, Vec::new());
         }
         self.claimed = self.claimed.union(&message.claimed);
         self.absorb(&message.ranges, message.elsewhere.iter().cloned());
-        let mut reply = Reply::default();
+        let mut reply = HandoverReply::default();
         let mut expected = Vec::new();
         for (index, arrival) in message.arrivals.iter().enumerate() {
-            let holder = self.elsewhere.get(&arrival.place);
+            let holder = self.elsewhere.get(&arrival.ring_key);
             let is_expected = holder.is_some_and(|at| at.silo == *from && at.number == arrival.number);
             // Without a holder, this silo has claimed the position after a crash.
-            if is_expected || (holder.is_none() && self.held.contains(arrival.place.0)) {
+            if is_expected || (holder.is_none() && self.held.contains(arrival.ring_key.0)) {
                 expected.push((index, is_expected));
             } else {
                 reply.not_here.push(index as u32);
@@ -370,11 +379,11 @@ impl Rights {
     }
 
     /// Records that an actor's handover to this silo is complete.
-    pub(crate) fn arrived(&mut self, place: &Place) {
-        self.elsewhere.remove(place);
+    pub(crate) fn arrived(&mut self, ring_key: &RingKey) {
+        self.elsewhere.remove(ring_key);
     }
 
-    fn absorb(&mut self, ranges: &HashRanges, elsewhere: impl IntoIterator<Item = (Place, Holder)>) {
+    fn absorb(&mut self, ranges: &HashRanges, elsewhere: impl IntoIterator<Item = (RingKey, Holder)>) {
         self.held = self.held.union(ranges);
         // Cancels the pending handovers of actors at these positions.
         take_within(&mut self.owed, ranges);
@@ -389,7 +398,7 @@ impl Rights {
     // ---- Silos that come and go ----------------------------------------------------------------------------------
 
     /// Handles the end of a silo's incarnation. Returns the actors that have to be sent elsewhere.
-    pub(crate) fn gone(&mut self, silo: &SiloId, incarnation: u64) -> Vec<Place> {
+    pub(crate) fn gone(&mut self, silo: &SiloId, incarnation: u64) -> Vec<RingKey> {
         // A later incarnation may already have actors.
         self.elsewhere.retain(|_, holder| holder.silo != *silo || holder.incarnation > incarnation);
         self.gone.retain(|(other, _)| other != silo);
@@ -430,13 +439,13 @@ impl Rights {
 
     /// Drops all rights after this silo's eviction, because peers have taken them. Its actors, `here`, are offered to the
     /// new owners.
-    pub(crate) fn evicted(&mut self, here: Vec<Place>) {
+    pub(crate) fn evicted(&mut self, here: Vec<RingKey>) {
         let number = self.next_number();
         *self =
             Self { incarnation: self.incarnation, ..Self::new(self.local.clone(), number, self.max_listed) };
-        for place in here {
+        for ring_key in here {
             let number = self.next_number();
-            self.owed.insert(place, Owed { number, is_sent: false });
+            self.owed.insert(ring_key, Owed { number, is_sent: false });
         }
     }
 
@@ -518,7 +527,7 @@ impl Rights {
 }
 
 /// Returns the position at which a list of actors exceeds a size in bytes.
-fn full_at(listed: &[(Place, Holder)], max: usize) -> Option<u32> {
+fn full_at(listed: &[(RingKey, Holder)], max: usize) -> Option<u32> {
     const SIZE_OF_NUMBERS: usize = 24;
     let mut bytes = 0;
     let full = listed.iter().find(|((_, id), holder)| {
@@ -529,14 +538,15 @@ fn full_at(listed: &[(Place, Holder)], max: usize) -> Option<u32> {
 }
 
 /// Removes and returns the entries at these positions.
-fn take_within<V>(entries: &mut BTreeMap<Place, V>, ranges: &HashRanges) -> Vec<(Place, V)> {
-    let mut places = Vec::new();
+fn take_within<V>(entries: &mut BTreeMap<RingKey, V>, ranges: &HashRanges) -> Vec<(RingKey, V)> {
+    let mut ring_keys = Vec::new();
     if !entries.is_empty() {
         for HashRange { first, last } in ranges {
             let from = entries.range((first, Text::default())..);
-            places
-                .extend(from.map(|(place, _)| place).take_while(|(position, _)| *position <= last).cloned());
+            ring_keys.extend(
+                from.map(|(ring_key, _)| ring_key).take_while(|(position, _)| *position <= last).cloned(),
+            );
         }
     }
-    places.into_iter().filter_map(|place| entries.remove_entry(&place)).collect()
+    ring_keys.into_iter().filter_map(|ring_key| entries.remove_entry(&ring_key)).collect()
 }

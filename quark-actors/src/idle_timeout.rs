@@ -16,7 +16,7 @@ pub(crate) const DEFAULT_IDLE: Duration = Duration::from_secs(15 * 60);
 
 impl<H: Host> Type<H> {
     /// Schedules an idle check of an actor.
-    pub(crate) fn look_when_idle(&self, activation: &Arc<Activation<H>>, due: Duration) {
+    pub(crate) fn schedule_idle_check(&self, activation: &Arc<Activation<H>>, due: Duration) {
         if self.idle.push(activation, due) {
             self.wake_at(due);
         }
@@ -35,15 +35,15 @@ impl<H: Host> Type<H> {
     fn end_if_idle(self: &Arc<Self>, activation: &Arc<Activation<H>>, now: Duration) {
         let mut state = activation.lock();
         let due = state.last_used + self.options.idle;
-        let is_over = state.life.phase() == Phase::Absent && !state.life.failed_lately(now);
+        let is_over = state.lifecycle.phase() == Phase::Absent && !state.lifecycle.failed_recently(now);
         let is_kept_alive = state.timers.as_ref().is_some_and(|timers| timers.keeps_alive());
-        if is_over || (due <= now && !is_kept_alive && state.life.end_if_idle()) {
+        if is_over || (due <= now && !is_kept_alive && state.lifecycle.end_if_idle()) {
             state.in_idle_queue = false;
             if !is_over {
-                state.due_work = self.alarm.work();
+                state.work_guard = self.alarm.work();
             }
             drop(state);
-            self.forget_if_over(activation);
+            self.remove_if_unused(activation);
             return activation.run_next();
         }
         drop(state);

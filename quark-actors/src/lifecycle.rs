@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::restart_backoff::Pauses;
+use crate::restart_backoff::RestartBackoff;
 
 /// The reason for an actor's deactivation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub(crate) enum TurnEnd {
 
 /// The next step of the lifecycle.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Step<R> {
+pub(crate) enum LifecycleStep<R> {
     Start,
     Turn(R),
     Interleaved(R),
@@ -85,7 +85,7 @@ pub(crate) enum Phase {
     Ending,
 }
 
-pub(crate) struct Life<R> {
+pub(crate) struct ActorLifecycle<R> {
     phase: Phase,
     /// The reason for a pending deactivation, which begins as soon as no turn runs.
     end: Option<EndReason>,
@@ -96,12 +96,12 @@ pub(crate) struct Life<R> {
     /// Requests that wait for a turn.
     queue: VecDeque<R>,
     /// Interleaved requests held back during activation or deactivation.
-    early: VecDeque<R>,
+    interleaved_queue: VecDeque<R>,
     /// Backoff after failed starts and restarts; boxed, because few actors fail.
-    pauses: Option<Box<Pauses>>,
+    backoff: Option<Box<RestartBackoff>>,
 }
 
-impl<R> Default for Life<R> {
+impl<R> Default for ActorLifecycle<R> {
     fn default() -> Self {
         Self {
             phase: Phase::Absent,
@@ -109,20 +109,20 @@ impl<R> Default for Life<R> {
             leaves: false,
             interleaved: 0,
             queue: VecDeque::new(),
-            early: VecDeque::new(),
-            pauses: None,
+            interleaved_queue: VecDeque::new(),
+            backoff: None,
         }
     }
 }
 
-impl<R> Life<R> {
+impl<R> ActorLifecycle<R> {
     pub(crate) fn phase(&self) -> Phase {
         self.phase
     }
 
     /// Returns the number of queued requests.
     pub(crate) fn waiting(&self) -> usize {
-        self.queue.len() + self.early.len()
+        self.queue.len() + self.interleaved_queue.len()
     }
 
     /// Returns true if nothing runs or waits and there is no object.
@@ -132,12 +132,12 @@ impl<R> Life<R> {
 
     /// Returns true while the actor is backing off after a failure.
     pub(crate) fn is_paused(&self, now: Duration) -> bool {
-        self.phase == Phase::Absent && self.pauses.as_ref().is_some_and(|pauses| pauses.is_paused(now))
+        self.phase == Phase::Absent && self.backoff.as_ref().is_some_and(|backoff| backoff.is_paused(now))
     }
 
     /// Returns true if failures of the last minute count against the actor.
-    pub(crate) fn failed_lately(&self, now: Duration) -> bool {
-        self.pauses.as_ref().is_some_and(|pauses| !pauses.is_past(now))
+    pub(crate) fn failed_recently(&self, now: Duration) -> bool {
+        self.backoff.as_ref().is_some_and(|backoff| !backoff.is_past(now))
     }
 
     /// Adds a request that takes a turn.
@@ -151,7 +151,7 @@ impl<R> Life<R> {
 
     /// Adds an interleaved request.
     pub(crate) fn push_interleaved(&mut self, request: R) {
-        self.early.push_back(request);
+        self.interleaved_queue.push_back(request);
     }
 
     /// Iterates over the requests that wait for a turn.
@@ -166,28 +166,31 @@ impl<R> Life<R> {
 
     /// Removes the requests that match, including interleaved ones that have not begun.
     pub(crate) fn remove_any(&mut self, matches: impl Fn(&R) -> bool) -> Vec<R> {
-        [&mut self.early, &mut self.queue].into_iter().flat_map(|queue| extract(queue, &matches)).collect()
+        [&mut self.interleaved_queue, &mut self.queue]
+            .into_iter()
+            .flat_map(|queue| extract(queue, &matches))
+            .collect()
     }
 
     /// Returns the next step, for the caller to execute. After each change, call it until it returns `None`.
-    pub(crate) fn next(&mut self, may_start: impl FnOnce() -> bool) -> Option<Step<R>> {
+    pub(crate) fn next(&mut self, may_start: impl FnOnce() -> bool) -> Option<LifecycleStep<R>> {
         match self.phase {
             Phase::Absent if self.waiting() > 0 && may_start() => {
                 self.phase = Phase::Starting;
-                Some(Step::Start)
+                Some(LifecycleStep::Start)
             }
-            Phase::Idle | Phase::Turn if !self.early.is_empty() && self.end.is_none() => {
+            Phase::Idle | Phase::Turn if !self.interleaved_queue.is_empty() && self.end.is_none() => {
                 self.interleaved += 1;
-                pop(&mut self.early).map(Step::Interleaved)
+                pop(&mut self.interleaved_queue).map(LifecycleStep::Interleaved)
             }
             Phase::Idle => {
                 if let Some(reason) = self.end {
                     self.phase = Phase::Ending;
-                    return Some(Step::End(reason));
+                    return Some(LifecycleStep::End(reason));
                 }
                 let request = pop(&mut self.queue)?;
                 self.phase = Phase::Turn;
-                Some(Step::Turn(request))
+                Some(LifecycleStep::Turn(request))
             }
             _ => None,
         }
@@ -200,11 +203,11 @@ impl<R> Life<R> {
     }
 
     /// Records a failed activation. Returns the requests to refuse.
-    pub(crate) fn start_failed(&mut self, now: Duration, is_store_away: bool) -> Vec<R> {
+    pub(crate) fn start_failed(&mut self, now: Duration, is_store_unavailable: bool) -> Vec<R> {
         debug_assert_eq!(self.phase, Phase::Starting);
         self.phase = Phase::Absent;
         (self.end, self.leaves) = (None, false);
-        self.pauses.get_or_insert_default().start_failed(now, is_store_away);
+        self.backoff.get_or_insert_default().start_failed(now, is_store_unavailable);
         self.take_waiting()
     }
 
@@ -216,8 +219,8 @@ impl<R> Life<R> {
             self.end(EndReason::Failed);
         }
         let TurnEnd::Failed { changed } = how else {
-            if how == TurnEnd::Done && !self.failed_lately(now) {
-                self.pauses = None;
+            if how == TurnEnd::Done && !self.failed_recently(now) {
+                self.backoff = None;
             }
             return Vec::new();
         };
@@ -227,7 +230,7 @@ impl<R> Life<R> {
         match policy {
             OnFailure::Resume => Vec::new(),
             OnFailure::Restart => {
-                let is_paused = self.pauses.get_or_insert_default().restarted(now);
+                let is_paused = self.backoff.get_or_insert_default().restarted(now);
                 if is_paused { self.take_waiting() } else { Vec::new() }
             }
             OnFailure::Stop => self.take_waiting(),
@@ -287,7 +290,7 @@ impl<R> Life<R> {
 
     /// Removes all queued requests.
     pub(crate) fn take_waiting(&mut self) -> Vec<R> {
-        self.early.drain(..).chain(self.queue.drain(..)).collect()
+        self.interleaved_queue.drain(..).chain(self.queue.drain(..)).collect()
     }
 }
 
@@ -314,46 +317,46 @@ mod tests {
 
     const NOW: Duration = Duration::from_secs(100);
 
-    fn steps(life: &mut Life<u32>) -> Vec<Step<u32>> {
-        std::iter::from_fn(|| life.next(|| true)).collect()
+    fn steps(lifecycle: &mut ActorLifecycle<u32>) -> Vec<LifecycleStep<u32>> {
+        std::iter::from_fn(|| lifecycle.next(|| true)).collect()
     }
 
-    fn alive() -> Life<u32> {
-        let mut life = Life::default();
-        life.push(1);
-        assert_eq!(steps(&mut life), [Step::Start]);
-        life.started();
-        assert_eq!(steps(&mut life), [Step::Turn(1)]);
-        life
+    fn alive() -> ActorLifecycle<u32> {
+        let mut lifecycle = ActorLifecycle::default();
+        lifecycle.push(1);
+        assert_eq!(steps(&mut lifecycle), [LifecycleStep::Start]);
+        lifecycle.started();
+        assert_eq!(steps(&mut lifecycle), [LifecycleStep::Turn(1)]);
+        lifecycle
     }
 
     #[test]
     fn turns_run_one_by_one_and_interleaved_methods_beside_them() {
-        let mut life = alive();
-        life.push(2);
-        life.push_interleaved(3);
-        assert_eq!(steps(&mut life), [Step::Interleaved(3)]);
-        life.turn_ended(TurnEnd::Done, OnFailure::Resume, NOW);
-        assert_eq!(steps(&mut life), [Step::Turn(2)]);
+        let mut lifecycle = alive();
+        lifecycle.push(2);
+        lifecycle.push_interleaved(3);
+        assert_eq!(steps(&mut lifecycle), [LifecycleStep::Interleaved(3)]);
+        lifecycle.turn_ended(TurnEnd::Done, OnFailure::Resume, NOW);
+        assert_eq!(steps(&mut lifecycle), [LifecycleStep::Turn(2)]);
     }
 
     #[test]
     fn an_end_waits_for_the_turn_and_comes_before_later_requests() {
-        let mut life = alive();
-        life.push(2);
-        life.end(EndReason::Moved);
-        life.end(EndReason::Idle);
-        assert_eq!(steps(&mut life), []);
-        life.turn_ended(TurnEnd::Done, OnFailure::Resume, NOW);
-        assert_eq!(steps(&mut life), [Step::End(EndReason::Moved)]);
-        assert!(life.ended());
-        assert_eq!(steps(&mut life), [Step::Start]);
-        life.started();
-        assert_eq!(steps(&mut life), [Step::Turn(2)]);
-        life.end(EndReason::Moved);
-        life.turn_ended(TurnEnd::Failed { changed: true }, OnFailure::Resume, NOW);
-        assert_eq!(steps(&mut life), [Step::End(EndReason::Failed)]);
-        assert!(life.ended(), "it moves all the same");
+        let mut lifecycle = alive();
+        lifecycle.push(2);
+        lifecycle.end(EndReason::Moved);
+        lifecycle.end(EndReason::Idle);
+        assert_eq!(steps(&mut lifecycle), []);
+        lifecycle.turn_ended(TurnEnd::Done, OnFailure::Resume, NOW);
+        assert_eq!(steps(&mut lifecycle), [LifecycleStep::End(EndReason::Moved)]);
+        assert!(lifecycle.ended());
+        assert_eq!(steps(&mut lifecycle), [LifecycleStep::Start]);
+        lifecycle.started();
+        assert_eq!(steps(&mut lifecycle), [LifecycleStep::Turn(2)]);
+        lifecycle.end(EndReason::Moved);
+        lifecycle.turn_ended(TurnEnd::Failed { changed: true }, OnFailure::Resume, NOW);
+        assert_eq!(steps(&mut lifecycle), [LifecycleStep::End(EndReason::Failed)]);
+        assert!(lifecycle.ended(), "it moves all the same");
     }
 
     #[test]
@@ -364,77 +367,77 @@ mod tests {
             (OnFailure::Restart, false, true, 0),
             (OnFailure::Stop, false, true, 1),
         ] {
-            let mut life = alive();
-            life.push(2);
-            let left = life.turn_ended(TurnEnd::Failed { changed }, policy, NOW);
+            let mut lifecycle = alive();
+            lifecycle.push(2);
+            let left = lifecycle.turn_ended(TurnEnd::Failed { changed }, policy, NOW);
             assert_eq!(left.len(), refused, "{policy:?}");
-            assert_eq!(steps(&mut life)[0] == Step::End(EndReason::Failed), ends, "{policy:?}");
+            assert_eq!(steps(&mut lifecycle)[0] == LifecycleStep::End(EndReason::Failed), ends, "{policy:?}");
         }
     }
 
     #[test]
-    fn a_failed_start_refuses_all_who_wait_and_pauses() {
-        let mut life = Life::default();
-        life.push(1);
-        assert_eq!(steps(&mut life), [Step::Start]);
-        life.push_interleaved(2);
-        assert_eq!(life.start_failed(NOW, false), [2, 1]);
-        assert!(life.is_paused(NOW) && !life.is_paused(NOW + Duration::from_millis(100)));
-        assert!(life.is_over());
+    fn a_failed_start_refuses_all_queued_requests_and_backs_off() {
+        let mut lifecycle = ActorLifecycle::default();
+        lifecycle.push(1);
+        assert_eq!(steps(&mut lifecycle), [LifecycleStep::Start]);
+        lifecycle.push_interleaved(2);
+        assert_eq!(lifecycle.start_failed(NOW, false), [2, 1]);
+        assert!(lifecycle.is_paused(NOW) && !lifecycle.is_paused(NOW + Duration::from_millis(100)));
+        assert!(lifecycle.is_over());
     }
 
     #[test]
     fn only_an_actor_without_work_becomes_idle() {
-        let mut life = alive();
-        assert!(!life.end_if_idle());
-        life.push_interleaved(2);
-        assert_eq!(steps(&mut life), [Step::Interleaved(2)]);
-        life.turn_ended(TurnEnd::Done, OnFailure::Resume, NOW);
-        assert!(!life.end_if_idle());
-        life.interleaved_ended();
-        assert!(life.end_if_idle());
-        assert_eq!(steps(&mut life), [Step::End(EndReason::Idle)]);
+        let mut lifecycle = alive();
+        assert!(!lifecycle.end_if_idle());
+        lifecycle.push_interleaved(2);
+        assert_eq!(steps(&mut lifecycle), [LifecycleStep::Interleaved(2)]);
+        lifecycle.turn_ended(TurnEnd::Done, OnFailure::Resume, NOW);
+        assert!(!lifecycle.end_if_idle());
+        lifecycle.interleaved_ended();
+        assert!(lifecycle.end_if_idle());
+        assert_eq!(steps(&mut lifecycle), [LifecycleStep::End(EndReason::Idle)]);
     }
 
     proptest! {
         /// After any sequence of events, turns ran one at a time and in order, and no request is lost or duplicated.
         #[test]
         fn every_request_ends_once_and_in_order(events in prop::collection::vec(0u8..10, 0..200)) {
-            let (mut life, mut sent, mut running) = (Life::default(), 0u32, None);
+            let (mut lifecycle, mut sent, mut running) = (ActorLifecycle::default(), 0u32, None);
             let (mut ended, mut turns) = (Vec::new(), Vec::new());
             let mut now = NOW;
             for event in events {
                 now += Duration::from_millis(40);
-                match (event, life.phase()) {
-                    (0..4, _) if life.is_paused(now) => {}
-                    (0..3, _) => { life.push(sent); sent += 1; }
-                    (3, _) => { life.push_interleaved(sent); sent += 1; }
-                    (4..7, Phase::Starting) => life.started(),
-                    (7.., Phase::Starting) => ended.extend(life.start_failed(now, false)),
+                match (event, lifecycle.phase()) {
+                    (0..4, _) if lifecycle.is_paused(now) => {}
+                    (0..3, _) => { lifecycle.push(sent); sent += 1; }
+                    (3, _) => { lifecycle.push_interleaved(sent); sent += 1; }
+                    (4..7, Phase::Starting) => lifecycle.started(),
+                    (7.., Phase::Starting) => ended.extend(lifecycle.start_failed(now, false)),
                     (4.., Phase::Turn) => {
                         ended.extend(running.take());
                         let how = [TurnEnd::Done, TurnEnd::Refused { changed: event > 8 }, TurnEnd::Failed { changed: event > 8 }];
                         let policy = [OnFailure::Resume, OnFailure::Restart, OnFailure::Stop][event as usize % 3];
-                        ended.extend(life.turn_ended(how[event as usize % 3], policy, now));
+                        ended.extend(lifecycle.turn_ended(how[event as usize % 3], policy, now));
                     }
-                    (4.., Phase::Ending) => { life.ended(); }
-                    (8, _) => { life.end_if_idle(); }
-                    (9, _) => life.end(EndReason::Moved),
+                    (4.., Phase::Ending) => { lifecycle.ended(); }
+                    (8, _) => { lifecycle.end_if_idle(); }
+                    (9, _) => lifecycle.end(EndReason::Moved),
                     _ => {}
                 }
-                for step in steps(&mut life) {
+                for step in steps(&mut lifecycle) {
                     match step {
-                        Step::Turn(request) => {
+                        LifecycleStep::Turn(request) => {
                             prop_assert_eq!(running.replace(request), None);
                             turns.push(request);
                         }
-                        Step::Interleaved(request) => { life.interleaved_ended(); ended.push(request); }
-                        Step::Start | Step::End(_) => prop_assert_eq!(running, None),
+                        LifecycleStep::Interleaved(request) => { lifecycle.interleaved_ended(); ended.push(request); }
+                        LifecycleStep::Start | LifecycleStep::End(_) => prop_assert_eq!(running, None),
                     }
                 }
             }
             prop_assert!(turns.is_sorted(), "{turns:?}");
-            let waiting = life.take_waiting();
+            let waiting = lifecycle.take_waiting();
             let mut all: Vec<_> = ended.into_iter().chain(running).chain(waiting).collect();
             all.sort_unstable();
             prop_assert_eq!(all, (0..sent).collect::<Vec<_>>());

@@ -8,20 +8,20 @@ use quark_core::host::RequestScope;
 use quark_core::{Delivered, Error, ErrorKind, Result};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use crate::activation::{Activation, State};
+use crate::activation::{Activation, ActivationState};
 use crate::fencing::OwnTags;
 use crate::host::{Host, Job, StoredState, Work};
 use crate::lifecycle::EndReason;
-use crate::reminders::{Order, Orders};
+use crate::reminders::{ReminderOp, ReminderOps};
 use crate::storage::{ActorKey, Record, Store, Tag};
 
 /// A change of an actor's stored state.
-pub(crate) enum Change {
-    Write(StoredState, Orders),
+pub(crate) enum RecordChange {
+    Write(StoredState, ReminderOps),
     Delete,
 }
 
-impl Change {
+impl RecordChange {
     fn into_state(self) -> Option<StoredState> {
         match self {
             Self::Write(state, _) => Some(state),
@@ -32,7 +32,7 @@ impl Change {
 
 /// The actor's record in the store, as last read or written.
 #[derive(Default)]
-pub(crate) struct Stored {
+pub(crate) struct CachedRecord {
     /// The state as last stored; `None` if there is none.
     pub(crate) state: Option<StoredState>,
     /// The tag of the stored record; `None` if there is none. The next write succeeds only if the record still has it.
@@ -42,18 +42,18 @@ pub(crate) struct Stored {
     /// The state was read from the store.
     pub(crate) is_loaded: bool,
     /// The state is newer than the record, and a deferred save is scheduled.
-    pub(crate) is_ahead: bool,
+    pub(crate) is_dirty: bool,
     /// The completion signal of the running write. The next read or write waits for it.
     pub(crate) saving: Option<oneshot::Receiver<()>>,
     /// The running write is a deferred save, which does not change `state`.
-    pub(crate) is_saving_late: bool,
+    pub(crate) is_save_deferred: bool,
 }
 
-impl Stored {
+impl CachedRecord {
     /// Returns true if `encoded` is the stored state and no write is running that could replace it.
     pub(crate) fn is(&mut self, encoded: &Bytes) -> bool {
         self.saving = self.take_saving();
-        let is_settled = self.saving.is_none() || self.is_saving_late;
+        let is_settled = self.saving.is_none() || self.is_save_deferred;
         is_settled && self.state.as_ref().is_some_and(|state| state.data == *encoded)
     }
 
@@ -69,7 +69,7 @@ impl Stored {
     /// any.
     pub(crate) fn begin_save(&mut self) -> (oneshot::Sender<()>, Option<oneshot::Receiver<()>>) {
         let (end, saving) = oneshot::channel();
-        self.is_saving_late = false;
+        self.is_save_deferred = false;
         (end, self.saving.replace(saving))
     }
 
@@ -79,15 +79,18 @@ impl Stored {
     }
 
     /// Returns the write to make on deactivation: the last state, if it is not stored yet.
-    pub(crate) fn rest(&self) -> Option<Change> {
-        self.state.clone().filter(|_| self.is_ahead).map(|state| Change::Write(state, Orders::default()))
+    pub(crate) fn final_write(&self) -> Option<RecordChange> {
+        self.state
+            .clone()
+            .filter(|_| self.is_dirty)
+            .map(|state| RecordChange::Write(state, ReminderOps::default()))
     }
 
     /// Caches a record that was just read or written.
     fn set(&mut self, record: Option<Record>) {
         self.tag = record.as_ref().map(|record| record.tag);
         // A turn may have ended since the write began.
-        if !self.is_ahead {
+        if !self.is_dirty {
             self.state = record.map(|record| StoredState { data: record.data, schema: record.schema });
         }
         self.is_loaded = true;
@@ -126,14 +129,19 @@ impl<H: Host> Activation<H> {
     }
 
     /// Returns what a turn has to store. Reminders are stored with a record, even if the state has not changed.
-    pub(crate) fn change(&self, state: &State<H>, changed: Option<Bytes>, orders: Orders) -> Option<Change> {
+    pub(crate) fn change(
+        &self,
+        state: &ActivationState<H>,
+        changed: Option<Bytes>,
+        ops: ReminderOps,
+    ) -> Option<RecordChange> {
         let unchanged = || {
             let stored = state.stored.state.clone();
             stored.unwrap_or_else(|| self.new_state(self.actor_type().options.default_state.clone()))
         };
         let new = changed.map(|data| self.new_state(data));
-        let new = new.or_else(|| (!orders.is_empty()).then(unchanged))?;
-        Some(Change::Write(new, orders))
+        let new = new.or_else(|| (!ops.is_empty()).then(unchanged))?;
+        Some(RecordChange::Write(new, ops))
     }
 
     /// Returns a state with the type's schema.
@@ -143,21 +151,21 @@ impl<H: Host> Activation<H> {
 
     /// Applies a change, if any, then calls `then`, which returns the actor's next job. If the change goes
     /// to a store, this returns `None`, and the job runs when the store has answered. Otherwise this returns the job.
-    pub(crate) fn keep(
+    pub(crate) fn commit(
         self: &Arc<Self>,
         generation: u32,
-        change: Option<Change>,
+        change: Option<RecordChange>,
         then: impl FnOnce(Result<()>) -> Option<Job<H>> + Send + 'static,
     ) -> Option<Job<H>> {
         let Some(change) = change else { return then(Ok(())) };
         let Some(store) = self.actor_type().options.store.clone() else {
-            let kept = self.keep_in_memory(generation, change.into_state());
-            return then(kept);
+            let committed = self.commit_to_memory(generation, change.into_state());
+            return then(committed);
         };
         let (end, earlier) = self.lock().stored.begin_save();
-        self.keep_in_store(generation, store, earlier, change, move |kept| {
+        self.commit_to_store(generation, store, earlier, change, move |committed| {
             drop(end);
-            then(kept)
+            then(committed)
         });
         None
     }
@@ -167,49 +175,49 @@ impl<H: Host> Activation<H> {
         self: &Arc<Self>,
         generation: u32,
         state: Bytes,
-        orders: Vec<Order>,
+        ops: Vec<ReminderOp>,
         answer: impl FnOnce(Result<()>) + Send + 'static,
     ) {
         let state = self.new_state(state);
         let Some(store) = self.actor_type().options.store.clone() else {
-            return answer(self.keep_in_memory(generation, Some(state)));
+            return answer(self.commit_to_memory(generation, Some(state)));
         };
         let mut current = self.lock();
-        let (orders, (end, earlier)) = (current.orders(orders, false), current.stored.begin_save());
+        let (ops, (end, earlier)) = (current.take_reminder_ops(ops, false), current.stored.begin_save());
         drop(current);
         let this = self.clone();
-        self.keep_in_store(generation, store, earlier, Change::Write(state, orders), move |kept| {
+        self.commit_to_store(generation, store, earlier, RecordChange::Write(state, ops), move |committed| {
             drop(end);
-            if let (Err(_), Some(mut state)) = (&kept, this.current(generation)) {
+            if let (Err(_), Some(mut state)) = (&committed, this.current(generation)) {
                 // Another silo may have stored a newer state.
-                state.life.end(EndReason::Failed);
+                state.lifecycle.end(EndReason::Failed);
             }
-            answer(kept);
+            answer(committed);
             None
         });
     }
 
     /// Writes a change to the store after the previous write has completed.
-    fn keep_in_store(
+    fn commit_to_store(
         self: &Arc<Self>,
         generation: u32,
         store: Arc<dyn Store>,
         earlier: Option<oneshot::Receiver<()>>,
-        change: Change,
+        change: RecordChange,
         then: impl FnOnce(Result<()>) -> Option<Job<H>> + Send + 'static,
     ) {
         let this = self.clone();
         self.actor_type().spawn(async move {
             ended(earlier).await;
             let over = this.current(generation).map(|mut state| {
-                state.stored.is_ahead = false;
+                state.stored.is_dirty = false;
                 state.stored.tag
             });
-            let kept = match over {
+            let committed = match over {
                 Some(over) => this.write(&*store, generation, over, change).await,
-                None => Err(this.given_up_error()),
+                None => Err(this.abandoned_error()),
             };
-            let result = kept.map(|record| {
+            let result = committed.map(|record| {
                 if let Some(mut state) = this.current(generation) {
                     state.stored.set(record);
                 }
@@ -222,7 +230,7 @@ impl<H: Host> Activation<H> {
 
     /// # Errors
     /// `PAYLOAD_TOO_LARGE`.
-    pub(crate) fn keep_in_memory(&self, generation: u32, state: Option<StoredState>) -> Result<()> {
+    pub(crate) fn commit_to_memory(&self, generation: u32, state: Option<StoredState>) -> Result<()> {
         let (size, limit) =
             (state.as_ref().map_or(0, |state| state.data.len()), self.actor_type().options.max_state);
         if size > limit {
@@ -245,11 +253,11 @@ impl<H: Host> Activation<H> {
         store: &dyn Store,
         generation: u32,
         mut over: Option<Tag>,
-        change: Change,
+        change: RecordChange,
     ) -> Result<Option<Record>> {
-        let (record, orders) = match change {
-            Change::Write(state, orders) => (Some(self.next_record(generation, state)), orders),
-            Change::Delete => (None, Orders::default()),
+        let (record, ops) = match change {
+            RecordChange::Write(state, ops) => (Some(self.next_record(generation, state)), ops),
+            RecordChange::Delete => (None, ReminderOps::default()),
         };
         // The method has run, so the request must not be sent again.
         let seen_by_the_caller = |error: Error| {
@@ -258,14 +266,14 @@ impl<H: Host> Activation<H> {
             error.with_delivered(delivered).with_retryable(false)
         };
         loop {
-            let is_kept = match (&record, over) {
+            let is_committed = match (&record, over) {
                 (Some(record), over) => {
-                    self.save_with_orders(store, over, record.clone(), orders.clone()).await
+                    self.save_with_reminder_ops(store, over, record.clone(), ops.clone()).await
                 }
                 (None, Some(over)) => store.delete(self.key(), over).await,
                 (None, None) => Ok(true),
             };
-            if is_kept.map_err(seen_by_the_caller)? {
+            if is_committed.map_err(seen_by_the_caller)? {
                 return Ok(record);
             }
             over = Some(self.explain_refusal(store, generation, over).await?);

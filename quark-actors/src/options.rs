@@ -56,7 +56,7 @@ pub struct Options {
 
 impl Options {
     /// Returns the delay of deferred saves, if they are enabled.
-    pub(crate) fn late_saves(&self) -> Option<Duration> {
+    pub(crate) fn save_delay(&self) -> Option<Duration> {
         self.save_every.filter(|_| self.store.is_some())
     }
 }

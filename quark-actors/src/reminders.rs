@@ -12,5 +12,5 @@ mod turns;
 
 pub(crate) use self::notice::REMIND;
 pub use self::schedule::Schedule;
-pub(crate) use self::schedule::{Order, Orders};
+pub(crate) use self::schedule::{ReminderOp, ReminderOps};
 pub(crate) use self::turns::PendingReminders;

@@ -18,15 +18,15 @@ use futures_util::FutureExt as _;
 use quark_core::host::{RequestScope, Starters};
 use quark_core::{Caller, Error, ErrorKind, Request, Result, SiloBuilder, Text};
 
-use crate::activation::Activation;
 use self::actor_trait::{Actor, MethodError};
-use crate::actor_type::ActorType;
-use crate::host::{Failure, Host, Job, Options, StoredState, TurnChanges, Turns, Work};
-use self::interleaved_methods::{Beside, Change, TakeTurn};
-use crate::lifecycle::EndReason;
-use crate::reminders::Order;
+use self::interleaved_methods::{Beside, TakeTurn, TurnFn};
 use self::turn::{SaveState, Saves, Turn};
 use self::unknown_fields::UnknownFields;
+use crate::activation::Activation;
+use crate::actor_type::ActorType;
+use crate::host::{Failure, Host, Job, Options, StoredState, TurnChanges, Turns, Work};
+use crate::lifecycle::EndReason;
+use crate::reminders::ReminderOp;
 
 /// Adds actors to a silo.
 pub trait WithActors: Sized {
@@ -132,7 +132,7 @@ impl<A: Actor> SaveState for Activation<RustHost<A>> {
         self: Arc<Self>,
         generation: u32,
         state: Bytes,
-        reminders: Vec<Order>,
+        reminders: Vec<ReminderOp>,
         answer: Box<dyn FnOnce(Result<()>) + Send>,
     ) {
         Self::save(&self, generation, state, reminders, answer);
@@ -180,7 +180,7 @@ impl<A: Actor> Live<A> {
 
 impl<A: Actor> Host for RustHost<A> {
     type Object = Live<A>;
-    type Ticket = Change<A::State>;
+    type Ticket = TurnFn<A::State>;
 
     fn run(&self, job: Job<Self>) {
         let hash = |job: &Job<Self>| self.0.hasher.hash_one(job.actor_id());
@@ -226,7 +226,7 @@ async fn run<A: Actor>(shared: &Shared<A>, mut job: RustJob<A>) -> Option<RustJo
                     None => live.actor.turn(&mut turn, method, arguments).left_future(),
                     Some(_) => live.actor.scheduled(&mut turn, method, arguments).right_future(),
                 }));
-                limited(shared.turn_timeout, run).await
+                with_timeout(shared.turn_timeout, run).await
             };
             end_turn(shared, job, &live, turn, ended, |ended| answer(request, ended))
         }
@@ -234,8 +234,8 @@ async fn run<A: Actor>(shared: &Shared<A>, mut job: RustJob<A>) -> Option<RustJo
             let mut turn = live.begin_turn(shared, &job)?;
             let changed = std::panic::catch_unwind(AssertUnwindSafe(|| change(Ok(&mut turn))));
             match changed {
-                Ok(tell) => {
-                    end_turn(shared, job, &live, turn, Ok(Bytes::new()), |ended| tell(ended.map(drop)))
+                Ok(on_turn_end) => {
+                    end_turn(shared, job, &live, turn, Ok(Bytes::new()), |ended| on_turn_end(ended.map(drop)))
                 }
                 Err(panic) => end_turn(shared, job, &live, turn, Err(panicked(&*panic)), drop),
             }
@@ -264,7 +264,7 @@ async fn activate<A: Actor>(shared: &Shared<A>, mut job: RustJob<A>) -> Option<R
     let loaded = loaded.filter(|(stored, own)| stored != own).map(Box::new);
     let (mut turn, scope) = (shared.turn(&job, state, unknown)?, job.take_scope()?);
     let start = async { actor.on_activate(&mut turn).await.map_err(MethodError::Refused) };
-    let ended = limited(shared.start_timeout, pin!(scope.wrap(start))).await;
+    let ended = with_timeout(shared.start_timeout, pin!(scope.wrap(start))).await;
     if let Err(error) = ended {
         return job.failed(drop, Failure::new(error.into_inner(), true));
     }
@@ -286,7 +286,7 @@ async fn tick<A: Actor>(
 ) -> Option<RustJob<A>> {
     let (mut turn, scope, id) = (live.begin_turn(shared, &job)?, job.take_scope()?, job.actor_id().clone());
     let run = live.actor.scheduled(&mut turn, &method, b"");
-    let ended = limited(shared.turn_timeout, pin!(scope.wrap(run))).await;
+    let ended = with_timeout(shared.turn_timeout, pin!(scope.wrap(run))).await;
     end_turn(shared, job, live, turn, ended, move |ended| {
         if let Err(error) = ended {
             tracing::warn!(target: quark_core::HANDLER, actor_type = A::NAME, actor_id = %id, %method, %error, "a timer's method failed");
@@ -328,7 +328,7 @@ async fn run_interleaved<A: Actor>(
         Ok(reply) => job.done(|done| answer(request, done.map(|()| reply)), None, TurnChanges::default()),
         Err(error) => {
             let own = not_stored.lock().expect("no panic while locked").take();
-            let error = as_seen_by_the_caller(error, own.as_ref());
+            let error = caller_error(error, own.as_ref());
             job.failed(|error| answer(request, Err(error)), Failure::new(error, false))
         }
     }
@@ -353,7 +353,7 @@ async fn deactivate<A: Actor>(
         live.actor.on_deactivate(&mut turn, reason).await;
         Ok(())
     };
-    let ended = limited(shared.start_timeout, pin!(scope.wrap(end))).await;
+    let ended = with_timeout(shared.start_timeout, pin!(scope.wrap(end))).await;
     let state = ended.ok().and_then(|()| turn.unknown_fields.encode(&turn.state).ok());
     let stored = data(&job).unwrap_or_else(|| shared.default_state.clone());
     let unstored = std::mem::take(&mut *live.unstored.lock().expect("no panic while locked"));
@@ -367,7 +367,7 @@ fn is_turn<A: Actor>(method: &str) -> bool {
 }
 
 impl<A: Actor> TakeTurn<A::State> for Turns<RustHost<A>> {
-    fn take(&self, change: Change<A::State>) {
+    fn take(&self, change: TurnFn<A::State>) {
         self.ask(change);
     }
 }
@@ -400,7 +400,7 @@ fn end_turn<A: Actor>(
         (Ok(_), Err(error)) => (error, true, None),
         (Err(error), encoded) => {
             let is_failure = matches!(error, MethodError::Failed(_));
-            (as_seen_by_the_caller(error, not_stored), is_failure, encoded.ok())
+            (caller_error(error, not_stored), is_failure, encoded.ok())
         }
     };
     let before = unstored.started.as_deref().or(unstored.as_loaded(&stored)).unwrap_or(&stored).clone();
@@ -437,7 +437,7 @@ fn decode<S: Default + serde::de::DeserializeOwned>(stored: Option<Bytes>) -> Re
 }
 
 /// Runs a method for at most `limit`. A panic is a failure.
-async fn limited<T>(
+async fn with_timeout<T>(
     limit: Duration,
     method: impl Future<Output = Result<T, MethodError>> + Unpin,
 ) -> Result<T, MethodError> {
@@ -465,7 +465,7 @@ fn panicked(panic: &(dyn std::any::Any + Send)) -> MethodError {
 
 /// Maps errors of the actor's own calls to `HANDLER_FAILED`, because their delivery state would mislead its caller.
 /// `not_stored`, the error of the actor's save, passes unchanged.
-fn as_seen_by_the_caller(error: MethodError, not_stored: Option<&Error>) -> Error {
+fn caller_error(error: MethodError, not_stored: Option<&Error>) -> Error {
     match error {
         MethodError::Rejected(error) => error,
         MethodError::Refused(error) | MethodError::Failed(error) => match error.kind() {

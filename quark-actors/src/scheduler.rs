@@ -7,12 +7,12 @@ use crate::actor_type::Type;
 use crate::host::Host;
 
 /// Runs until the type is dropped.
-pub(crate) async fn do_what_is_due<H: Host>(of: Weak<Type<H>>) {
-    let Some(alarm) = of.upgrade().map(|this| this.alarm.clone()) else { return };
-    while alarm.ring().await {
-        let Some(this) = of.upgrade() else { return };
+pub(crate) async fn run_scheduler<H: Host>(actor_type: Weak<Type<H>>) {
+    let Some(alarm) = actor_type.upgrade().map(|this| this.alarm.clone()) else { return };
+    while alarm.wait().await {
+        let Some(this) = actor_type.upgrade() else { return };
         let now = this.now();
-        let next = [this.begin_ticks(now), this.end_idle_actors(now), this.begin_late_saves(now)];
+        let next = [this.begin_ticks(now), this.end_idle_actors(now), this.begin_deferred_saves(now)];
         next.into_iter().flatten().for_each(|due| this.wake_at(due));
     }
 }

@@ -10,7 +10,7 @@ use crate::host::Host;
 
 impl<H: Host> Type<H> {
     /// Tells the supervising actor, if there is one, that a turn of this actor failed.
-    pub(crate) fn tell_supervisor(self: &Arc<Self>, id: &str, error: &Error) {
+    pub(crate) fn notify_supervisor(self: &Arc<Self>, id: &str, error: &Error) {
         let Some(find) = &self.options.supervisor else { return };
         let found = std::panic::catch_unwind(AssertUnwindSafe(|| find(id)));
         let supervisor = found.unwrap_or_else(|_| {
@@ -23,9 +23,9 @@ impl<H: Host> Type<H> {
             return;
         };
         let arguments = serde_json::json!([format!("{}/{id}", self.name), error.message()]);
-        let told = caller.notify(supervisor, "on_child_failure", arguments.to_string());
+        let notification = caller.notify(supervisor, "on_child_failure", arguments.to_string());
         runtime.spawn(async move {
-            if let Err(error) = told.await {
+            if let Err(error) = notification.await {
                 tracing::warn!(target: quark_core::HANDLER, %error, "a supervisor was not told of a failure");
             }
         });

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quark_core::{MAX_TIMEOUT, Text};
 
-use crate::activation::{Activation, State, Waiting};
+use crate::activation::{Activation, ActivationState, MailboxEntry};
 use crate::actor_type::Type;
 use crate::host::Host;
 use crate::lifecycle::Phase;
@@ -129,7 +129,11 @@ impl<H: Host> Type<H> {
 
 impl<H: Host> Activation<H> {
     /// Sets or, with `None`, cancels timers.
-    pub(crate) fn change_timers(self: &Arc<Self>, state: &mut State<H>, changes: Vec<(Text, Option<Timer>)>) {
+    pub(crate) fn change_timers(
+        self: &Arc<Self>,
+        state: &mut ActivationState<H>,
+        changes: Vec<(Text, Option<Timer>)>,
+    ) {
         for (method, timer) in changes {
             let timers = state.timers.get_or_insert_default();
             timers.0.retain(|running| running.method != method);
@@ -150,14 +154,14 @@ impl<H: Host> Activation<H> {
     /// Adds a tick to the mailbox unless one is already there, and schedules the next tick.
     fn tick(self: &Arc<Self>, method: &Text, due: Duration, now: Duration) {
         let mut state = self.lock();
-        let is_alive = matches!(state.life.phase(), Phase::Idle | Phase::Turn);
+        let is_alive = matches!(state.lifecycle.phase(), Phase::Idle | Phase::Turn);
         let timer = state.timers.as_mut().and_then(|timers| timers.find(method));
         // Ignores the tick if its timer was cancelled or reset, or the actor has ended.
         let Some(running) = timer.filter(|running| running.due == due && is_alive) else { return };
         running.due = next_time(due, running.timer.every, now);
         let (next, waits) = (running.due, std::mem::replace(&mut running.waits, true));
         if !waits {
-            state.life.push(Waiting::Tick(method.clone(), self.actor_type().alarm.work()));
+            state.lifecycle.push(MailboxEntry::Tick(method.clone(), self.actor_type().alarm.work()));
         }
         drop(state);
         self.queue_tick(method.clone(), next);

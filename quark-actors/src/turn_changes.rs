@@ -3,7 +3,7 @@
 use quark_core::{Error, MAX_TIMEOUT, Result, Text};
 
 use crate::host::Then;
-use crate::reminders::{Order, Schedule};
+use crate::reminders::{ReminderOp, Schedule};
 use crate::timers::Timer;
 
 /// Changes to apply after a successful turn or start of an actor.
@@ -12,7 +12,7 @@ pub struct TurnChanges {
     pub(crate) then: Option<Then>,
     /// The timers to set or, with `None`, to cancel, by method.
     pub(crate) timers: Vec<(Text, Option<Timer>)>,
-    pub(crate) reminders: Vec<Order>,
+    pub(crate) reminders: Vec<ReminderOp>,
 }
 
 impl TurnChanges {
@@ -49,7 +49,7 @@ impl TurnChanges {
     ///
     /// [`Job::check_reminders`]: crate::host::Job::check_reminders
     pub fn remind(&mut self, method: impl Into<Text>, schedule: impl Into<Schedule>) -> Result<()> {
-        self.reminders.push(Order::set(method.into(), schedule.into())?);
+        self.reminders.push(ReminderOp::set(method.into(), schedule.into())?);
         Ok(())
     }
 
@@ -61,6 +61,6 @@ impl TurnChanges {
 
     /// Cancels the reminder with this name, if there is one.
     pub fn cancel_reminder(&mut self, name: impl Into<Text>) {
-        self.reminders.push(Order::Cancel(name.into()));
+        self.reminders.push(ReminderOp::Cancel(name.into()));
     }
 }

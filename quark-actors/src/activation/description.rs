@@ -26,22 +26,23 @@ impl<H: Host> Activation<H> {
     /// Returns a JSON object; `None` if the actor is not live.
     pub(crate) fn describe(&self) -> Option<String> {
         let state = self.lock();
-        let phase = match state.life.phase() {
+        let phase = match state.lifecycle.phase() {
             Phase::Absent => return None,
             Phase::Starting => "starting",
             Phase::Idle => "idle",
             Phase::Turn => "in a turn",
             Phase::Ending => "ending",
         };
-        let (now, is_idle) = (self.actor_type.elapsed(), state.life.phase() == Phase::Idle);
-        let began = if state.life.phase() == Phase::Starting { state.turn_began } else { state.lives_since };
+        let (now, is_idle) = (self.actor_type.elapsed(), state.lifecycle.phase() == Phase::Idle);
+        let began =
+            if state.lifecycle.phase() == Phase::Starting { state.turn_began } else { state.activated_at };
         let since_last_call = || self.actor_type.now().saturating_sub(state.last_used).as_secs_f64();
         let description = Description {
             phase,
             age: now.saturating_sub(began).as_secs_f64(),
             turn: (!is_idle).then(|| now.saturating_sub(state.turn_began).as_secs_f64()),
             idle: is_idle.then(since_last_call),
-            waiting: state.life.waiting(),
+            waiting: state.lifecycle.waiting(),
             state: state.stored.state.as_ref().map(|stored| stored.data.len()),
         };
         drop(state);

@@ -4,16 +4,16 @@ use std::sync::{Arc, MutexGuard};
 
 use quark_core::host;
 
-use super::{Activation, State, Waiting, give_back};
+use super::{Activation, ActivationState, MailboxEntry, give_back};
 use crate::host::{Host, StoredState};
 use crate::lifecycle::{EndReason, Phase};
 
 impl<H: Host> Activation<H> {
     /// Registers an actor that has requests but not the right to start.
-    pub(super) fn block_if_held_back(self: &Arc<Self>, mut state: MutexGuard<'_, State<H>>) {
-        let is_held_back = state.life.phase() == Phase::Absent && state.life.waiting() > 0;
+    pub(super) fn block_if_held_back(self: &Arc<Self>, mut state: MutexGuard<'_, ActivationState<H>>) {
+        let is_held_back = state.lifecycle.phase() == Phase::Absent && state.lifecycle.waiting() > 0;
         if is_held_back && !std::mem::replace(&mut state.is_blocked, true) {
-            self.actor_type.moves.block(self.clone());
+            self.actor_type.handover.block(self.clone());
         }
         drop(state);
         if is_held_back {
@@ -31,14 +31,14 @@ impl<H: Host> Activation<H> {
     pub(crate) fn give_back_waiting(self: &Arc<Self>) {
         let mut state = self.lock();
         state.is_blocked = false;
-        if state.life.phase() != Phase::Absent {
+        if state.lifecycle.phase() != Phase::Absent {
             return;
         }
-        let returned = state.life.take_waiting();
-        state.forget_bytes(&returned);
+        let returned = state.lifecycle.take_waiting();
+        state.release_bytes(&returned);
         drop(state);
         give_back(returned);
-        self.actor_type.forget_if_over(self);
+        self.actor_type.remove_if_unused(self);
     }
 
     /// Forwards the waiting requests to the silo that won a write conflict, if any. Requests that cannot be forwarded keep
@@ -47,13 +47,13 @@ impl<H: Host> Activation<H> {
         let winner = self.actor_type.conceded.winner(self.id());
         let Some((winner, caller)) = winner.zip(self.actor_type.caller.get()) else { return };
         let mut state = self.lock();
-        let forwarded = state
-            .life
-            .remove_any(|waiting| matches!(waiting, Waiting::Request(request) if host::can_forward(request)));
-        state.forget_bytes(&forwarded);
+        let forwarded = state.lifecycle.remove_any(
+            |waiting| matches!(waiting, MailboxEntry::Request(request) if host::can_forward(request)),
+        );
+        state.release_bytes(&forwarded);
         drop(state);
         for waiting in forwarded {
-            if let Waiting::Request(request) = waiting {
+            if let MailboxEntry::Request(request) = waiting {
                 host::forward(caller, request, &winner);
             }
         }
@@ -63,9 +63,9 @@ impl<H: Host> Activation<H> {
     /// at once. Returns true if there is something to hand over.
     pub(crate) fn leave(self: &Arc<Self>, reason: EndReason) -> bool {
         let mut state = self.lock();
-        let returned = state.life.remove(|waiting| matches!(waiting, Waiting::Request(_)));
-        state.forget_bytes(&returned);
-        let is_absent = state.life.phase() == Phase::Absent;
+        let returned = state.lifecycle.remove(|waiting| matches!(waiting, MailboxEntry::Request(_)));
+        state.release_bytes(&returned);
+        let is_absent = state.lifecycle.phase() == Phase::Absent;
         let has_something = !is_absent || state.stored.state.is_some();
         drop(state);
         give_back(returned);
@@ -79,13 +79,13 @@ impl<H: Host> Activation<H> {
     /// Returns the stored state if the actor has no object.
     pub(crate) fn state_if_ended(&self) -> Option<Option<StoredState>> {
         let state = self.lock();
-        (state.life.phase() == Phase::Absent).then(|| state.stored.state.clone())
+        (state.lifecycle.phase() == Phase::Absent).then(|| state.stored.state.clone())
     }
 
     /// Adopts the state from another silo. A live actor keeps its own, and so does an inactive one unless `replaces`.
     pub(crate) fn adopt(&self, stored: Option<StoredState>, replaces: bool) {
         let mut state = self.lock();
-        if state.life.phase() == Phase::Absent && (replaces || state.stored.state.is_none()) {
+        if state.lifecycle.phase() == Phase::Absent && (replaces || state.stored.state.is_none()) {
             state.stored.state = stored;
         }
     }
@@ -93,7 +93,7 @@ impl<H: Host> Activation<H> {
     /// Discards the local state after a handover.
     pub(crate) fn forget_state(&self) {
         let mut state = self.lock();
-        if state.life.phase() == Phase::Absent {
+        if state.lifecycle.phase() == Phase::Absent {
             state.stored.state = None;
         }
     }

@@ -21,17 +21,17 @@ impl<H: Host> Activation<H> {
         self.change_timers(&mut state, changes.timers);
         state.reminders = PendingReminders::of_start(changes.reminders);
         state.object = Some(Arc::new(object));
-        state.life.started();
+        state.lifecycle.started();
         state.cancel = None;
         state.last_used = self.actor_type.now();
-        state.lives_since = self.actor_type.elapsed();
-        let took = state.lives_since.saturating_sub(state.turn_began);
+        state.activated_at = self.actor_type.elapsed();
+        let took = state.activated_at.saturating_sub(state.turn_began);
         self.actor_type.metrics.started(took, None);
         let is_new = !std::mem::replace(&mut state.in_idle_queue, true);
         let idle_at = state.last_used + self.actor_type.options.idle;
         drop(state);
         if is_new {
-            self.actor_type.look_when_idle(self, idle_at);
+            self.actor_type.schedule_idle_check(self, idle_at);
         }
         self.advance()
     }
@@ -40,8 +40,8 @@ impl<H: Host> Activation<H> {
         let mut state = self.current(generation)?;
         let took = self.actor_type.elapsed().saturating_sub(state.turn_began);
         self.actor_type.metrics.started(took, Some(error.kind()));
-        let is_store_away = error.kind() == ErrorKind::StorageUnavailable;
-        let waiting = state.life.start_failed(self.actor_type.now(), is_store_away);
+        let is_store_unavailable = error.kind() == ErrorKind::StorageUnavailable;
+        let waiting = state.lifecycle.start_failed(self.actor_type.now(), is_store_unavailable);
         (state.waiting_bytes, state.cancel) = (0, None);
         if self.actor_type.options.store.is_some() {
             // Reload next time: the stored state may have been repaired.
@@ -51,10 +51,10 @@ impl<H: Host> Activation<H> {
         drop(state);
         if is_new {
             // The idle check removes the actor once the failure has expired.
-            self.actor_type.look_when_idle(self, self.actor_type.now() + self.actor_type.options.idle);
+            self.actor_type.schedule_idle_check(self, self.actor_type.now() + self.actor_type.options.idle);
         }
-        self.actor_type.living.fetch_sub(1, Ordering::AcqRel);
-        self.actor_type.moves.actor_ended(&self.place);
+        self.actor_type.live_count.fetch_sub(1, Ordering::AcqRel);
+        self.actor_type.handover.actor_ended(&self.ring_key);
         let message = format!("{}/{} could not start: {}", self.actor_type.name, self.id(), error.message());
         tracing::warn!(target: quark_core::HANDLER, actor_type = %self.actor_type.name, actor_id = %self.id(), %error, "an actor did not start");
         self.refuse(waiting, &Error::new(ErrorKind::ActivationFailed, message));

@@ -8,7 +8,7 @@ use quark_core::{Error, ErrorKind, Result};
 use super::Activation;
 use crate::host::{Host, Job, Then};
 use crate::lifecycle::{EndReason, TurnEnd};
-use crate::load_and_save::Change;
+use crate::load_and_save::RecordChange;
 use crate::turn_changes::TurnChanges;
 
 impl<H: Host> Activation<H> {
@@ -22,21 +22,21 @@ impl<H: Host> Activation<H> {
     ) -> Option<Job<H>> {
         let TurnChanges { then, timers, reminders } = changes;
         let Some(mut state) = self.current(generation) else {
-            answer(Err(self.given_up_error()));
+            answer(Err(self.abandoned_error()));
             return None;
         };
         let change = match then {
-            Some(Then::Delete) => Some(Change::Delete),
+            Some(Then::Delete) => Some(RecordChange::Delete),
             _ => {
                 let changed = encoded.filter(|encoded| !state.stored.is(encoded));
-                let orders = state.orders(reminders, true);
-                self.change(&state, changed, orders)
+                let ops = state.take_reminder_ops(reminders, true);
+                self.change(&state, changed, ops)
             }
         };
         drop(state);
         let this = self.clone();
-        let end = move |kept: Result<()>| {
-            if let Err(error) = kept {
+        let end = move |committed: Result<()>| {
+            if let Err(error) = committed {
                 answer(Err(error.clone()));
                 // The object has changes that were not stored.
                 return this.turn_over(generation, TurnEnd::Failed { changed: true }, Some(&error));
@@ -45,19 +45,19 @@ impl<H: Host> Activation<H> {
             if let Some(mut state) = this.current(generation) {
                 this.change_timers(&mut state, timers);
                 match then {
-                    Some(Then::Deactivate) => state.life.end(EndReason::Idle),
-                    Some(Then::Delete) => state.life.end(EndReason::Deleted),
+                    Some(Then::Deactivate) => state.lifecycle.end(EndReason::Idle),
+                    Some(Then::Delete) => state.lifecycle.end(EndReason::Deleted),
                     None => {}
                 }
             }
             answer(Ok(()));
             this.turn_over(generation, TurnEnd::Done, None)
         };
-        match (change, self.actor_type().options.late_saves()) {
-            (Some(Change::Write(state, orders)), Some(delay)) if orders.is_empty() => {
-                end(self.save_later(generation, state, delay))
+        match (change, self.actor_type().options.save_delay()) {
+            (Some(RecordChange::Write(state, ops)), Some(delay)) if ops.is_empty() => {
+                end(self.defer_save(generation, state, delay))
             }
-            (change, _) => self.keep(generation, change, end),
+            (change, _) => self.commit(generation, change, end),
         }
     }
 
@@ -69,12 +69,12 @@ impl<H: Host> Activation<H> {
         how: TurnEnd,
     ) -> Option<Job<H>> {
         if self.current(generation).is_none() {
-            answer(self.given_up_error());
+            answer(self.abandoned_error());
             return None;
         }
         answer(error.clone());
         if matches!(how, TurnEnd::Failed { .. }) {
-            self.actor_type().tell_supervisor(self.id(), &error);
+            self.actor_type().notify_supervisor(self.id(), &error);
         }
         self.turn_over(generation, how, Some(&error))
     }
@@ -88,9 +88,9 @@ impl<H: Host> Activation<H> {
         if !std::mem::take(&mut state.is_tick) {
             state.last_used = now;
         }
-        let _due_work = std::mem::take(&mut state.due_work);
-        let refused = state.life.turn_ended(how, self.actor_type().options.on_failure, now);
-        state.forget_bytes(&refused);
+        let _due_work = std::mem::take(&mut state.work_guard);
+        let refused = state.lifecycle.turn_ended(how, self.actor_type().options.on_failure, now);
+        state.release_bytes(&refused);
         drop(state);
         if let (false, Some(error)) = (refused.is_empty(), error) {
             let message =
@@ -104,10 +104,10 @@ impl<H: Host> Activation<H> {
     pub(crate) fn skip_turn(&self) {
         let (how, now) = (TurnEnd::Refused { changed: false }, self.actor_type().now());
         let mut state = self.lock();
-        state.life.turn_ended(how, self.actor_type().options.on_failure, now);
+        state.lifecycle.turn_ended(how, self.actor_type().options.on_failure, now);
         state.is_tick = false;
-        let due_work = std::mem::take(&mut state.due_work);
+        let work_guard = std::mem::take(&mut state.work_guard);
         drop(state);
-        drop(due_work);
+        drop(work_guard);
     }
 }

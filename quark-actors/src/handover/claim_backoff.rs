@@ -6,13 +6,13 @@
 use std::time::Duration;
 
 /// The delay in a small cluster.
-const SHORTEST: Duration = Duration::from_millis(20);
+const MIN_DELAY: Duration = Duration::from_millis(20);
 /// The delay per silo in a larger cluster.
 const PER_SILO: Duration = Duration::from_millis(5);
 /// The delay doubles with each claim, up to this many times.
 const MAX_DOUBLINGS: u32 = 3;
 /// The longest delay while requests wait.
-const LONGEST: Duration = Duration::from_secs(2);
+const MAX_DELAY: Duration = Duration::from_secs(2);
 /// While no request waits, the delay is multiplied by the cluster size divided by this, rounded up.
 const SILOS_PER_IDLE_DELAY: u32 = 8;
 
@@ -30,9 +30,9 @@ impl ClaimBackoff {
 
     /// Returns the time of the next claim, which is at least `at_least` after the last one.
     pub(super) fn next(&self, silos: u32, requests_wait: bool, at_least: Duration) -> Duration {
-        let delay = SHORTEST.max(PER_SILO * silos) * (1 << self.claims.min(MAX_DOUBLINGS));
+        let delay = MIN_DELAY.max(PER_SILO * silos) * (1 << self.claims.min(MAX_DOUBLINGS));
         let delay =
-            if requests_wait { delay.min(LONGEST) } else { delay * silos.div_ceil(SILOS_PER_IDLE_DELAY) };
+            if requests_wait { delay.min(MAX_DELAY) } else { delay * silos.div_ceil(SILOS_PER_IDLE_DELAY) };
         self.since + at_least.max(delay)
     }
 
@@ -60,7 +60,7 @@ mod tests {
     fn the_load_of_claims_hardly_grows_with_the_cluster() {
         assert!(requests(60, true) < 2 * requests(4, true));
         assert!(requests(300, false) < requests(4, false));
-        assert_eq!(ClaimBackoff::new(Duration::ZERO).next(1000, true, Duration::ZERO), LONGEST);
-        assert_eq!(ClaimBackoff::new(Duration::ZERO).next(3, false, Duration::ZERO), SHORTEST);
+        assert_eq!(ClaimBackoff::new(Duration::ZERO).next(1000, true, Duration::ZERO), MAX_DELAY);
+        assert_eq!(ClaimBackoff::new(Duration::ZERO).next(3, false, Duration::ZERO), MIN_DELAY);
     }
 }

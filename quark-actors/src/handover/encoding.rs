@@ -4,11 +4,11 @@ use bytes::Bytes;
 use prost::Message;
 use quark_core::{HashRange, HashRanges, SiloId};
 
-use crate::handover_rules::{self, Holder, Place};
+use crate::handover_rules::{self, Holder, RingKey};
 use crate::host::StoredState;
 
 #[derive(Clone, PartialEq, Message)]
-struct HandOver {
+struct WireHandover {
     #[prost(uint64, tag = "1")]
     number: u64,
     #[prost(bool, tag = "2")]
@@ -17,16 +17,16 @@ struct HandOver {
     #[prost(fixed32, repeated, tag = "3")]
     ranges: Vec<u32>,
     #[prost(message, repeated, tag = "4")]
-    elsewhere: Vec<Elsewhere>,
+    elsewhere: Vec<WireHolder>,
     #[prost(message, repeated, tag = "5")]
-    arrivals: Vec<Arrival>,
+    arrivals: Vec<WireArrival>,
     /// The part of `ranges` that was claimed.
     #[prost(fixed32, repeated, tag = "6")]
     claimed: Vec<u32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Elsewhere {
+struct WireHolder {
     #[prost(fixed32, tag = "1")]
     position: u32,
     #[prost(string, tag = "2")]
@@ -40,7 +40,7 @@ struct Elsewhere {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Arrival {
+struct WireArrival {
     #[prost(fixed32, tag = "1")]
     position: u32,
     #[prost(string, tag = "2")]
@@ -55,7 +55,7 @@ struct Arrival {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Reply {
+struct WireReply {
     #[prost(bool, tag = "1")]
     leaves: bool,
     #[prost(uint32, repeated, tag = "2")]
@@ -63,7 +63,7 @@ struct Reply {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Ranges {
+struct WireRanges {
     #[prost(fixed32, repeated, tag = "1")]
     ranges: Vec<u32>,
 }
@@ -79,12 +79,12 @@ pub(super) struct Incarnations {
 }
 
 impl Incarnations {
-    pub(super) fn before(&self, question: &Bytes) -> Bytes {
-        [&self.encode_to_vec(), &question[..]].concat().into()
+    pub(super) fn before(&self, request: &Bytes) -> Bytes {
+        [&self.encode_to_vec(), &request[..]].concat().into()
     }
 
-    pub(super) fn of(question: &Bytes) -> Option<Self> {
-        Self::decode(question.clone()).ok()
+    pub(super) fn of(request: &Bytes) -> Option<Self> {
+        Self::decode(request.clone()).ok()
     }
 }
 
@@ -97,38 +97,38 @@ fn from_pairs(pairs: &[u32]) -> HashRanges {
 }
 
 pub(super) fn encode_ranges(ranges: &HashRanges) -> Bytes {
-    Ranges { ranges: pairs(ranges) }.encode_to_vec().into()
+    WireRanges { ranges: pairs(ranges) }.encode_to_vec().into()
 }
 
 pub(super) fn decode_ranges(bytes: &Bytes) -> Option<HashRanges> {
-    Ranges::decode(bytes.clone()).ok().map(|message| from_pairs(&message.ranges))
+    WireRanges::decode(bytes.clone()).ok().map(|message| from_pairs(&message.ranges))
 }
 
-pub(super) fn encode_reply(reply: &handover_rules::Reply) -> Bytes {
-    Reply { leaves: reply.leaves, not_here: reply.not_here.clone() }.encode_to_vec().into()
+pub(super) fn encode_reply(reply: &handover_rules::HandoverReply) -> Bytes {
+    WireReply { leaves: reply.leaves, not_here: reply.not_here.clone() }.encode_to_vec().into()
 }
 
-pub(super) fn decode_reply(bytes: &Bytes) -> Option<handover_rules::Reply> {
-    let Reply { leaves, not_here } = Reply::decode(bytes.clone()).ok()?;
-    Some(handover_rules::Reply { leaves, not_here })
+pub(super) fn decode_reply(bytes: &Bytes) -> Option<handover_rules::HandoverReply> {
+    let WireReply { leaves, not_here } = WireReply::decode(bytes.clone()).ok()?;
+    Some(handover_rules::HandoverReply { leaves, not_here })
 }
 
-pub(super) fn encode_hand_over(message: &handover_rules::HandOver) -> Bytes {
-    let elsewhere = message.elsewhere.iter().map(|((position, id), holder)| Elsewhere {
+pub(super) fn encode_hand_over(message: &handover_rules::HandoverMessage) -> Bytes {
+    let elsewhere = message.elsewhere.iter().map(|((position, id), holder)| WireHolder {
         position: *position,
         actor_id: id.to_string(),
         silo: holder.silo.to_string(),
         incarnation: holder.incarnation,
         number: holder.number,
     });
-    let arrivals = message.arrivals.iter().map(|arrival| Arrival {
-        position: arrival.place.0,
-        actor_id: arrival.place.1.to_string(),
+    let arrivals = message.arrivals.iter().map(|arrival| WireArrival {
+        position: arrival.ring_key.0,
+        actor_id: arrival.ring_key.1.to_string(),
         number: arrival.number,
         state: arrival.state.as_ref().map(|state| state.data.clone()),
         schema: arrival.state.as_ref().map_or(0, |state| state.schema),
     });
-    let message = HandOver {
+    let message = WireHandover {
         number: message.number,
         leaves: message.leaves,
         ranges: pairs(&message.ranges),
@@ -139,20 +139,20 @@ pub(super) fn encode_hand_over(message: &handover_rules::HandOver) -> Bytes {
     message.encode_to_vec().into()
 }
 
-pub(super) fn decode_hand_over(bytes: &Bytes) -> Option<handover_rules::HandOver> {
-    let message = HandOver::decode(bytes.clone()).ok()?;
-    let place = |position, id: String| -> Place { (position, id.into()) };
+pub(super) fn decode_hand_over(bytes: &Bytes) -> Option<handover_rules::HandoverMessage> {
+    let message = WireHandover::decode(bytes.clone()).ok()?;
+    let ring_key = |position, id: String| -> RingKey { (position, id.into()) };
     let elsewhere = message.elsewhere.into_iter().map(|one| {
         let holder =
             Holder { silo: SiloId::new(&one.silo).ok()?, incarnation: one.incarnation, number: one.number };
-        Some((place(one.position, one.actor_id), holder))
+        Some((ring_key(one.position, one.actor_id), holder))
     });
     let arrivals = message.arrivals.into_iter().map(|one| handover_rules::Arrival {
-        place: place(one.position, one.actor_id),
+        ring_key: ring_key(one.position, one.actor_id),
         number: one.number,
         state: one.state.map(|data| StoredState { data, schema: one.schema }),
     });
-    Some(handover_rules::HandOver {
+    Some(handover_rules::HandoverMessage {
         number: message.number,
         leaves: message.leaves,
         ranges: from_pairs(&message.ranges),

@@ -30,7 +30,7 @@ enum Status {
 use Status::{Leaves, Left, Out, Serves};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Silo {
+struct ModelSilo {
     status: Status,
     /// The last known status of each silo.
     view: Vec<Status>,
@@ -41,25 +41,25 @@ struct Silo {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Message {
-    HandOver(HandOver),
-    Reply(u64, Reply),
+enum ModelMessage {
+    Handover(HandoverMessage),
+    Reply(u64, HandoverReply),
     Claim(u64, HashRanges),
     Answer(u64, HashRanges),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct World {
-    silos: Vec<Silo>,
+    silos: Vec<ModelSilo>,
     /// From, to, message.
-    net: Vec<(usize, usize, Message)>,
+    net: Vec<(usize, usize, ModelMessage)>,
     turns: u8,
     losses: u8,
 }
 
 /// The limits of an exploration.
 #[derive(Clone, Copy)]
-struct Limits {
+struct Bounds {
     silos: usize,
     leaves: usize,
     losses: u8,
@@ -67,7 +67,7 @@ struct Limits {
     settled: Option<usize>,
 }
 
-fn actor() -> Place {
+fn actor() -> RingKey {
     (1 << 31, "E".into())
 }
 
@@ -80,36 +80,38 @@ fn index(silo: &SiloId) -> usize {
 }
 
 /// A step: its description, true unless it is a join, leave or message loss, and the resulting world.
-type Step = (String, bool, Result<World, String>);
+type Transition = (String, bool, Result<World, String>);
 
 impl World {
-    fn start(limits: Limits) -> Self {
+    fn start(bounds: Bounds) -> Self {
         let silo = |index| {
-            let mut silo = Silo {
+            let mut silo = ModelSilo {
                 status: Out,
-                view: vec![Out; limits.silos],
+                view: vec![Out; bounds.silos],
                 rights: Rights::new(id(index), 0, 1 << 20),
                 actor: None,
                 has_turn: false,
             };
-            if limits.settled == Some(index) {
+            if bounds.settled == Some(index) {
                 (silo.status, silo.view[index], silo.actor) = (Serves, Serves, Some(0));
                 silo.rights.absorb(&HashRanges::all(), []);
             }
             silo
         };
         Self {
-            silos: (0..limits.silos).map(silo).collect(),
+            silos: (0..bounds.silos).map(silo).collect(),
             net: Vec::new(),
             turns: 0,
-            losses: limits.losses,
+            losses: bounds.losses,
         }
     }
 
-    fn steps(&self, limits: Limits) -> Vec<Step> {
-        let mut steps: Vec<Step> = Vec::new();
+    fn steps(&self, bounds: Bounds) -> Vec<Transition> {
+        let mut steps: Vec<Transition> = Vec::new();
         for (i, silo) in self.silos.iter().enumerate() {
-            let mut add = |text: &str, alone, world| steps.push((format!("{i} {text}"), alone, world));
+            let mut add = |text: &str, is_spontaneous, world| {
+                steps.push((format!("{i} {text}"), is_spontaneous, world))
+            };
             if silo.status == Out {
                 let mut world = self.clone();
                 world.silos[i].status = Serves;
@@ -121,7 +123,7 @@ impl World {
                 continue;
             }
             let left = self.silos.iter().filter(|silo| silo.status >= Leaves).count();
-            if silo.status == Serves && left < limits.leaves {
+            if silo.status == Serves && left < bounds.leaves {
                 let mut world = self.clone();
                 (world.silos[i].status, world.silos[i].view[i]) = (Leaves, Leaves);
                 world.silos[i].rights.leave();
@@ -135,11 +137,11 @@ impl World {
                 };
                 for status in news.into_iter().filter(|status| i != j && *status > silo.view[j]) {
                     let mut world = self.clone();
-                    world.hear(i, j, status);
+                    world.update_view(i, j, status);
                     add(&format!("hears that {j} {status:?}"), true, Ok(world));
                 }
             }
-            if let Some(world) = self.after_look(i) {
+            if let Some(world) = self.after_reconcile(i) {
                 add("looks", true, Ok(world));
             }
             if let Some(world) = self.after_claim(i) {
@@ -148,12 +150,12 @@ impl World {
             for (to, message) in silo.rights.unanswered() {
                 let to = index(to);
                 let is_under_way = self.net.iter().any(|(from, at, message)| match message {
-                    Message::HandOver(_) => (*from, *at) == (i, to),
-                    Message::Reply(..) => (*from, *at) == (to, i),
+                    ModelMessage::Handover(_) => (*from, *at) == (i, to),
+                    ModelMessage::Reply(..) => (*from, *at) == (to, i),
                     _ => false,
                 });
                 if !is_under_way && !matches!(self.silos[to].status, Left) {
-                    let world = self.with(i, to, Message::HandOver(message.clone()));
+                    let world = self.with(i, to, ModelMessage::Handover(message.clone()));
                     add(&format!("sends to {to}"), true, Ok(world));
                 }
             }
@@ -173,14 +175,14 @@ impl World {
         steps
     }
 
-    fn deliveries(&self, steps: &mut Vec<Step>) {
+    fn deliveries(&self, steps: &mut Vec<Transition>) {
         for at in 0..self.net.len() {
             if self.net[..at].contains(&self.net[at]) {
                 continue;
             }
             let mut world = self.clone();
             let (from, to, message) = world.net.remove(at);
-            if self.losses > 0 && matches!(message, Message::HandOver(_) | Message::Reply(..)) {
+            if self.losses > 0 && matches!(message, ModelMessage::Handover(_) | ModelMessage::Reply(..)) {
                 let mut lost = world.clone();
                 lost.losses -= 1;
                 steps.push((format!("a message from {from} to {to} is lost"), false, Ok(lost)));
@@ -191,13 +193,13 @@ impl World {
         }
     }
 
-    fn with(&self, from: usize, to: usize, message: Message) -> Self {
+    fn with(&self, from: usize, to: usize, message: ModelMessage) -> Self {
         let mut world = self.clone();
         world.net.push((from, to, message));
         world
     }
 
-    fn hear(&mut self, i: usize, j: usize, status: Status) {
+    fn update_view(&mut self, i: usize, j: usize, status: Status) {
         self.silos[i].view[j] = status;
         if status == Left {
             self.silos[i].rights.gone(&id(j), 0);
@@ -213,7 +215,7 @@ impl World {
     }
 
     /// Hands over the positions that peers own.
-    fn after_look(&self, i: usize) -> Option<Self> {
+    fn after_reconcile(&self, i: usize) -> Option<Self> {
         let owner = self.owner(i).filter(|owner| *owner != i)?;
         let mut world = self.clone();
         let silo = &mut world.silos[i];
@@ -227,7 +229,7 @@ impl World {
         if silo.rights.owed.get(&actor()).is_some_and(|owed| !owed.is_sent) && !silo.has_turn {
             let state =
                 silo.actor.map(|turns| StoredState { data: Bytes::copy_from_slice(&[turns]), schema: 1 });
-            silo.rights.follow(&id(owner), [(actor(), state)]);
+            silo.rights.send_actors(&id(owner), [(actor(), state)]);
             return Some(world);
         }
         None
@@ -240,7 +242,7 @@ impl World {
         let mut world = self.clone();
         for j in (0..self.silos.len()).filter(|j| *j != i) {
             if world.silos[i].view[j] < self.silos[j].status {
-                world.hear(i, j, self.silos[j].status);
+                world.update_view(i, j, self.silos[j].status);
             }
         }
         let owned = if world.owner(i) == Some(i) { HashRanges::all() } else { HashRanges::new() };
@@ -250,7 +252,7 @@ impl World {
         let (number, ranges) =
             world.silos[i].rights.claim(NOW, &owned, others.iter().map(|j| id(*j)).collect())?;
         for j in others {
-            world.net.push((i, j, Message::Claim(number, ranges.clone())));
+            world.net.push((i, j, ModelMessage::Claim(number, ranges.clone())));
         }
         Some(world)
     }
@@ -279,8 +281,13 @@ impl World {
         }
         let mut world = self.clone();
         let rights = Rights::new(id(i), 0, 1 << 20);
-        world.silos[i] =
-            Silo { status: Left, view: vec![Out; self.silos.len()], rights, actor: None, has_turn: false };
+        world.silos[i] = ModelSilo {
+            status: Left,
+            view: vec![Out; self.silos.len()],
+            rights,
+            actor: None,
+            has_turn: false,
+        };
         if !silo.rights.is_free() {
             // The only copy of a state is lost when the last silo stops.
             world.turns = world.silos.iter().filter_map(|silo| silo.actor).max().unwrap_or(0);
@@ -288,14 +295,14 @@ impl World {
         Some(world)
     }
 
-    fn deliver(&mut self, from: usize, to: usize, message: Message) {
+    fn deliver(&mut self, from: usize, to: usize, message: ModelMessage) {
         let silo = &mut self.silos[to];
         // The links of a silo that has left are closed.
         if !matches!(silo.status, Serves | Leaves) || silo.view[from] == Left {
             return;
         }
         match message {
-            Message::HandOver(message) => {
+            ModelMessage::Handover(message) => {
                 let (reply, expected) = silo.rights.take(&id(from), &message);
                 for (index, is_expected) in expected {
                     let arrival = &message.arrivals[index];
@@ -303,21 +310,21 @@ impl World {
                         continue;
                     }
                     silo.actor = arrival.state.as_ref().map(|state| state.data[0]);
-                    silo.rights.arrived(&arrival.place);
+                    silo.rights.arrived(&arrival.ring_key);
                 }
-                self.net.push((to, from, Message::Reply(message.number, reply)));
+                self.net.push((to, from, ModelMessage::Reply(message.number, reply)));
             }
-            Message::Reply(number, reply) => {
+            ModelMessage::Reply(number, reply) => {
                 let (gone, _) = silo.rights.answered(NOW, &id(from), number, &reply);
                 if !gone.is_empty() {
                     silo.actor = None;
                 }
             }
-            Message::Claim(number, ranges) => {
+            ModelMessage::Claim(number, ranges) => {
                 let refused = silo.rights.answer_claim(NOW, &id(from), &ranges);
-                self.net.push((to, from, Message::Answer(number, refused)));
+                self.net.push((to, from, ModelMessage::Answer(number, refused)));
             }
-            Message::Answer(number, refused) => {
+            ModelMessage::Answer(number, refused) => {
                 silo.rights.claim_answered(number, &id(from), &refused);
             }
         }
@@ -325,7 +332,7 @@ impl World {
 
     /// Returns true if the owner can run the actor and no other silo can.
     fn is_good(&self) -> bool {
-        let may_start = |silo: &Silo| silo.rights.may_start(&actor());
+        let may_start = |silo: &ModelSilo| silo.rights.may_start(&actor());
         match self.silos.iter().position(|silo| silo.status == Serves) {
             Some(owner) => (0..self.silos.len()).all(|i| may_start(&self.silos[i]) == (i == owner)),
             None => true,
@@ -351,7 +358,7 @@ impl World {
     /// Visits all message numbers that a silo issued.
     fn each_number(&mut self, of: usize, visit: &mut impl FnMut(&mut u64)) {
         let name = id(of);
-        let in_message = |message: &mut HandOver, is_sender: bool, visit: &mut dyn FnMut(&mut u64)| {
+        let in_message = |message: &mut HandoverMessage, is_sender: bool, visit: &mut dyn FnMut(&mut u64)| {
             if is_sender {
                 visit(&mut message.number);
                 message.arrivals.iter_mut().for_each(|arrival| visit(&mut arrival.number));
@@ -377,9 +384,11 @@ impl World {
         }
         for (from, to, message) in &mut self.net {
             match message {
-                Message::HandOver(message) => in_message(message, *from == of, visit),
-                Message::Claim(number, _) if *from == of => visit(number),
-                Message::Reply(number, _) | Message::Answer(number, _) if *to == of => visit(number),
+                ModelMessage::Handover(message) => in_message(message, *from == of, visit),
+                ModelMessage::Claim(number, _) if *from == of => visit(number),
+                ModelMessage::Reply(number, _) | ModelMessage::Answer(number, _) if *to == of => {
+                    visit(number)
+                }
                 _ => {}
             }
         }
@@ -388,9 +397,9 @@ impl World {
 
 /// Explores breadth first, to find the shortest trace to a failure. Returns the number of states, and true if the search was
 /// exhaustive; liveness is checked only then.
-fn explore(limits: Limits, most: usize) -> Result<(usize, bool), String> {
+fn explore(bounds: Bounds, most: usize) -> Result<(usize, bool), String> {
     let hasher = BuildHasherDefault::<DefaultHasher>::default();
-    let start = World::start(limits).normalized();
+    let start = World::start(bounds).normalized();
     let mut known = HashMap::from([(hasher.hash_one(&start), 0usize)]);
     let mut reached_by = vec![(0usize, String::new())];
     let mut is_fine = vec![start.is_good()];
@@ -408,7 +417,7 @@ fn explore(limits: Limits, most: usize) -> Result<(usize, bool), String> {
     while !frontier.is_empty() && reached_by.len() < most {
         let mut next = Vec::new();
         for (number, world) in std::mem::take(&mut frontier) {
-            for (text, alone, after) in world.steps(limits) {
+            for (text, is_spontaneous, after) in world.steps(bounds) {
                 let after =
                     after.map_err(|broken| format!("{broken}, after\n  {}", trace(&reached_by, number)))?;
                 let after = after.normalized();
@@ -418,7 +427,7 @@ fn explore(limits: Limits, most: usize) -> Result<(usize, bool), String> {
                     is_fine.push(after.is_good());
                     next.push((at, after));
                 }
-                if alone {
+                if is_spontaneous {
                     edges.push((number, at));
                 }
             }
@@ -445,20 +454,20 @@ fn explore(limits: Limits, most: usize) -> Result<(usize, bool), String> {
 #[test]
 fn the_rules_hold_in_every_state() {
     let small = [
-        Limits { silos: 2, leaves: 2, losses: 0, settled: None },
-        Limits { silos: 2, leaves: 1, losses: 1, settled: Some(1) },
+        Bounds { silos: 2, leaves: 2, losses: 0, settled: None },
+        Bounds { silos: 2, leaves: 1, losses: 1, settled: Some(1) },
     ];
     let large = [
-        Limits { silos: 3, leaves: 0, losses: 0, settled: Some(2) },
-        Limits { silos: 3, leaves: 1, losses: 0, settled: None },
-        Limits { silos: 3, leaves: 2, losses: 0, settled: Some(1) },
-        Limits { silos: 3, leaves: 1, losses: 1, settled: Some(1) },
-        Limits { silos: 4, leaves: 0, losses: 0, settled: Some(3) },
+        Bounds { silos: 3, leaves: 0, losses: 0, settled: Some(2) },
+        Bounds { silos: 3, leaves: 1, losses: 0, settled: None },
+        Bounds { silos: 3, leaves: 2, losses: 0, settled: Some(1) },
+        Bounds { silos: 3, leaves: 1, losses: 1, settled: Some(1) },
+        Bounds { silos: 4, leaves: 0, losses: 0, settled: Some(3) },
     ];
     let is_large = std::env::var("QUARK_MODEL").is_ok_and(|size| size == "large");
-    for limits in small.into_iter().chain(large.into_iter().filter(|_| is_large)) {
-        let Limits { silos, leaves, losses, settled } = limits;
-        match explore(limits, 3_000_000) {
+    for bounds in small.into_iter().chain(large.into_iter().filter(|_| is_large)) {
+        let Bounds { silos, leaves, losses, settled } = bounds;
+        match explore(bounds, 3_000_000) {
             Ok((states, is_complete)) => {
                 println!(
                     "{silos} silos, {leaves} leave, {losses} losses, settled {settled:?}: {states} states"

@@ -11,8 +11,8 @@ use quark_core::{Caller, Handler, Request, SiloBuilder, View};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 
-use self::delivery::{Calls, Ended};
-use crate::clock::{Alarm, Clock, ReadsStore};
+use self::delivery::{CompletedCall, Deliveries};
+use crate::clock::{Alarm, Clock, ReminderPoller};
 use crate::storage::{DueReminder, PARTITIONS, Store};
 
 /// The actor type whose ring distributes the partitions. Its actor ids are the partition numbers in hexadecimal.
@@ -20,19 +20,19 @@ const TYPE: &str = "quark.reminders";
 /// Tells the reader of a partition that a reminder was set and is due soon.
 const SOON: &str = "quark.soon";
 /// The interval at which the reader polls all its partitions.
-const INTERVAL: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after a failed read.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The maximum number of new reminders read from a partition at a time.
 const MAX_NEW: usize = 64;
 
 /// Tells the partition's reader about a new reminder. `due` is the time until its call.
-pub(super) fn tell(caller: &Caller, clock: &Clock, partition: u16, due: Duration) {
+pub(super) fn notify(caller: &Caller, clock: &Clock, partition: u16, due: Duration) {
     // Regular polling finds reminders that are due later.
-    if !clock.tell_readers(Some(partition)) && due < 2 * INTERVAL {
-        let told = caller.notify((TYPE, format!("{partition:03x}")), SOON, Bytes::new());
+    if !clock.wake_readers(Some(partition)) && due < 2 * POLL_INTERVAL {
+        let notification = caller.notify((TYPE, format!("{partition:03x}")), SOON, Bytes::new());
         tokio::spawn(async move {
-            if let Err(error) = told.await {
+            if let Err(error) = notification.await {
                 tracing::debug!(target: quark_core::HANDLER, %error, "a reminder may be late");
             }
         });
@@ -45,22 +45,23 @@ pub(crate) fn add_to(silo: SiloBuilder, store: &Arc<dyn Store>, clock: &Clock) -
         return silo;
     }
     silo.internal_actors(TYPE, |silo| {
-        let told = Arc::new(Told { alarm: Alarm::new(clock.clone()), partitions: Mutex::default() });
+        let poll_requests =
+            Arc::new(PollRequests { alarm: Alarm::new(clock.clone()), partitions: Mutex::default() });
         let (store, clock) = (store.clone(), clock.clone());
-        silo.actors(TYPE, Arc::new(ReaderHandler(told.clone()))).before_requests(move |caller| {
-            let reader: Arc<dyn ReadsStore> = told.clone();
+        silo.actors(TYPE, Arc::new(ReaderHandler(poll_requests.clone()))).before_requests(move |caller| {
+            let reader: Arc<dyn ReminderPoller> = poll_requests.clone();
             clock.add_reader(Arc::downgrade(&reader));
             // Poll at once, so that advancing a test clock waits for the reader.
-            told.look(None);
+            poll_requests.request_poll(None);
             let (ended, calls) = mpsc::unbounded_channel();
             let reader = Reader {
-                calls: Calls::new(caller.clone(), told.alarm.clone(), ended),
+                calls: Deliveries::new(caller.clone(), poll_requests.alarm.clone(), ended),
                 caller: caller.clone(),
                 store,
                 clock,
-                told,
+                poll_requests,
                 seen: Weak::new(),
-                looks: BTreeMap::new(),
+                next_polls: BTreeMap::new(),
                 has_failed: false,
             };
             tokio::spawn(reader.run(calls, caller.watch()));
@@ -69,32 +70,32 @@ pub(crate) fn add_to(silo: SiloBuilder, store: &Arc<dyn Store>, clock: &Clock) -
 }
 
 /// The partitions for which a poll was requested.
-struct Told {
+struct PollRequests {
     alarm: Arc<Alarm>,
     /// `None` stands for all.
     partitions: Mutex<BTreeSet<Option<u16>>>,
 }
 
-impl Told {
+impl PollRequests {
     fn take(&self) -> BTreeSet<Option<u16>> {
         std::mem::take(&mut *self.partitions.lock().expect("no panic while locked"))
     }
 }
 
-impl ReadsStore for Told {
-    fn look(&self, partition: Option<u16>) {
+impl ReminderPoller for PollRequests {
+    fn request_poll(&self, partition: Option<u16>) {
         self.partitions.lock().expect("no panic while locked").insert(partition);
         self.alarm.set(self.alarm.now());
     }
 }
 
 /// Receives [`SOON`] from silos that set reminders.
-struct ReaderHandler(Arc<Told>);
+struct ReaderHandler(Arc<PollRequests>);
 
 impl Handler for ReaderHandler {
     fn handle(&self, mut request: Request) {
         if let Ok(partition) = u16::from_str_radix(request.actor_id(), 16) {
-            self.0.look(Some(partition));
+            self.0.request_poll(Some(partition));
         }
         let _ = request.reply(Bytes::new());
     }
@@ -111,25 +112,29 @@ struct Reader {
     caller: Caller,
     store: Arc<dyn Store>,
     clock: Clock,
-    told: Arc<Told>,
-    calls: Calls,
-    /// The view from which `looks` was built. Empty to force a poll of all partitions.
+    poll_requests: Arc<PollRequests>,
+    calls: Deliveries,
+    /// The view from which `next_polls` was built. Empty to force a poll of all partitions.
     seen: Weak<View>,
     /// The partitions that this silo owns, each with the time of its next poll, if one is scheduled.
-    looks: BTreeMap<u16, Option<Instant>>,
+    next_polls: BTreeMap<u16, Option<Instant>>,
     /// The store could not be read last time.
     has_failed: bool,
 }
 
 impl Reader {
-    async fn run(mut self, mut calls: mpsc::UnboundedReceiver<Ended>, mut views: watch::Receiver<Arc<View>>) {
-        let mut interval = tokio::time::interval(INTERVAL);
+    async fn run(
+        mut self,
+        mut calls: mpsc::UnboundedReceiver<CompletedCall>,
+        mut views: watch::Receiver<Arc<View>>,
+    ) {
+        let mut interval = tokio::time::interval(POLL_INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let mut ended = Vec::new();
             tokio::select! {
                 Some(call) = calls.recv() => ended.push(call),
-                rings = self.told.alarm.ring() => if !rings { return },
+                is_due = self.poll_requests.alarm.wait() => if !is_due { return },
                 _ = interval.tick() => self.seen = Weak::new(),
                 changed = views.changed() => if changed.is_err() { return },
             }
@@ -140,7 +145,7 @@ impl Reader {
                 self.calls.ended(call);
                 self.mark(call.reminder.actor.partition());
             }
-            self.look().await;
+            self.poll().await;
             // Dropped last, so that a test clock waits until the next call has begun.
             drop(ended);
         }
@@ -148,8 +153,8 @@ impl Reader {
 
     /// Marks a partition to be read next, if this silo owns it.
     fn mark(&mut self, partition: u16) {
-        if let Some(look) = self.looks.get_mut(&partition) {
-            *look = Some(self.clock.instant());
+        if let Some(poll) = self.next_polls.get_mut(&partition) {
+            *poll = Some(self.clock.instant());
         }
     }
 
@@ -157,25 +162,25 @@ impl Reader {
     fn mark_all(&mut self, view: &Arc<View>) {
         let owns = |partition: &u16| self.caller.owns(TYPE, &format!("{partition:03x}")).unwrap_or(false);
         let now = self.clock.instant();
-        self.looks = (0..PARTITIONS).filter(owns).map(|partition| (partition, Some(now))).collect();
+        self.next_polls = (0..PARTITIONS).filter(owns).map(|partition| (partition, Some(now))).collect();
         self.seen = Arc::downgrade(view);
-        let looks = &self.looks;
-        self.calls.retain(|partition| looks.contains_key(&partition));
+        let next_polls = &self.next_polls;
+        self.calls.retain(|partition| next_polls.contains_key(&partition));
     }
 
-    async fn look(&mut self) {
-        let (view, told) = (self.caller.view(), self.told.take());
-        if told.contains(&None) || self.seen.as_ptr() != Arc::as_ptr(&view) {
+    async fn poll(&mut self) {
+        let (view, poll_requests) = (self.caller.view(), self.poll_requests.take());
+        if poll_requests.contains(&None) || self.seen.as_ptr() != Arc::as_ptr(&view) {
             self.mark_all(&view);
         }
-        told.into_iter().flatten().for_each(|partition| self.mark(partition));
+        poll_requests.into_iter().flatten().for_each(|partition| self.mark(partition));
         if self.calls.has_backlog() {
             // The partitions stay marked and are polled when a call completes.
             return;
         }
         let now = self.clock.instant();
-        let is_due = |look: &Option<Instant>| look.is_some_and(|look| look <= now);
-        let due = self.looks.iter().filter(|(_, look)| is_due(look)).map(|(partition, _)| *partition);
+        let is_due = |poll: &Option<Instant>| poll.is_some_and(|poll| poll <= now);
+        let due = self.next_polls.iter().filter(|(_, poll)| is_due(poll)).map(|(partition, _)| *partition);
         let due: Vec<u16> = due.collect();
         if !due.is_empty() {
             let read = self.read(due.clone()).await;
@@ -184,11 +189,11 @@ impl Reader {
                 if !has_failed {
                     tracing::warn!(target: quark_core::HANDLER, %error, "reminders cannot be read");
                 }
-                self.looks.extend(due.iter().map(|partition| (*partition, Some(now + PAUSE))));
+                self.next_polls.extend(due.iter().map(|partition| (*partition, Some(now + RETRY_DELAY))));
             }
         }
-        if let Some(next) = self.looks.values().flatten().min() {
-            self.told.alarm.set(*next);
+        if let Some(next) = self.next_polls.values().flatten().min() {
+            self.poll_requests.alarm.set(*next);
         }
     }
 
@@ -199,11 +204,11 @@ impl Reader {
         // In this order, so that the next poll is never late. An early poll is repeated.
         let instant = self.clock.instant();
         let now = reminders.now().await? + self.clock.ahead();
-        self.looks.extend(partitions.iter().map(|partition| (*partition, None)));
+        self.next_polls.extend(partitions.iter().map(|partition| (*partition, None)));
         // Few partitions have due reminders.
         let first = reminders.next_reminders(partitions, 1).await?;
         let (due, later) = first.into_iter().partition::<Vec<_>, _>(|reminder| reminder.due <= now);
-        later.iter().for_each(|reminder| self.look_when_due(reminder, now, instant));
+        later.iter().for_each(|reminder| self.poll_when_due(reminder, now, instant));
         let due: Vec<u16> = due.iter().map(|reminder| reminder.actor.partition()).collect();
         if due.is_empty() {
             return Ok(());
@@ -216,7 +221,7 @@ impl Reader {
             let partition = reminder.actor.partition();
             *counts.entry(partition).or_default() += 1;
             if reminder.due > now {
-                self.look_when_due(&reminder, now, instant);
+                self.poll_when_due(&reminder, now, instant);
             } else {
                 found.entry(partition).or_default().push(reminder);
             }
@@ -228,22 +233,22 @@ impl Reader {
                 self.calls.forget_others(partition, found.iter());
             }
             for reminder in found {
-                if let Some(again) = self.calls.begin(reminder, instant) {
-                    self.look_before(partition, again);
+                if let Some(retry_at) = self.calls.begin(reminder, instant) {
+                    self.poll_by(partition, retry_at);
                 }
             }
         }
         Ok(())
     }
 
-    fn look_when_due(&mut self, reminder: &DueReminder, now: SystemTime, instant: Instant) {
+    fn poll_when_due(&mut self, reminder: &DueReminder, now: SystemTime, instant: Instant) {
         let wait = reminder.due.duration_since(now).unwrap_or_default();
-        self.look_before(reminder.actor.partition(), instant + wait);
+        self.poll_by(reminder.actor.partition(), instant + wait);
     }
 
-    fn look_before(&mut self, partition: u16, time: Instant) {
-        if let Some(look) = self.looks.get_mut(&partition) {
-            *look = Some(look.map_or(time, |look| look.min(time)));
+    fn poll_by(&mut self, partition: u16, time: Instant) {
+        if let Some(poll) = self.next_polls.get_mut(&partition) {
+            *poll = Some(poll.map_or(time, |poll| poll.min(time)));
         }
     }
 }

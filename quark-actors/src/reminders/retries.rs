@@ -8,11 +8,11 @@ use crate::storage::Reminder;
 
 /// The number of consecutive silo crashes during a reminder's call after which it is set aside.
 const MAX_CRASHES: u32 = 5;
-/// A one-shot reminder is set aside after failing for this long and at least [`LEAST_ATTEMPTS`] times. Repeating reminders are
+/// A one-shot reminder is set aside after failing for this long and at least [`MIN_ATTEMPTS`] times. Repeating reminders are
 /// retried forever.
-const LONGEST_FAILURE: Duration = Duration::from_secs(24 * 3600);
-const LEAST_ATTEMPTS: u32 = 10;
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const MAX_FAILURE_TIME: Duration = Duration::from_secs(24 * 3600);
+const MIN_ATTEMPTS: u32 = 10;
+const MAX_PAUSE: Duration = Duration::from_secs(60);
 /// A reminder overdue by more than this may already have been called by a silo that then died.
 const LATE: Duration = Duration::from_secs(2);
 
@@ -29,7 +29,7 @@ pub(crate) struct Failures {
 impl Failures {
     /// Returns the time until the next attempt.
     pub(crate) fn pause(&self) -> Duration {
-        Duration::from_secs(1 << self.count.saturating_sub(1).min(6)).min(LONGEST_PAUSE)
+        Duration::from_secs(1 << self.count.saturating_sub(1).min(6)).min(MAX_PAUSE)
     }
 }
 
@@ -49,8 +49,8 @@ pub(crate) fn decide(reminder: &Reminder, late: Duration, failures: &Failures) -
     if crashes > MAX_CRASHES {
         return Verdict::SetAside(format!("its silo ended during {MAX_CRASHES} calls in a row").into());
     }
-    let is_hopeless = late >= LONGEST_FAILURE && failures.count >= LEAST_ATTEMPTS && reminder.every.is_none();
-    if is_hopeless {
+    let is_exhausted = late >= MAX_FAILURE_TIME && failures.count >= MIN_ATTEMPTS && reminder.every.is_none();
+    if is_exhausted {
         return Verdict::SetAside(failures.problem.clone());
     }
     if crashes == reminder.crashes { Verdict::Call } else { Verdict::Count(crashes) }
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn a_reminder_that_fails_for_a_day_is_set_aside_unless_it_repeats() {
-        let day = LONGEST_FAILURE;
+        let day = MAX_FAILURE_TIME;
         assert_eq!(
             decide(&reminder(0, None), day, &failures(10, false)),
             Verdict::SetAside("no database".into())

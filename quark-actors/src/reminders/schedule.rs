@@ -11,9 +11,9 @@ use crate::storage::{Reminder, ReminderChange, whole_millis};
 use crate::typed_calls::encode_arguments;
 
 /// The shortest interval. Timers allow shorter intervals.
-const SHORTEST: Duration = Duration::from_secs(1);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Longer times are clamped to this, so that dates do not overflow.
-const LONGEST: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
+const MAX_DELAY: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
 
 /// The time, the arguments and the name of a reminder. A [`Duration`] converts to the time until a single call.
 #[derive(Clone, Debug)]
@@ -74,27 +74,27 @@ impl From<Duration> for Schedule {
 
 /// A reminder change that an actor requested, to be stored with its turn.
 #[derive(Clone)]
-pub(crate) enum Order {
-    Set(Ordered),
+pub(crate) enum ReminderOp {
+    Set(NewReminder),
     Cancel(Text),
 }
 
 #[derive(Clone)]
-pub(crate) struct Ordered {
+pub(crate) struct NewReminder {
     name: Text,
     method: Text,
     arguments: Bytes,
     after: Duration,
     every: Option<Duration>,
-    ordered_at: Instant,
+    requested_at: Instant,
 }
 
-impl Order {
+impl ReminderOp {
     /// # Errors
     /// `INVALID_ARGUMENT` if the interval is too short, or the arguments or the name cannot be used.
     pub(crate) fn set(method: Text, schedule: Schedule) -> Result<Self> {
         let Schedule { after, every, arguments, name } = schedule;
-        if let Some(every) = every.filter(|every| *every < SHORTEST) {
+        if let Some(every) = every.filter(|every| *every < MIN_INTERVAL) {
             return Err(Error::invalid(
                 "every",
                 every,
@@ -106,15 +106,15 @@ impl Order {
             let problem = "must have 1 to 1,024 bytes and no control characters";
             return Err(Error::invalid("name", name.as_str(), problem));
         }
-        let after = after.or(every).unwrap_or_default().min(LONGEST);
-        let every = every.map(|every| every.min(LONGEST));
-        let ordered_at = Instant::now();
-        Ok(Self::Set(Ordered { name, method, arguments: arguments?, after, every, ordered_at }))
+        let after = after.or(every).unwrap_or_default().min(MAX_DELAY);
+        let every = every.map(|every| every.min(MAX_DELAY));
+        let requested_at = Instant::now();
+        Ok(Self::Set(NewReminder { name, method, arguments: arguments?, after, every, requested_at }))
     }
 
     fn name(&self) -> &Text {
         match self {
-            Self::Set(ordered) => &ordered.name,
+            Self::Set(requested) => &requested.name,
             Self::Cancel(name) => name,
         }
     }
@@ -123,8 +123,8 @@ impl Order {
     fn into_change(self, now: SystemTime, encoding: &Text) -> ReminderChange {
         match self {
             Self::Cancel(name) => ReminderChange::Cancel(name),
-            Self::Set(Ordered { name, method, arguments, after, every, ordered_at }) => {
-                let due = whole_millis(now + after.saturating_sub(ordered_at.elapsed()));
+            Self::Set(NewReminder { name, method, arguments, after, every, requested_at }) => {
+                let due = whole_millis(now + after.saturating_sub(requested_at.elapsed()));
                 let encoding = encoding.clone();
                 let (crashes, problem) = (0, Text::default());
                 ReminderChange::Set(Reminder {
@@ -144,31 +144,35 @@ impl Order {
 
 /// The changes of reminders that are stored with a state.
 #[derive(Clone, Default)]
-pub(crate) struct Orders {
+pub(crate) struct ReminderOps {
     /// Deletes or reschedules the reminder that triggered the turn.
     pub(crate) done: Option<ReminderChange>,
-    pub(crate) orders: Vec<Order>,
+    pub(crate) ops: Vec<ReminderOp>,
 }
 
-impl Orders {
+impl ReminderOps {
     pub(crate) fn is_empty(&self) -> bool {
-        self.done.is_none() && self.orders.is_empty()
+        self.done.is_none() && self.ops.is_empty()
     }
 
     /// Returns true if the reminder with this name is set or cancelled.
     pub(crate) fn concerns(&self, name: &str) -> bool {
-        self.orders.iter().any(|order| order.name() == name)
+        self.ops.iter().any(|op| op.name() == name)
     }
 
     /// Converts to the stored form. `now` is the time of the store.
     pub(crate) fn into_changes(self, now: SystemTime, encoding: &Text) -> Vec<ReminderChange> {
-        let ordered = self.orders.into_iter().map(|order| order.into_change(now, encoding));
-        self.done.into_iter().chain(ordered).collect()
+        let requested = self.ops.into_iter().map(|op| op.into_change(now, encoding));
+        self.done.into_iter().chain(requested).collect()
     }
 }
 
 /// Returns the number of missed occurrences and the next due time, which is `None` for a one-shot reminder.
-pub(crate) fn next_occurrence(due: SystemTime, every: Option<Duration>, now: SystemTime) -> (u64, Option<SystemTime>) {
+pub(crate) fn next_occurrence(
+    due: SystemTime,
+    every: Option<Duration>,
+    now: SystemTime,
+) -> (u64, Option<SystemTime>) {
     let Some(every) = every.filter(|every| !every.is_zero()) else { return (0, None) };
     let late = now.duration_since(due).unwrap_or_default();
     let missed = late.as_millis() / every.as_millis().max(1);

@@ -10,26 +10,26 @@ use quark_core::{Error, ErrorKind, Request, Result, Text, host};
 use super::notice::Notice;
 use super::retries::{Verdict, decide};
 use super::schedule::next_occurrence;
-use super::{Order, Orders, reader};
-use crate::activation::{Activation, State};
+use super::{ReminderOp, ReminderOps, reader};
+use crate::activation::{Activation, ActivationState};
 use crate::host::{DueCall, Host, Job, Work};
 use crate::storage::{Record, Reminder, ReminderChange, ReminderStore, Store, Tag};
 
 /// Changes of reminders for the next save. Few actors have any.
 pub(crate) struct PendingReminders {
     /// The reminder that triggered the running turn.
-    called: Option<Called>,
+    called: Option<RunningReminder>,
     /// Reminder changes requested during activation.
-    early: Vec<Order>,
+    from_activation: Vec<ReminderOp>,
 }
 
 impl PendingReminders {
-    pub(crate) fn of_start(early: Vec<Order>) -> Option<Box<Self>> {
-        (!early.is_empty()).then(|| Box::new(Self { called: None, early }))
+    pub(crate) fn of_start(from_activation: Vec<ReminderOp>) -> Option<Box<Self>> {
+        (!from_activation.is_empty()).then(|| Box::new(Self { called: None, from_activation }))
     }
 }
 
-struct Called {
+struct RunningReminder {
     reminder: Reminder,
     /// The next time; `None` if the reminder ends with this call.
     next: Option<SystemTime>,
@@ -37,7 +37,7 @@ struct Called {
     is_replaced: bool,
 }
 
-impl Called {
+impl RunningReminder {
     /// Returns the change that reschedules or deletes the reminder after its call.
     fn done(self) -> Option<ReminderChange> {
         let name = self.reminder.name.clone();
@@ -49,28 +49,28 @@ impl Called {
     }
 }
 
-impl<H: Host> State<H> {
+impl<H: Host> ActivationState<H> {
     /// Returns the reminder changes to store with a turn. `is_over` is false for a save within the turn.
-    pub(crate) fn orders(&mut self, orders: Vec<Order>, is_over: bool) -> Orders {
-        let Some(mut pending) = self.reminders.take() else { return Orders { done: None, orders } };
-        let early = std::mem::take(&mut pending.early);
-        let mut orders = Orders { done: None, orders: early.into_iter().chain(orders).collect() };
+    pub(crate) fn take_reminder_ops(&mut self, ops: Vec<ReminderOp>, is_over: bool) -> ReminderOps {
+        let Some(mut pending) = self.reminders.take() else { return ReminderOps { done: None, ops } };
+        let from_activation = std::mem::take(&mut pending.from_activation);
+        let mut ops = ReminderOps { done: None, ops: from_activation.into_iter().chain(ops).collect() };
         if let Some(called) = &mut pending.called {
-            called.is_replaced |= orders.concerns(&called.reminder.name);
+            called.is_replaced |= ops.concerns(&called.reminder.name);
         }
         if is_over {
-            orders.done = pending.called.and_then(Called::done);
+            ops.done = pending.called.and_then(RunningReminder::done);
         } else {
             self.reminders = Some(pending);
         }
-        orders
+        ops
     }
 
     /// Clears the reminder that triggered the turn. It remains due unless the turn was stored.
     pub(crate) fn end_reminder(&mut self) {
         self.reminders.take_if(|pending| {
             pending.called = None;
-            pending.early.is_empty()
+            pending.from_activation.is_empty()
         });
     }
 }
@@ -88,18 +88,18 @@ impl<H: Host> Activation<H> {
     }
 
     /// Stores a state together with changes of reminders.
-    pub(crate) async fn save_with_orders(
+    pub(crate) async fn save_with_reminder_ops(
         &self,
         store: &dyn Store,
         over: Option<Tag>,
         record: Record,
-        orders: Orders,
+        ops: ReminderOps,
     ) -> Result<bool> {
-        let Some(reminders) = store.reminders().filter(|_| !orders.is_empty()) else {
+        let Some(reminders) = store.reminders().filter(|_| !ops.is_empty()) else {
             return store.save(self.key(), over, record).await;
         };
         let now = self.store_time(reminders).await?;
-        let changes = orders.into_changes(now, &self.actor_type().options.encoding);
+        let changes = ops.into_changes(now, &self.actor_type().options.encoding);
         let next = changes.iter().filter_map(|change| match change {
             ReminderChange::Set(reminder) => reminder.due.duration_since(now).ok(),
             ReminderChange::Cancel(_) => None,
@@ -107,7 +107,7 @@ impl<H: Host> Activation<H> {
         let next = next.min();
         let is_saved = reminders.save_with_reminders(self.key(), over, record, changes).await?;
         if let (true, Some(next), Some(caller)) = (is_saved, next, self.actor_type().caller.get()) {
-            reader::tell(caller, &self.actor_type().options.clock, self.key().partition(), next);
+            reader::notify(caller, &self.actor_type().options.clock, self.key().partition(), next);
         }
         Ok(is_saved)
     }
@@ -121,7 +121,7 @@ impl<H: Host> Activation<H> {
     pub(crate) fn begin_reminder(self: &Arc<Self>, generation: u32, number: u64, mut request: Request) {
         let this = self.clone();
         self.actor_type().spawn(async move {
-            let found = this.look_up(&request).await;
+            let found = this.load_due_reminder(&request).await;
             let Some(mut state) = this.current(generation) else { return };
             let refused = match found {
                 Ok(Some((reminder, missed, next))) => {
@@ -129,9 +129,10 @@ impl<H: Host> Activation<H> {
                     let (method, arguments) = (reminder.method.clone(), reminder.arguments.clone());
                     host::redirect(&mut request, method, arguments, reminder.encoding.clone());
                     host::set_turn(&mut request, number);
-                    let early = state.reminders.take().map_or_else(Vec::new, |pending| pending.early);
-                    let called = Some(Called { reminder, next, is_replaced: false });
-                    state.reminders = Some(Box::new(PendingReminders { called, early }));
+                    let from_activation =
+                        state.reminders.take().map_or_else(Vec::new, |pending| pending.from_activation);
+                    let called = Some(RunningReminder { reminder, next, is_replaced: false });
+                    state.reminders = Some(Box::new(PendingReminders { called, from_activation }));
                     let object = state.object();
                     drop(state);
                     let job = Job::new(this.clone(), object, generation, Work::Turn(request), None);
@@ -152,7 +153,10 @@ impl<H: Host> Activation<H> {
 
     /// Loads the due reminder, with its number of missed occurrences and its next due time. `None` if there is nothing to
     /// call.
-    async fn look_up(&self, request: &Request) -> Result<Option<(Reminder, u64, Option<SystemTime>)>> {
+    async fn load_due_reminder(
+        &self,
+        request: &Request,
+    ) -> Result<Option<(Reminder, u64, Option<SystemTime>)>> {
         let unreadable = |_| Error::new(ErrorKind::Protocol, "the notice of a reminder cannot be read");
         let notice = Notice::decode(request.payload().clone()).map_err(unreadable)?;
         let (due, failures) = (notice.due(), notice.failures());

@@ -6,8 +6,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::interleaved_methods::Beside;
-use crate::lifecycle::EndReason;
 use super::turn::Turn;
+use crate::lifecycle::EndReason;
 
 /// An actor type. Implemented by the attribute [`actor`](crate::actor).
 pub trait Actor: Send + Sync + 'static {

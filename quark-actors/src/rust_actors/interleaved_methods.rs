@@ -25,13 +25,13 @@ pub struct Beside<S> {
 /// Lets an interleaved method request turns of its actor.
 pub(crate) trait TakeTurn<S>: Send + Sync {
     /// Queues a change, which runs as a turn and reports its own result.
-    fn take(&self, change: Change<S>);
+    fn take(&self, change: TurnFn<S>);
 }
 
 /// A closure that an interleaved method runs as a turn. It receives an error if the turn is denied, and returns the callback
 /// for the turn's outcome.
-pub(crate) type Change<S> = Box<dyn FnOnce(Result<&mut Turn<S>>) -> Tell + Send>;
-type Tell = Box<dyn FnOnce(Result<()>) + Send>;
+pub(crate) type TurnFn<S> = Box<dyn FnOnce(Result<&mut Turn<S>>) -> OnTurnEnd + Send>;
+type OnTurnEnd = Box<dyn FnOnce(Result<()>) + Send>;
 
 impl<S: Send + 'static> Beside<S> {
     /// Returns the actor's id.
@@ -62,17 +62,19 @@ impl<S: Send + 'static> Beside<S> {
         &self,
         change: impl FnOnce(&mut Turn<S>) -> T + Send + 'static,
     ) -> Result<T> {
-        let ((tell, told), not_stored) = (oneshot::channel(), self.not_stored.clone());
+        let ((sender, receiver), not_stored) = (oneshot::channel(), self.not_stored.clone());
         self.turns.take(Box::new(move |turn| {
             let changed = turn.map(change);
             Box::new(move |stored| {
                 if let Err(error) = &stored {
                     *not_stored.lock().expect("no panic while locked") = Some(error.clone());
                 }
-                let _ = tell.send(changed.and_then(|changed| stored.map(|()| changed)));
+                let _ = sender.send(changed.and_then(|changed| stored.map(|()| changed)));
             })
         }));
-        told.await.unwrap_or_else(|_| Err(Error::new(ErrorKind::ActivationFailed, "the actor gave no turn")))
+        receiver
+            .await
+            .unwrap_or_else(|_| Err(Error::new(ErrorKind::ActivationFailed, "the actor gave no turn")))
     }
 }
 

@@ -8,11 +8,11 @@ use quark_core::{Caller, Error, ErrorKind, Result, Text};
 use serde::Serialize;
 use tokio::sync::oneshot;
 
+use super::unknown_fields::UnknownFields;
 use crate::host::{DueCall, Then};
-use crate::reminders::{Order, Schedule};
+use crate::reminders::{ReminderOp, Schedule};
 use crate::timers::Timer;
 use crate::turn_changes::TurnChanges;
-use super::unknown_fields::UnknownFields;
 
 /// The turn of an actor. It gives access to the state, which is stored when the method returns `Ok` and rolled back when it
 /// fails.
@@ -43,7 +43,7 @@ pub(crate) trait SaveState: Send + Sync {
         self: Arc<Self>,
         generation: u32,
         state: Bytes,
-        reminders: Vec<Order>,
+        reminders: Vec<ReminderOp>,
         answer: Box<dyn FnOnce(Result<()>) + Send>,
     );
 
@@ -75,12 +75,12 @@ impl<S> Turn<S> {
         S: Serialize,
     {
         let state = self.unknown_fields.encode(&self.state)?;
-        let (tell, told) = oneshot::channel();
-        let answer = Box::new(|saved| drop(tell.send(saved)));
+        let (sender, receiver) = oneshot::channel();
+        let answer = Box::new(|saved| drop(sender.send(saved)));
         let reminders = std::mem::take(&mut self.changes.reminders);
         self.saves.activation.clone().save(self.saves.generation, state, reminders, answer);
         let gone = || Error::new(ErrorKind::NotRunning, "the silo ended during the save");
-        let saved = told.await.unwrap_or_else(|_| Err(gone()));
+        let saved = receiver.await.unwrap_or_else(|_| Err(gone()));
         self.saves.last = Some(saved.clone());
         saved
     }

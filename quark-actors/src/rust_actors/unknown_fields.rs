@@ -11,11 +11,11 @@ use serde_json::value::RawValue;
 
 use crate::typed_calls::encode;
 
-type Fields = BTreeMap<String, Box<RawValue>>;
+type JsonFields = BTreeMap<String, Box<RawValue>>;
 
 /// The unknown fields of one state. There are usually none.
 #[derive(Clone, Default)]
-pub(crate) struct UnknownFields(Option<Arc<Fields>>);
+pub(crate) struct UnknownFields(Option<Arc<JsonFields>>);
 
 impl UnknownFields {
     /// Returns the fields of the `stored` state that are missing when `state`, which was read from it, is encoded.
@@ -25,7 +25,7 @@ impl UnknownFields {
             return Self::default();
         }
         let (Ok(mut fields), Ok(known)) =
-            (serde_json::from_slice::<Fields>(stored), serde_json::from_slice::<Fields>(&known))
+            (serde_json::from_slice::<JsonFields>(stored), serde_json::from_slice::<JsonFields>(&known))
         else {
             return Self::default();
         };
@@ -40,7 +40,7 @@ impl UnknownFields {
     pub(crate) fn encode<S: Serialize>(&self, state: &S) -> Result<Bytes> {
         let encoded = encode("the state", state)?;
         let Some(unknown) = &self.0 else { return Ok(encoded) };
-        let Ok(mut fields) = serde_json::from_slice::<Fields>(&encoded) else { return Ok(encoded) };
+        let Ok(mut fields) = serde_json::from_slice::<JsonFields>(&encoded) else { return Ok(encoded) };
         for (name, value) in &**unknown {
             fields.entry(name.clone()).or_insert_with(|| value.clone());
         }

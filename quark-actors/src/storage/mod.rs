@@ -205,7 +205,7 @@ pub fn open_with(url: &StorageUrl, cluster: &str, options: StoreOptions) -> Resu
         StorageUrl::Sqlite(path) => Ok(Arc::new(sqlite::SqliteStore::open(path, cluster, &options)?)),
         #[cfg(feature = "redis")]
         StorageUrl::Redis { server, replicas } => {
-            Ok(Arc::new(redis::RedisStore::new(server, *replicas, cluster, options)?))
+            Ok(Arc::new(redis::RedisStateStore::new(server, *replicas, cluster, options)?))
         }
         StorageUrl::Memory(name) => Ok(Arc::new(MemoryStore::named(name, cluster, &options))),
         #[cfg(not(all(feature = "sqlite", feature = "redis")))]

@@ -11,20 +11,20 @@ use tokio::time::Instant;
 use super::super::REMIND;
 use super::super::notice::Notice;
 use super::super::retries::Failures;
-use crate::clock::{Alarm, DueWork};
+use crate::clock::{Alarm, WorkGuard};
 use crate::storage::{ActorKey, DueReminder};
 
 /// The maximum number of concurrent calls. After downtime, many reminders are due.
-const MOST_AT_ONCE: usize = 256;
+const MAX_CONCURRENT_CALLS: usize = 256;
 /// Call timeout. Longer than usual turns, so that a retry does not overlap the previous attempt.
-const LIMIT: Duration = Duration::from_secs(3600);
+const CALL_TIMEOUT: Duration = Duration::from_secs(3600);
 
-pub(super) struct Calls {
+pub(super) struct Deliveries {
     caller: Caller,
     alarm: Arc<Alarm>,
-    results: mpsc::UnboundedSender<Ended>,
+    results: mpsc::UnboundedSender<CompletedCall>,
     /// Reminders that are due, by partition.
-    known: BTreeMap<u16, HashMap<(ActorKey, Text), Known>>,
+    known: BTreeMap<u16, HashMap<(ActorKey, Text), DeliveryState>>,
     /// The queued reminders of each actor that has a running or pending call.
     queues: HashMap<ActorKey, VecDeque<DueReminder>>,
     /// Actors held back by the concurrency limit.
@@ -32,33 +32,37 @@ pub(super) struct Calls {
     running: usize,
 }
 
-struct Known {
+struct DeliveryState {
     due: SystemTime,
     failures: Failures,
     /// The time of the next retry; `None` while the call is running or queued.
-    again: Option<Instant>,
+    retry_at: Option<Instant>,
 }
 
 /// A call that has ended.
-pub(super) struct Ended {
+pub(super) struct CompletedCall {
     pub(super) reminder: DueReminder,
     result: Result<()>,
-    _work: DueWork,
+    _work: WorkGuard,
 }
 
 fn key(reminder: &DueReminder) -> (ActorKey, Text) {
     (reminder.actor.clone(), reminder.name.clone())
 }
 
-impl Calls {
-    pub(super) fn new(caller: Caller, alarm: Arc<Alarm>, results: mpsc::UnboundedSender<Ended>) -> Self {
+impl Deliveries {
+    pub(super) fn new(
+        caller: Caller,
+        alarm: Arc<Alarm>,
+        results: mpsc::UnboundedSender<CompletedCall>,
+    ) -> Self {
         let (known, queues, waiting) = Default::default();
         Self { caller, alarm, results, known, queues, waiting, running: 0 }
     }
 
     /// Returns true if so many actors wait for their call that reading more reminders would only slow the store down.
     pub(super) fn has_backlog(&self) -> bool {
-        self.waiting.len() >= MOST_AT_ONCE
+        self.waiting.len() >= MAX_CONCURRENT_CALLS
     }
 
     /// Returns the number of known reminders of a partition.
@@ -70,16 +74,16 @@ impl Calls {
     /// reminder is backing off.
     pub(super) fn begin(&mut self, reminder: DueReminder, now: Instant) -> Option<Instant> {
         let of_partition = self.known.entry(reminder.actor.partition()).or_default();
-        let new = || Known { due: reminder.due, failures: Failures::default(), again: Some(now) };
+        let new = || DeliveryState { due: reminder.due, failures: Failures::default(), retry_at: Some(now) };
         let known = of_partition.entry(key(&reminder)).or_insert_with(new);
-        let again = known.again?;
+        let retry_at = known.retry_at?;
         if known.due != reminder.due {
             // The reminder was rescheduled.
             *known = new();
-        } else if again > now {
-            return Some(again);
+        } else if retry_at > now {
+            return Some(retry_at);
         }
-        known.again = None;
+        known.retry_at = None;
         let actor = reminder.actor.clone();
         match self.queues.get_mut(&actor) {
             Some(queue) => queue.push_back(reminder),
@@ -93,7 +97,7 @@ impl Calls {
     }
 
     fn start(&mut self) {
-        while self.running < MOST_AT_ONCE
+        while self.running < MAX_CONCURRENT_CALLS
             && let Some(actor) = self.waiting.pop_front()
         {
             let Some(reminder) = self.queues.get_mut(&actor).and_then(VecDeque::pop_front) else { continue };
@@ -103,17 +107,17 @@ impl Calls {
             let (results, work) = (self.results.clone(), self.alarm.work());
             let call = self.caller.call((actor.actor_type, actor.actor_id), REMIND, notice);
             self.running += 1;
-            call.timeout(LIMIT).with(move |result| {
+            call.timeout(CALL_TIMEOUT).with(move |result| {
                 let result = result.map(drop);
                 // Without a receiver, the silo is gone.
-                let _ = results.send(Ended { reminder, result, _work: work });
+                let _ = results.send(CompletedCall { reminder, result, _work: work });
             });
         }
     }
 
-    pub(super) fn ended(&mut self, ended: &Ended) {
+    pub(super) fn ended(&mut self, ended: &CompletedCall) {
         self.running -= 1;
-        let Ended { reminder, result, .. } = ended;
+        let CompletedCall { reminder, result, .. } = ended;
         if let Some(of_partition) = self.known.get_mut(&reminder.actor.partition())
             && let Some(known) = of_partition.get_mut(&key(reminder))
         {
@@ -125,7 +129,7 @@ impl Calls {
                     known.failures.is_last_unknown = error.delivered() == Delivered::Unknown
                         && error.kind() != ErrorKind::StorageUnavailable;
                     known.failures.problem = error.message().into();
-                    known.again = Some(self.alarm.now() + known.failures.pause());
+                    known.retry_at = Some(self.alarm.now() + known.failures.pause());
                 }
             }
         }
@@ -140,7 +144,7 @@ impl Calls {
     pub(super) fn forget_others<'a>(&mut self, partition: u16, due: impl Iterator<Item = &'a DueReminder>) {
         let Some(known) = self.known.get_mut(&partition) else { return };
         let due: Vec<_> = due.map(key).collect();
-        known.retain(|key, known| known.again.is_none() || due.contains(key));
+        known.retain(|key, known| known.retry_at.is_none() || due.contains(key));
         if known.is_empty() {
             self.known.remove(&partition);
         }

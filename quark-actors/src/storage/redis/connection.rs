@@ -12,17 +12,17 @@ use crate::storage::{KnownId, STORAGE, check_format, new_store_id, unavailable};
 /// after the other.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-pub(super) struct Link {
+pub(super) struct LazyConnection {
     client: RedisClient,
     /// The URL without passwords, for errors.
     url: String,
     cluster: String,
     known_id: KnownId,
-    state: Mutex<LinkState>,
+    state: Mutex<ConnectionSlot>,
 }
 
 #[derive(Default)]
-struct LinkState {
+struct ConnectionSlot {
     connection: Option<RedisConnection>,
     /// Counts the connections.
     number: u64,
@@ -30,7 +30,7 @@ struct LinkState {
     failure: Option<(Instant, Error)>,
 }
 
-impl Link {
+impl LazyConnection {
     pub(super) fn new(client: RedisClient, url: String, cluster: String) -> Self {
         Self { client, url, cluster, known_id: KnownId::default(), state: Mutex::default() }
     }
@@ -70,7 +70,7 @@ impl Link {
         match self.connect().await {
             Ok(connection) => {
                 let number = state.number + 1;
-                *state = LinkState { connection: Some(connection.clone()), number, failure: None };
+                *state = ConnectionSlot { connection: Some(connection.clone()), number, failure: None };
                 Ok((number, connection))
             }
             Err(error) => {

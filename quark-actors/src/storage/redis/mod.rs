@@ -12,19 +12,19 @@ use quark_core::{
     BoxFuture, Delivered, Error, RedisClient, RedisCommand, RedisUrl, RedisValue, Result, Text,
 };
 
-use self::connection::Link;
+use self::connection::LazyConnection;
 use super::{ActorKey, Record, ReminderStore, Store, StoreOptions, Tag, unavailable};
 
 /// Time in which the replicas must confirm a write, in milliseconds.
 const REPLICAS_LIMIT: &str = "1000";
 
 #[derive(Clone)]
-pub(super) struct RedisStore(Arc<Inner>);
+pub(super) struct RedisStateStore(Arc<Inner>);
 
 struct Inner {
-    link: Link,
+    connection: LazyConnection,
     /// A separate connection for writes that wait for replicas, because `WAIT` blocks its connection.
-    waiting_link: Option<Link>,
+    write_connection: Option<LazyConnection>,
     /// The URL without passwords, for errors.
     url: String,
     cluster: String,
@@ -32,15 +32,15 @@ struct Inner {
     max_state: usize,
 }
 
-impl RedisStore {
+impl RedisStateStore {
     pub(super) fn new(url: &RedisUrl, replicas: u16, cluster: &str, options: StoreOptions) -> Result<Self> {
-        let link = || -> Result<Link> {
+        let connection = || -> Result<LazyConnection> {
             let client = RedisClient::new("storage", url.clone(), options.redis_credentials.clone())?;
-            Ok(Link::new(client, url.to_string(), cluster.to_owned()))
+            Ok(LazyConnection::new(client, url.to_string(), cluster.to_owned()))
         };
         Ok(Self(Arc::new(Inner {
-            link: link()?,
-            waiting_link: (replicas > 0).then(link).transpose()?,
+            connection: connection()?,
+            write_connection: (replicas > 0).then(connection).transpose()?,
             url: url.to_string(),
             cluster: cluster.to_owned(),
             replicas,
@@ -60,9 +60,9 @@ impl RedisStore {
 impl Inner {
     /// Runs read commands. Retries once on a new connection, because Redis may have closed an idle one.
     async fn read(&self, commands: impl Fn() -> Vec<RedisCommand>) -> Result<Vec<RedisValue>> {
-        match self.link.run(commands()).await {
+        match self.connection.run(commands()).await {
             Err(error) if error.is_retryable() || error.delivered() != Delivered::No => {
-                self.link.run(commands()).await
+                self.connection.run(commands()).await
             }
             result => result,
         }
@@ -85,8 +85,8 @@ impl Inner {
         let run = |accepted| {
             let wait = || RedisCommand::new("WAIT").arg(self.replicas.to_string()).arg(REPLICAS_LIMIT);
             let wait = (self.replicas > 0).then(wait);
-            let link = self.waiting_link.as_ref().unwrap_or(&self.link);
-            link.run(std::iter::once(command(accepted)).chain(wait).collect())
+            let connection = self.write_connection.as_ref().unwrap_or(&self.connection);
+            connection.run(std::iter::once(command(accepted)).chain(wait).collect())
         };
         let (values, is_in_doubt) = match run(over).await {
             Err(error) if error.delivered() != Delivered::No => (run(left).await, true),
@@ -131,9 +131,9 @@ impl Inner {
     }
 }
 
-impl Store for RedisStore {
+impl Store for RedisStateStore {
     fn id(&self) -> BoxFuture<'static, Result<String>> {
-        self.run(|store| async move { store.link.store_id().await })
+        self.run(|store| async move { store.connection.store_id().await })
     }
 
     fn load(&self, actor: ActorKey) -> BoxFuture<'static, Result<Option<Record>>> {

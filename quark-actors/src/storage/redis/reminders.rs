@@ -7,7 +7,7 @@ use quark_core::{BoxFuture, RedisCommand, RedisValue, Result, Text};
 
 use super::keys_and_records::partition_key;
 use super::listing::entries;
-use super::{Inner, RedisStore, keys_and_records, lua_scripts};
+use super::{Inner, RedisStateStore, keys_and_records, lua_scripts};
 use crate::storage::partitions_and_escaping::{escape, unescape};
 use crate::storage::{
     ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Tag, check_size, from_millis,
@@ -128,7 +128,7 @@ impl Inner {
     }
 }
 
-impl ReminderStore for RedisStore {
+impl ReminderStore for RedisStateStore {
     fn now(&self) -> BoxFuture<'static, Result<SystemTime>> {
         self.run(|store| async move {
             // With this key, all silos ask the same node of a Redis Cluster, and so have one clock.

@@ -44,8 +44,9 @@ pub(super) fn check(folder: &Path) -> Result<(), String> {
 
 fn check_mounts(folder: &Path, mounts: &str) -> Result<(), String> {
     // Of several mounts at one mount point, the last one is visible.
-    let mounts = mounts.lines().filter_map(parse_mount).filter(|(place, _)| folder.starts_with(place));
-    match mounts.max_by_key(|(place, _)| place.len()) {
+    let mounts =
+        mounts.lines().filter_map(parse_mount).filter(|(mount_point, _)| folder.starts_with(mount_point));
+    match mounts.max_by_key(|(mount_point, _)| mount_point.len()) {
         Some((_, kind)) if UNSUITABLE.contains(&kind) => Err(format!(
             "is on a file system of the type {kind}, which damages SQLite files; put the file on a local disk (with Docker on a \
              named volume), or keep the states in redis://"
@@ -57,10 +58,13 @@ fn check_mounts(folder: &Path, mounts: &str) -> Result<(), String> {
 /// Returns the mount point and file system type: the fifth field, and the first one after the hyphen.
 fn parse_mount(line: &str) -> Option<(String, &str)> {
     let (mount, source) = line.split_once(" - ")?;
-    let place = mount.split(' ').nth(4)?;
-    let place =
-        place.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n").replace("\\134", "\\");
-    Some((place, source.split(' ').next()?))
+    let mount_point = mount.split(' ').nth(4)?;
+    let mount_point = mount_point
+        .replace("\\040", " ")
+        .replace("\\011", "\t")
+        .replace("\\012", "\n")
+        .replace("\\134", "\\");
+    Some((mount_point, source.split(' ').next()?))
 }
 
 #[cfg(test)]

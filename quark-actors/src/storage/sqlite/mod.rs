@@ -18,7 +18,7 @@ use quark_core::{BoxFuture, Error, ErrorKind, Result, Text};
 use tokio::sync::{mpsc, oneshot};
 
 use self::database::{Database, DatabaseFile};
-use self::schema::{What, Write};
+use self::schema::{Operation, Write};
 use self::threads::{MAX_BATCH, QueuedWrite, Read, run_reads, run_writes};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
@@ -72,15 +72,15 @@ impl SqliteStore {
     }
 
     /// Passes a write to the writing thread.
-    fn write(&self, actor: ActorKey, what: What) -> BoxFuture<'static, Result<bool>> {
+    fn write(&self, actor: ActorKey, operation: Operation) -> BoxFuture<'static, Result<bool>> {
         let (writes, process, max_state) = (self.writes.clone(), self.process, self.max_state);
         Box::pin(async move {
             check_process(process)?;
-            if let What::Save(_, record, _) = &what {
+            if let Operation::Save(_, record, _) = &operation {
                 check_size(&actor, record, max_state)?;
             }
             let (answer, answered) = oneshot::channel();
-            writes.send((Write { actor, what }, answer)).await.map_err(|_| ended())?;
+            writes.send((Write { actor, operation }, answer)).await.map_err(|_| ended())?;
             answered.await.map_err(|_| ended())?
         })
     }
@@ -112,11 +112,11 @@ impl Store for SqliteStore {
     }
 
     fn save(&self, actor: ActorKey, over: Option<Tag>, record: Record) -> BoxFuture<'static, Result<bool>> {
-        self.write(actor, What::Save(over, record, Vec::new()))
+        self.write(actor, Operation::Save(over, record, Vec::new()))
     }
 
     fn delete(&self, actor: ActorKey, over: Tag) -> BoxFuture<'static, Result<bool>> {
-        self.write(actor, What::Delete(over))
+        self.write(actor, Operation::Delete(over))
     }
 
     fn list(
@@ -156,7 +156,7 @@ impl ReminderStore for SqliteStore {
         record: Record,
         changes: Vec<ReminderChange>,
     ) -> BoxFuture<'static, Result<bool>> {
-        self.write(actor, What::Save(over, record, changes))
+        self.write(actor, Operation::Save(over, record, changes))
     }
 
     fn load_reminder(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<Reminder>>> {
@@ -167,7 +167,7 @@ impl ReminderStore for SqliteStore {
     }
 
     fn update_reminder(&self, actor: ActorKey, reminder: Reminder) -> BoxFuture<'static, Result<bool>> {
-        self.write(actor, What::Update(reminder))
+        self.write(actor, Operation::Update(reminder))
     }
 
     fn next_reminders(

@@ -63,10 +63,10 @@ const DELETE: &str = "DELETE FROM state WHERE cluster = ?1 AND type = ?2 AND id 
 /// A change of what is stored for one actor.
 pub(super) struct Write {
     pub(super) actor: ActorKey,
-    pub(super) what: What,
+    pub(super) operation: Operation,
 }
 
-pub(super) enum What {
+pub(super) enum Operation {
     /// Writes a record in place of the one with this tag, and changes reminders.
     Save(Option<Tag>, Record, Vec<ReminderChange>),
     /// Deletes the record with this tag and all reminders.
@@ -78,15 +78,15 @@ pub(super) enum What {
 impl Write {
     /// Returns false if the expected tag or due time does not match.
     pub(super) fn apply(&self, connection: &Connection, cluster: &str) -> rusqlite::Result<bool> {
-        match &self.what {
-            What::Save(over, record, changes) => {
+        match &self.operation {
+            Operation::Save(over, record, changes) => {
                 let is_saved = self.save(connection, cluster, *over, record)?;
                 for change in changes.iter().filter(|_| is_saved) {
                     reminders::change(connection, cluster, &self.actor, change)?;
                 }
                 Ok(is_saved)
             }
-            What::Delete(over) => {
+            Operation::Delete(over) => {
                 let key = (cluster, self.actor.actor_type.as_str(), self.actor.actor_id.as_str());
                 let mut delete = connection.prepare_cached(DELETE)?;
                 let is_deleted = delete.execute(params![key.0, key.1, key.2, number(*over)])? > 0;
@@ -95,7 +95,7 @@ impl Write {
                 }
                 Ok(is_deleted)
             }
-            What::Update(reminder) => reminders::update(connection, cluster, &self.actor, reminder),
+            Operation::Update(reminder) => reminders::update(connection, cluster, &self.actor, reminder),
         }
     }
 
