@@ -1,4 +1,4 @@
-/* Measures calls and prints the results, for all subjects in C and C++.
+/* Measures calls and prints the results, for all benchmark subjects in C and C++.
  *
  * `PROGRAM serve SUBJECT NAME` prints `ready ADDRESS` and ends when its standard input is closed.
  * `PROGRAM call SUBJECT TARGETS DEPTH PAYLOAD ACTORS SECONDS WARM-UP PID,…` prints one line of JSON; TARGETS is

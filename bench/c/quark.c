@@ -28,8 +28,8 @@ static uint64_t end;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t idle = PTHREAD_COND_INITIALIZER;
 
-/* Returns the next actor's id. The counter is atomic, because the first replies already make calls while `main` still
- * makes the first ones. */
+/* Returns the next actor's id. The counter is atomic, because reply callbacks make calls while `main` is still making
+ * the initial ones. */
 static const char *id(void) {
     return ids[__atomic_fetch_add(&next_id, 1, __ATOMIC_RELAXED) % (unsigned)load.actors];
 }
@@ -91,7 +91,7 @@ static void on_requests(void *user_data, quark_request_t *const *requests, size_
     for (size_t i = 0; i < count; i++) quark_request_reply(requests[i], quark_request_payload(requests[i]));
 }
 
-/* Keeps `depth` calls in flight: each reply makes the next one. */
+/* Keeps `depth` calls in flight: each reply triggers the next call. */
 static void run(lane_t *all, double seconds) {
     end = now() + (uint64_t)(seconds * 1e9);
     lanes = load.depth;

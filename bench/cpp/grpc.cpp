@@ -18,7 +18,7 @@ static const char *const METHOD = "/quark.Bench/Echo";
 template <typename Reactor> class Outbox {
     Reactor &stream;
     std::mutex lock;
-    // The first one is being written.
+    // The front message is being written.
     std::deque<grpc::ByteBuffer> waiting;
 
     void write() {

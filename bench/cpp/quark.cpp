@@ -1,4 +1,4 @@
-// Actors of Quark in C++, through the public API. Each slot has one call in flight.
+// Quark actors in C++, through the public API. Each slot has one call in flight.
 #include <quark_actors.hpp>
 
 #include "../c/meter.h"

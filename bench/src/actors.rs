@@ -14,7 +14,7 @@ use crate::stores;
 use crate::until_dismissed;
 use crate::usage::memory_kib;
 
-/// The bytes that JSON adds to the only argument of a call, a text.
+/// The JSON overhead of a call with one string argument, in bytes.
 const JSON: usize = r#"[""]"#.len();
 
 struct Echo;
@@ -25,7 +25,7 @@ impl Echo {
         text
     }
 
-    /// Changes the state, too.
+    /// Like `echo`, but also changes the state.
     async fn count(&self, calls: &mut Turn<u64>, text: String) -> String {
         **calls += 1;
         text
@@ -34,7 +34,7 @@ impl Echo {
 
 struct Note;
 
-/// The state is as long as the argument of the last call, and differs after each one.
+/// The state is as long as the argument of the last call, and changes with every call.
 #[actor(state = (u64, String))]
 impl Note {
     async fn write(&self, note: &mut Turn<(u64, String)>, text: String) {
@@ -120,7 +120,7 @@ pub(crate) async fn measure_memory(count: usize) {
     let silo = Silo::builder("silo").membership(url).actor(|_| Echo).start().await.expect("a silo");
     let ids = |of: &str, count| (0..count).map(|number| format!("{of}-{number}")).collect();
     let (first, measured): (Arc<[String]>, Arc<[String]>) = (ids("first", 10_000), ids("device", count));
-    // Allocates what does not depend on the number of actors.
+    // Warm up, so that fixed allocations are not counted.
     call_each(silo.caller(), Method::Echo, &first).await;
     let before = memory_kib("self", "VmRSS");
     call_each(silo.caller(), Method::Echo, &measured).await;

@@ -3,7 +3,7 @@
 //!
 //! `quark-bench serve SUBJECT NAME` prints `ready ADDRESS` and ends when its standard input is closed.
 //! `quark-bench call SUBJECT …` takes the arguments described in `load` and prints one line of JSON.
-//! `quark-bench certificates FOLDER` creates the authority for the subjects with TLS.
+//! `quark-bench certificates FOLDER` creates the certificate authority for the subjects with TLS.
 //! `quark-bench memory …` is used by `cargo xtask bench --memory`.
 
 mod actors;
@@ -89,7 +89,7 @@ async fn call(subject: &str, load: Load) -> bool {
             moves_and_reminders::remind_all(load, subject).await;
         }
         "redis-one" => stores::set_keys(Load { depth: 1, ..load }, 1).await,
-        // Two, so that Redis has work while the client prepares more.
+        // Two pipelines in flight, so that Redis has work while the client prepares more.
         "redis-many" => stores::set_keys(Load { depth: 2, ..load.clone() }, load.depth / 2).await,
         "sqlite-one" => stores::write_rows(load, 1),
         "sqlite-many" => stores::write_rows(load.clone(), load.depth),

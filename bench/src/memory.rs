@@ -45,7 +45,7 @@ fn roomy(config: &mut SiloConfig) {
     config.transport.answer_capacity = 1 << 30;
 }
 
-/// Keeps each `hold` request until a `release` request; then it answers all of them.
+/// Defers all replies to `hold` until a `release` request arrives.
 #[derive(Default)]
 struct Holding(Mutex<Vec<Request>>);
 
@@ -105,7 +105,7 @@ async fn links(targets: &str, others: usize, server: &str) {
     let ids = actors_of(caller, targets);
     let call = |id: &str| caller.call(("Device", id), "held", "").timeout(PATIENCE).into_future();
     let viewed = memory_kib("self", "VmRSS");
-    // The first link also creates what all links share.
+    // The first link also allocates the state that all links share.
     call(&ids[0]).await.expect("a reply");
     let first = (memory_kib("self", "VmRSS"), memory_kib(server, "VmRSS"));
     for id in &ids[1..] {

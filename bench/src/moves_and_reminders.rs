@@ -14,7 +14,7 @@ use crate::stores;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Adds a permit for each reminder.
+/// An actor that adds a permit whenever its reminder fires.
 struct Device(Arc<Semaphore>);
 
 #[actor(state = String)]
@@ -48,7 +48,7 @@ async fn call_all<F: Future<Output = ()>>(load: &Load, silo: &Silo, call: impl F
     stream::iter(load.ids()).for_each_concurrent(load.depth, |id| call(Device::at(silo, id))).await;
 }
 
-/// Measures work that concerns each actor once.
+/// Measures work that touches each actor once.
 async fn measure(load: &Load, work: impl Future<Output = ()>) {
     let meter = Meter::of_many(load.clone(), load.actors as u64);
     let (begun, began) = (meter.begin(), Instant::now());
@@ -71,7 +71,7 @@ pub(crate) async fn move_all(load: Load) {
     call_all(&load, &new, async |device| assert_eq!(device.fill(size).await, Ok(size))).await;
 }
 
-/// Starts a silo after a downtime in which a reminder of each actor became due, with the store that `subject` ends with.
+/// Starts a silo after a downtime in which every actor's reminder became due. The suffix of `subject` names the store.
 pub(crate) async fn remind_all(load: Load, subject: &str) {
     let url = stores::url(subject).expect("a store").parse().expect("a URL");
     let (store, clock) = (storage::open(&url, &cluster()).expect("a store"), Clock::for_tests());

@@ -20,7 +20,7 @@ fn echo(request: Request) -> std::future::Ready<quark_core::Result<Bytes>> {
     std::future::ready(Ok(request.payload().clone()))
 }
 
-/// Sends the payload again and again, until the caller leaves.
+/// Sends the payload repeatedly, until the caller stops reading.
 async fn send_parts(request: Request) -> quark_core::Result<Bytes> {
     let parts = request.parts()?;
     loop {

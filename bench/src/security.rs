@@ -40,7 +40,7 @@ impl Over {
     }
 }
 
-/// Creates the authority in a new folder.
+/// Creates the certificate authority in a new folder.
 pub(crate) fn create(folder: &str) -> bool {
     let made = Folder::new(folder).create(VALID);
     if let Err(problem) = &made {

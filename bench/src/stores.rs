@@ -1,4 +1,4 @@
-//! The stores of the subjects with storage, and programs that write to them without actors.
+//! The stores of the subjects with storage, and baselines that write to them without actors.
 //!
 //! `QUARK_BENCH_REDIS` is the URL of a Redis, and `QUARK_BENCH_SQLITE` the path of a file for SQLite, which may exist.
 
@@ -23,17 +23,17 @@ pub(crate) fn url(subject: &str) -> Option<String> {
     }
 }
 
-/// Deletes the file of earlier subjects. Returns its path.
+/// Deletes the SQLite file left by earlier subjects. Returns its path.
 fn new_file() -> String {
     let path = variable("QUARK_BENCH_SQLITE");
     for part in ["", "-wal", "-shm"] {
-        // There may be none.
+        // The file may not exist.
         let _ = std::fs::remove_file(format!("{path}{part}"));
     }
     path
 }
 
-/// Writes rows of a table with SQLite, `at_once` in each transaction. Commits reach the disk, as those of Quark do.
+/// Writes rows of a table with SQLite, `at_once` in each transaction. Commits are synced to disk, as in Quark.
 pub(crate) fn write_rows(load: Load, at_once: usize) {
     let mut connection = Connection::open(new_file()).expect("a file");
     let settings = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; \

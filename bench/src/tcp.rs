@@ -1,5 +1,5 @@
-//! The baseline below gRPC: length-prefixed protobuf on one TCP connection and one thread, with a future per
-//! request and without.
+//! The baseline below gRPC: length-prefixed protobuf on one TCP connection and one thread, with and without a future
+//! per request.
 
 use std::io::ErrorKind;
 use std::sync::{Arc, Mutex};

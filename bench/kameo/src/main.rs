@@ -28,7 +28,7 @@ use meter::Meter;
 const HEAD: usize = 117;
 const NAME: &str = "echo";
 const LIMIT: Duration = Duration::from_secs(30);
-/// kameo has a stream for each call, and refuses more than 100 by default.
+/// kameo opens a stream for each call, and refuses more than 100 by default.
 const STREAMS: usize = 8192;
 
 #[derive(Actor, RemoteActor)]
@@ -46,8 +46,8 @@ impl Message<Call> for Echo {
     }
 }
 
-/// Starts a node without the search for others by multicast, which `remote::bootstrap` would begin. Returns its address,
-/// when it listens and is connected to `server`, if that is given.
+/// Starts a node without the multicast discovery of `remote::bootstrap`. Returns the node's address once it listens or,
+/// if `server` is given, the server's address once connected.
 async fn node(server: Option<&str>) -> Multiaddr {
     let limits =
         remote::messaging::Config::default().with_request_timeout(LIMIT).with_max_concurrent_streams(STREAMS);
@@ -105,7 +105,7 @@ async fn call(load: Load) {
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     };
-    // kameo would encode a `Vec<u8>` number by number.
+    // kameo would encode a `Vec<u8>` element by element.
     let text = "7".repeat(HEAD + load.payload);
     let call = move || {
         let (echo, text) = (echo.clone(), text.clone());

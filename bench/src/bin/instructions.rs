@@ -125,7 +125,7 @@ fn loopback_call(count: usize, at_once: usize) {
         |id: &String| a.owner("Device", id).ok().flatten().is_some_and(|owner| owner.as_str() == "b");
     let find = || (0..1000).map(|number| number.to_string()).find(owned_by_b);
     let id = loop {
-        // Until both silos see each other.
+        // Retry until `a` sees `b`.
         match find() {
             Some(id) => break id,
             None => runtime.block_on(tokio::time::sleep(Duration::from_millis(5))),
@@ -143,7 +143,7 @@ impl Counter {
     }
 }
 
-/// Calls actors of the own silo, which change their state. `actor_of` maps the number of a call to that of its actor.
+/// Makes state-changing calls to local actors. `actor_of` maps a call number to an actor number.
 fn actor_calls(count: usize, store: Option<Arc<dyn Store>>, actor_of: fn(usize) -> usize) {
     let runtime = runtime();
     let silo = Silo::builder("a").membership("static://".parse().expect("a URL"));

@@ -11,7 +11,7 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use crate::Result;
 
-/// The time limit until all agents have seen a change.
+/// The time limit for all agents to see a change.
 const LIMIT: Duration = Duration::from_secs(180);
 
 /// The default settings, except for the start timeout, because all agents start at once on two cores.
@@ -52,7 +52,7 @@ impl Agent {
         self.membership.view().version()
     }
 
-    /// Waits for a view that satisfies `wanted`. Returns the time at which it came, or `None` after the limit.
+    /// Waits for a view that satisfies `wanted`. Returns its arrival time, or `None` after the limit.
     fn sees<F: Fn(&View) -> bool + Send + Sync + 'static>(
         &self,
         wanted: F,
@@ -69,7 +69,7 @@ impl Agent {
         Ok(self.membership.stop().await?)
     }
 
-    /// Ends without leaving. Its endpoint refuses connections from now on.
+    /// Simulates a crash. The agent's endpoint refuses connections from now on.
     pub(crate) async fn die(self) {
         self.listener.abort();
         let _ = self.listener.await;

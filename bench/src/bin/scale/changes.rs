@@ -13,8 +13,8 @@ const ROUNDS: usize = 2;
 /// Measures the costs of a change besides its time.
 pub(crate) trait Meter {
     fn begin(&mut self) -> Result<()>;
-    /// Called when the effects of a change are over. Returns the costs of the change alone, without those that
-    /// arise in the same time at rest.
+    /// Called when the effects of a change are over. Returns the costs of the change, minus the idle load over
+    /// the same period.
     fn end(&mut self) -> Result<Vec<(&'static str, f64)>>;
 }
 

@@ -59,8 +59,8 @@ impl Usage {
         self.calls.values().sum()
     }
 
-    /// Returns by how much this usage, measured over `seconds`, exceeds the usual one. That is `rate`, measured
-    /// over `rate_seconds`.
+    /// Returns the excess of this usage, measured over `seconds`, above the baseline `rate`, measured over
+    /// `rate_seconds`.
     pub(crate) fn beyond(&self, rate: &Self, rate_seconds: f64, seconds: f64) -> [(&'static str, f64); 3] {
         let beyond = |mine: f64, of_rate: f64| (mine - of_rate * seconds / rate_seconds).max(0.0);
         [

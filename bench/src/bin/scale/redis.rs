@@ -1,4 +1,4 @@
-//! Measures a cluster that uses Redis: a start of all agents at once, a time without changes, changes, and a
+//! Measures a cluster that uses Redis: a start of all agents at once, an idle period, membership changes, and a
 //! silo of the original Quark.
 
 use std::time::{Duration, Instant};
@@ -12,11 +12,11 @@ use crate::rest;
 use crate::server::Server;
 use crate::{Figures, Result};
 
-/// The time until the work that follows a start is done, which includes a heartbeat.
+/// The settling time after a start. Includes a heartbeat.
 const SETTLING: Duration = Duration::from_secs(15);
-/// The time until the work that follows a change is done.
+/// The settling time after a change.
 const AFTER_A_CHANGE: Duration = Duration::from_secs(11);
-/// The expiry of the row of a silo of the original Quark, in seconds.
+/// The TTL of the row that a silo of the original Quark writes, in seconds.
 const ORIGINAL_TTL: &str = "30";
 /// The interval at which such a silo writes its row.
 const ORIGINAL_HEARTBEAT: Duration = Duration::from_secs(10);

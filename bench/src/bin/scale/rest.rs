@@ -1,4 +1,4 @@
-//! Measures a time without changes, and the memory of this process and of rings.
+//! Measures an idle cluster, and the memory of this process and of rings.
 
 use std::time::{Duration, Instant};
 

@@ -120,7 +120,7 @@ async fn all_see(callers: impl Iterator<Item = &Caller>, count: usize) -> Result
     Ok(())
 }
 
-/// A steady load of calls to random actors.
+/// A steady load of calls to all actors, in a scrambled order.
 struct Load {
     calls: Arc<AtomicU64>,
     failed: Arc<Mutex<BTreeMap<String, u64>>>,
@@ -140,7 +140,7 @@ impl Load {
             let mut random = 0_usize;
             while !ended.load(Ordering::Relaxed) {
                 ticks.tick().await;
-                // The step and the number of actors have no common divisor, so all actors are called.
+                // The step and the number of actors are coprime, so all actors are called.
                 random = (random + 7_919) % ACTORS;
                 let call = caller.call((ACTOR_TYPE, actor(random)), "echo", "x").timeout(CALL_TIMEOUT);
                 let failures = failures.clone();

@@ -1,4 +1,4 @@
-//! A temporary Redis, and a connection that supports the necessary part of its protocol.
+//! A temporary Redis server and a minimal client for it.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
