@@ -1,8 +1,8 @@
 /* The C program of a run: a silo or a client that writes a ledger and makes calls.
  *
  * Its arguments, input and output are described in src/program.rs, the lines of the ledger in src/ledger.rs. One thread
- * makes calls with callbacks, another one-way calls, which block. Each has its own actors, because calls from two
- * threads have no common order. */
+ * makes calls with callbacks, another one-way calls, which block. Each thread has its own actors, because calls from
+ * two threads have no common order. */
 
 #define _GNU_SOURCE
 #include <quark.h>

@@ -81,7 +81,7 @@ class Load:
         await self._send(call, "notify" if one_way else "call", timeout_ms, len(payload), sending)
 
     async def _send(self, call: str, way: str, timeout_ms: int, size: int, send: Callable[[], Awaitable[Any]]) -> None:
-        """Makes a call, and records its begin and its end."""
+        """Makes a call, and records its start and end."""
         node = self._node
         self._record.write(f"begin {call} {way} {timeout_ms} {size} {now()} {node.view_version}")
         outcome, delivered, reply = "ok", "-", "-"
@@ -107,7 +107,7 @@ class Load:
 
 
 async def start(role: str, silo_id: str, url: str, cluster: str, host: str, **serves: Any) -> Any:
-    """Starts a silo that serves this, or a client."""
+    """Starts a silo or a client. `serves` holds the silo's handlers, or its actors and storage."""
     # These variables are set by `src/security.rs`.
     security: Dict[str, Any] = {}
     if transport := os.environ.get("CHAOS_TRANSPORT"):

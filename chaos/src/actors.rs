@@ -1,8 +1,8 @@
 //! The Rust program of a run with actors, like `actors.py`.
 //!
-//! It is started as `quark-chaos actors STORAGE ACTORS LONG_TURN TIMEOUT silo|client …`, and then as `program`
-//! describes. Each call appends its id to the state of an actor. After the line `read` on standard input, a program
-//! records the states of all actors, and prints `read`.
+//! It is started as `quark-chaos actors STORAGE ACTORS LONG_TURN TIMEOUT silo|client …`, with the remaining arguments
+//! described in `program`. Each call appends its id to the state of an actor. After the line `read` on standard input,
+//! a program records the states of all actors, and prints `read`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::node::Node;
 use crate::program::Arguments;
 use crate::record::{Record, now};
 
-/// The usual duration of a turn, in milliseconds, at most.
+/// The maximum duration of an ordinary turn, in milliseconds.
 const SHORT_TURN: u64 = 3;
 /// One in this many turns is long.
 const LONG_TURNS: u32 = 100;
@@ -28,7 +28,7 @@ const LONG_TURNS: u32 = 100;
 /// The storage backend for actor state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Storage {
-    /// The memory of the silos.
+    /// No store: state lives only in the silos' memory.
     None,
     Sqlite,
     Redis,
@@ -52,7 +52,7 @@ impl Storage {
         }
     }
 
-    /// The URL for the programs; `none` without a store. `folder` is for files.
+    /// The URL for the programs; `none` without a store. `folder` holds the SQLite file.
     pub(crate) fn url(self, folder: &Path, redis: &str) -> String {
         match self {
             Self::None => self.name().to_owned(),
@@ -137,7 +137,7 @@ impl Ledger {
     }
 }
 
-/// Records the end of a turn, also of one that is cancelled.
+/// Records the end of a turn on drop, so that cancelled turns are recorded too.
 struct Running<'a> {
     ledger: &'a Ledger,
     call: String,

@@ -47,15 +47,15 @@ impl Programs {
 
 /// The processes of a cluster.
 pub(crate) struct Layout {
-    /// Each language has two, so that silos of the same language also call each other.
+    /// Two silos per language, so that silos of the same language also call each other.
     pub(crate) silos: &'static [&'static str],
     pub(crate) clients: &'static [&'static str],
     pub(crate) programs: Programs,
-    /// The folder for the data of Redis, if it keeps states.
+    /// Redis's data folder, if Redis stores actor state.
     pub(crate) redis_data: Option<PathBuf>,
 }
 
-/// Returns the language with which an id or a name begins.
+/// Returns the language prefix of an id or a name.
 pub(crate) fn language(id: &str) -> &str {
     id.split('-').next().unwrap_or_default()
 }
@@ -69,7 +69,7 @@ pub(crate) struct Cluster {
     pub(crate) silos: Vec<Shared>,
     pub(crate) clients: Vec<Shared>,
     interference: RefCell<Interference>,
-    /// Problems other than broken delivery rules: processes that ended by themselves, and silos that did not
+    /// Problems other than broken delivery rules: processes that exited unexpectedly, and silos that did not
     /// restart.
     problems: RefCell<Vec<String>>,
     log: Record,
@@ -124,7 +124,7 @@ impl Cluster {
         })
     }
 
-    /// Causes a fault and ends it. `held` are the affected silos.
+    /// Injects a fault and undoes it. `held` are the affected silos.
     pub(crate) async fn suffer(self: Rc<Self>, fault: Fault, mut held: Vec<Held>) {
         let began = now();
         let names: Vec<String> = held.iter().map(|silo| silo.name()).collect();
@@ -205,12 +205,12 @@ impl Cluster {
         self.site.redis()
     }
 
-    /// Restarts a silo. A start may fail while other silos are away, so it is retried.
+    /// Restarts a silo. A start may fail while other silos are down, so it is retried.
     async fn bring_back(&self, silo: &mut Process) -> Result<()> {
         silo.bring_back(|error| self.log.write(&format!("{} {error}", now()))).await
     }
 
-    /// Restarts silos that ended by themselves, or that did not restart after an earlier fault.
+    /// Restarts silos that exited unexpectedly, or that did not restart after an earlier fault.
     async fn revive(&self, held: &mut [Held]) -> Result<()> {
         for silo in held {
             self.expect_alive(silo);
@@ -221,7 +221,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Reports a problem if the process ended by itself.
+    /// Reports a problem if the process exited unexpectedly.
     fn expect_alive(&self, process: &mut Process) {
         if let Some(status) = process.ended() {
             self.problem(format!("{} ended by itself: {status}", process.name()));
@@ -238,7 +238,7 @@ impl Cluster {
         self.silos.iter().chain(&self.clients)
     }
 
-    /// Ends all calls.
+    /// Stops the load and waits for outstanding calls.
     pub(crate) async fn quiet(&self) {
         for process in self.all() {
             let mut process = process.lock().await;

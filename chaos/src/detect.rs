@@ -1,7 +1,7 @@
-//! `detect`: measures the reaction time of membership to faults of a silo, with five silos and a client.
+//! `detect`: measures how quickly membership reacts to silo faults, with five silos and a client.
 //!
 //! Silos and client are processes in their own network namespaces, with the default settings of membership.
-//! All observations are made from outside: the programs make calls and answer questions. A duration is measured
+//! All observations are made from outside: the programs make calls and answer queries. A duration is measured
 //! from the fault to the time reported by the observing program; all programs use the same clock.
 
 mod calls;
@@ -110,7 +110,7 @@ pub(crate) async fn run(order: &Order) -> Result<()> {
     check_limits(&columns, &problems, &order.folder)
 }
 
-/// Returns the figures, and an error if the measurement did not reach its end.
+/// Returns the figures, and an error if the measurement did not finish.
 async fn measure(order: &Order, trial: Trial, meeting: Meeting) -> (Vec<Figure>, Result<()>) {
     let folder = order.folder.join(meeting.name()).join(trial.name());
     let started = async {

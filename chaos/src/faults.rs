@@ -1,7 +1,7 @@
-//! `chaos`: runs a cluster for each kind of membership, causes faults in it, and checks its ledgers.
+//! `chaos`: runs a cluster for each kind of membership, injects faults, and checks its ledgers.
 //!
-//! With actors, the faults begin with leaves, during which no two silos may run one actor. Without a store, all of
-//! them are leaves, because others lose states.
+//! With actors, the faults begin with leaves, during which no two silos may run one actor. Without a store, all faults
+//! are leaves, because other faults lose state.
 
 use std::fs::{self, File};
 use std::io::BufReader;
@@ -37,7 +37,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The parameters of a run.
 pub(crate) struct Order {
     pub(crate) programs: Programs,
-    /// The place of the actors' states. `None` for handlers.
+    /// The storage for actor state. `None` in runs with handlers.
     pub(crate) storage: Option<Storage>,
     pub(crate) redis: String,
     pub(crate) folder: PathBuf,

@@ -1,8 +1,8 @@
 //! Reads ledgers, in which each process records its calls and the executions of its handler or actors.
 //!
-//! A line is written with one `write(2)` to a file opened for appending, so that it survives SIGKILL
-//! complete. Words are separated by spaces. `CALL` is `sender:life:actor:number`; times are milliseconds of
-//! the monotonic clock, which all processes of a machine share.
+//! A line is written with one `write(2)` to a file opened for appending, so that it survives SIGKILL intact. Words are
+//! separated by spaces. `CALL` is `sender:life:actor:number`, where `life` counts the starts of the process. Times are
+//! milliseconds of the monotonic clock, which all processes of a machine share.
 //!
 //! ```text
 //! begin CALL call|notify TIMEOUT SIZE AT VIEW       a call is about to be made; VIEW is the caller's view version
@@ -10,7 +10,7 @@
 //! ran CALL ACTOR SILO LIFE AT VIEW                  a handler starts; VIEW is the version by which SILO was chosen
 //! ```
 //!
-//! In runs with actors, VIEW is 0 in `ran`, and there are two more lines. Each call appends its name to the state
+//! In runs with actors, VIEW is 0 in `ran`, and there are two more lines. Each call appends its id to the state
 //! of its actor.
 //!
 //! ```text
@@ -95,7 +95,7 @@ pub(crate) struct Done {
     pub(crate) at: u64,
 }
 
-/// The calls that an actor keeps, in order.
+/// The calls in an actor's state, in order.
 pub(crate) struct State {
     pub(crate) actor: Name,
     pub(crate) calls: Vec<CallId>,

@@ -1,8 +1,8 @@
 //! The calls that a program makes: bursts to one actor after another, at a fixed rate, without waiting for
 //! the results.
 //!
-//! Most calls of handlers are small. Some are one-way, large, cancelled midway, failed by the handler, or handled
-//! slowly. `actors` plans the calls of actors.
+//! Most calls to handlers are small. Some are one-way, large, cancelled midway, failed by the handler, or handled
+//! slowly. `actors` plans the calls to actors.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use quark_core::{Caller, Envelope};
 use crate::node::ACTOR_TYPE;
 use crate::record::{Record, now};
 
-/// The number of actors with a handler.
+/// The number of actor ids in runs with handlers.
 pub(crate) const ACTORS: u32 = 60;
 /// The number of calls in a burst to one actor, whose order can be checked.
 const BURST: u32 = 4;
@@ -39,7 +39,7 @@ pub(crate) type Plan = Box<dyn Fn(&str) -> Planned + Send + Sync>;
 /// A call that is about to be made.
 pub(crate) struct Planned {
     pub(crate) payload: Vec<u8>,
-    /// The size that the reply names.
+    /// The size that the reply must report.
     pub(crate) size: usize,
     pub(crate) timeout: Duration,
     pub(crate) manner: Manner,
@@ -53,7 +53,7 @@ pub(crate) enum Manner {
 }
 
 impl Load {
-    /// Creates calls to this many actors. `who` is the `id:life` of the process.
+    /// Creates a load on this many actors. `who` is the `id:life` of the process.
     pub(crate) fn new(
         caller: Caller,
         record: Arc<Record>,
@@ -153,7 +153,7 @@ impl Load {
     }
 }
 
-/// Plans a call of a handler.
+/// Plans a call to a handler.
 pub(crate) fn handler_call(id: &str) -> Planned {
     let mut size = 64;
     let manner = match fastrand::u8(0..100) {

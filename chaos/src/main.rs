@@ -1,17 +1,17 @@
 //! Tests and measures clusters of separate processes. Started by `cargo xtask chaos`, `soak`, `detect` and
 //! `mixed`.
 //!
-//! - `quark-chaos faults …` causes faults in a cluster of silos in Rust, C and Python, and checks every call
-//!   against the delivery rules. With the name of a storage, the silos have actors, whose states are checked, too.
+//! - `quark-chaos faults …` injects faults into a cluster of silos in Rust, C and Python, and checks every call
+//!   against the delivery rules. Given a storage backend, the silos run actors, whose states are checked too.
 //! - `quark-chaos restarts …` restarts silos with actors one after another. No call may fail.
 //! - `quark-chaos soak …` runs the same programs for a long time and looks for leaks.
 //! - `quark-chaos detect …` measures the reaction time of membership.
 //! - `quark-chaos mixed …` runs silos of an earlier version and of this one in one cluster.
 //!
 //! These commands start other processes: `quark-chaos silo|client …` makes and handles calls,
-//! `quark-chaos actors … silo|client …` does so with actors, `quark-chaos observed …` answers questions, and
+//! `quark-chaos actors … silo|client …` does so with actors, `quark-chaos observed …` answers queries, and
 //! `quark-chaos hog` keeps a core busy. `mixed` also starts the earlier version's `silo`, `client` and `observed`,
-//! so their arguments, questions and ledgers must not change.
+//! so their arguments, queries and ledgers must not change.
 
 mod actors;
 mod cluster;
@@ -160,7 +160,7 @@ async fn until_interrupted(course: impl Future<Output = Result<()>>) -> Result<(
     }
 }
 
-/// Returns the programs with handlers or with actors, which C programs do not have.
+/// Returns the programs for a run with handlers or with actors. The C program has no actors.
 fn programs(c: &str, python: &str, script: &str, with_actors: bool) -> Result<Programs> {
     let rust = std::env::current_exe()?.to_str().ok_or("a path that is no UTF-8")?.to_owned();
     let actors = with_actors.then(|| "actors".to_owned());

@@ -24,7 +24,7 @@ const SILOS: [&str; 5] = ["rust-1", "rust-2", "rust-3", "rust-4", "rust-guest"];
 const STEADY: usize = 4;
 /// Calls per second of each process.
 const RATE: u32 = 80;
-/// The time limit until both versions see all silos.
+/// The time limit for both versions to see all silos.
 const AGREEMENT_LIMIT: Duration = Duration::from_secs(60);
 /// Calls with a shorter timeout, in milliseconds, may time out on a loaded machine.
 const AMPLE: u64 = 4_000;
@@ -38,7 +38,7 @@ pub(crate) struct Order {
     /// The URL of a Redis.
     pub(crate) redis: String,
     pub(crate) folder: PathBuf,
-    /// The duration for each cluster. Each completes at least one update there and back.
+    /// The duration for each cluster. Each completes at least one upgrade and rollback.
     pub(crate) lasting: Duration,
     pub(crate) meetings: Vec<Meeting>,
     /// The network protocols to use, with TLS. `None` for HTTP/2 without TLS.
@@ -86,7 +86,7 @@ pub(crate) async fn run(order: &Order) -> Result<()> {
     }
 }
 
-/// Times by `id:life`.
+/// The time at which each process was told to stop calling, by `id:life`.
 type Quieted = HashMap<String, u64>;
 
 struct Cluster<'a> {
@@ -182,8 +182,8 @@ impl<'a> Cluster<'a> {
         self.agree().await
     }
 
-    /// Ends the silo's own calls first. A leaving program does not wait for them, and they would look like
-    /// failures of the cluster.
+    /// Makes a silo leave after draining its own calls. A leaving program does not wait for them, so they would look
+    /// like failures of the cluster.
     async fn leave(&mut self, silo: usize) -> Result<()> {
         self.step(format!("{} leaves", SILOS[silo]));
         self.quieted.insert(self.silos[silo].name(), now());
@@ -243,7 +243,7 @@ impl<'a> Cluster<'a> {
         Ok(answers)
     }
 
-    /// Ends all calls and then all processes, and checks the ledgers.
+    /// Drains all calls, shuts down all processes, and checks the ledgers.
     async fn end(mut self, meeting: Meeting) -> Result<Outcome> {
         let mut running: Vec<&mut Process> =
             self.silos[..STEADY].iter_mut().chain(&mut self.clients).collect();

@@ -68,7 +68,7 @@ impl Network {
         Ok(Place { namespace, address })
     }
 
-    /// Separates a place from all others, until the result is dropped.
+    /// Partitions a namespace from all others, until the result is dropped.
     ///
     /// A single command cuts all connections at the same moment. Packets are lost silently; with an iptables
     /// rule for outgoing packets, the sender would get an error.
@@ -106,7 +106,7 @@ impl Place {
         // A socket stays in the namespace in which its thread created it. The thread ends afterwards.
         let dialling = std::thread::spawn(move || {
             let namespace = File::open(namespace)?;
-            // SAFETY: the descriptor is open, and the namespace becomes that of this thread only.
+            // SAFETY: the descriptor is open, and only this thread changes its namespace.
             if unsafe { libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNET) } != 0 {
                 return Err(std::io::Error::last_os_error());
             }

@@ -12,7 +12,7 @@ use crate::security;
 
 /// The only actor type.
 pub(crate) const ACTOR_TYPE: &str = "Ledger";
-/// The time that a leaving program allows for requests in progress. `silo.c` and `silo.py` have the same.
+/// The time that a leaving program allows for requests in progress. `silo.c` and `silo.py` use the same value.
 const DRAIN: Duration = Duration::from_secs(10);
 
 /// A silo or a client.
@@ -43,7 +43,7 @@ impl Node {
         Ok(Self::Silo(silo.start().await?))
     }
 
-    /// Returns the settings of a silo that serves nothing yet.
+    /// Returns a silo builder without handlers or actors.
     pub(crate) fn silo_builder(id: &str, around: &Surroundings<'_>) -> Result<SiloBuilder> {
         let silo = Silo::builder(id)
             .cluster(around.cluster)

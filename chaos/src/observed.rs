@@ -1,7 +1,7 @@
-//! The observed program: a silo or a client that only answers questions.
+//! The observed program: a silo or a client that only answers queries.
 //!
 //! Started as `quark-chaos observed silo|client ID LIFE MEMBERSHIP CLUSTER HOST`, it prints `ready ENDPOINT`.
-//! Each line of standard input is a tag and a question. The answer is a line with the tag, the time in
+//! Each line of standard input is a tag and a query. The answer is a line with the tag, the time in
 //! milliseconds of the monotonic clock, and the result. Answers come in any order. The program leaves when
 //! standard input is closed.
 //!

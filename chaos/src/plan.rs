@@ -22,13 +22,13 @@ pub(crate) enum Fault {
     CutOneWay { silos: [usize; 2], lasting: Duration },
     /// A silo can send only slowly.
     Slow { silo: usize, lasting: Duration },
-    /// Redis is killed, and restarted without data after `away`.
+    /// Redis is killed, and restarted after `away`. It loses its data unless it stores actor state.
     RedisRestart { away: Duration },
     /// Redis is stopped by a signal, and continues after `lasting`.
     RedisPause { lasting: Duration },
 }
 
-/// A fault, and the time between the start of the previous one and its own.
+/// A fault, and its delay after the start of the previous fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Planned {
     pub(crate) after: Duration,

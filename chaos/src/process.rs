@@ -1,5 +1,5 @@
 //! The processes of a run, which can be started, told to stop calling or to leave, stopped, killed and
-//! restarted. Each start begins a new life, with files of its own.
+//! restarted. Each start begins a new life: a numbered incarnation with its own ledger and log.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -13,14 +13,14 @@ use tokio::time::timeout;
 use crate::Result;
 use crate::network::Place;
 
-/// The time limit for the start of a program.
+/// The time limit for a program to start.
 const START_LIMIT: Duration = Duration::from_secs(40);
-/// The time limit for the return of a silo. The store may be unavailable, or still consider the previous life
+/// The time limit for a silo to rejoin. The store may be unavailable, or still consider the previous life
 /// alive.
 const RETURN_LIMIT: Duration = Duration::from_secs(90);
 /// The time limit for leaving. Programs drain for ten seconds.
 const LEAVE_LIMIT: Duration = Duration::from_secs(30);
-/// The time limit for an answer to a command, such as the end of all calls; much more than their longest timeout.
+/// The time limit for an answer to a command, such as `quiet`. Exceeds the longest call timeout.
 const ANSWER_LIMIT: Duration = Duration::from_secs(90);
 
 /// The settings of a process.
@@ -38,7 +38,7 @@ pub(crate) struct Description {
     pub(crate) folder: Option<PathBuf>,
     /// The environment variables for certificates and network protocols.
     pub(crate) security: Vec<(&'static str, String)>,
-    /// The calls per second that it makes and records. `None` for a program that calls only when told to.
+    /// The calls per second that the process makes and records. `None` for a program that calls only when told to.
     pub(crate) rate: Option<u32>,
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Process {
 
 struct Running {
     child: Child,
-    /// `None` once they have been taken.
+    /// `None` after [`Process::take_pipes`].
     pipes: Option<Pipes>,
 }
 
@@ -143,7 +143,7 @@ impl Process {
             None => Stdio::null(),
         });
         let mut command = Command::from(command);
-        // Ctrl-C must reach only the run, which ends its processes itself.
+        // Ctrl-C must reach only the harness, which stops its children itself.
         command.process_group(0).kill_on_drop(true);
         die_with_parent(&mut command);
         Ok(command)
@@ -161,7 +161,7 @@ impl Process {
         log.lines().next_back().unwrap_or("(no log)").to_owned()
     }
 
-    /// Returns the exit status, once, if the process ended by itself.
+    /// Returns the exit status, once, if the process exited on its own.
     pub(crate) fn ended(&mut self) -> Option<ExitStatus> {
         let status = self.running.as_mut()?.child.try_wait().ok()??;
         self.running = None;
@@ -215,7 +215,7 @@ impl Process {
         }
     }
 
-    /// Tells the process to leave and waits for its end. Any exit status other than success is an error.
+    /// Tells the process to leave and waits for it to exit. Any exit status other than success is an error.
     pub(crate) async fn leave(&mut self) -> Result<()> {
         let name = self.name();
         let Some(Running { mut child, pipes }) = self.running.take() else { return Ok(()) };
@@ -242,7 +242,7 @@ pub(crate) fn send_signal(pid: u32, signal: i32) -> Result<()> {
     if unsafe { libc::kill(pid, signal) } == 0 { Ok(()) } else { Err(std::io::Error::last_os_error().into()) }
 }
 
-/// Ends the process with its parent, so that even a killed run leaves none behind.
+/// Makes the child die with its parent, so that even a killed run leaves no orphans.
 pub(crate) fn die_with_parent(command: &mut Command) {
     // SAFETY: prctl is a system call, which may be made between fork and exec.
     unsafe {
@@ -253,7 +253,7 @@ pub(crate) fn die_with_parent(command: &mut Command) {
     }
 }
 
-/// Creates an empty folder, in place of that of an earlier run.
+/// Creates an empty folder, replacing any left by an earlier run.
 pub(crate) fn fresh_folder(folder: &PathBuf) -> Result<()> {
     let _ = fs::remove_dir_all(folder);
     fs::create_dir_all(folder).map_err(|error| format!("{}: {error}", folder.display()))?;

@@ -16,13 +16,13 @@ const PORT: &str = "6379";
 pub(crate) struct Redis {
     place: Place,
     program: String,
-    /// The folder for the data. Without one, a restart loses them.
+    /// The data folder. Without it, a restart loses all data.
     data: Option<PathBuf>,
     child: Child,
 }
 
 impl Redis {
-    /// Starts the program. With a folder for data, a write is in a file before it is answered.
+    /// Starts the server. With a data folder, each write is synced to disk before it is acknowledged.
     pub(crate) fn start(program: &str, place: Place, data: Option<PathBuf>) -> Result<Self> {
         let child = spawn(program, &place, data.as_ref())?;
         Ok(Self { place, program: program.to_owned(), data, child })
@@ -33,7 +33,7 @@ impl Redis {
         format!("redis://{HUB_ADDRESS}:{PORT}")
     }
 
-    /// Opens a connection for the run itself.
+    /// Opens a connection for the harness itself.
     pub(crate) fn connect(&self) -> Result<Connection> {
         Connection::new(self.place.connect(&format!("{HUB_ADDRESS}:{PORT}"))?)
     }
@@ -42,7 +42,7 @@ impl Redis {
         Ok(self.child.kill().await?)
     }
 
-    /// Restarts it after a kill.
+    /// Restarts the server after a kill.
     pub(crate) fn start_again(&mut self) -> Result<()> {
         self.child = spawn(&self.program, &self.place, self.data.as_ref())?;
         Ok(())

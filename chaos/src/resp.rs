@@ -1,4 +1,4 @@
-//! A connection to Redis that supports the necessary part of its protocol, RESP.
+//! A minimal Redis client that speaks a subset of RESP.
 
 use std::net::TcpStream;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::Result;
 /// The time limit for a reply.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// A reply of Redis.
+/// A reply from Redis.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Reply {
     Nothing,

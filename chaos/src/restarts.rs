@@ -1,7 +1,7 @@
 //! `restarts`: restarts silos with actors one after another, each while the one before it is still starting.
 //!
 //! Nothing crashes, so no call may fail, no state may be lost, no two silos may run one actor, and no call may wait
-//! for long without a turn of its actor.
+//! long while its actor is idle.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -39,7 +39,7 @@ pub(crate) struct Order {
     pub(crate) silos: usize,
     /// The number of times that each silo restarts.
     pub(crate) rounds: usize,
-    /// The longest time for which a call may wait without a turn of its actor.
+    /// The longest that a call may wait while its actor is idle.
     pub(crate) longest_pause: Duration,
     /// The storage backends to test, each in its own cluster.
     pub(crate) storages: Vec<Storage>,
@@ -152,7 +152,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ends all calls, reads the states, ends all processes and checks the ledgers.
+    /// Drains all calls, reads the states, shuts down all processes and checks the ledgers.
     async fn end(mut self, order: &Order, storage: Storage, ended: Result<()>) -> Result<Outcome> {
         let mut problems: Vec<String> = ended.err().map(|error| error.to_string()).into_iter().collect();
         let mut note = |result: Result<()>| problems.extend(result.err().map(|error| error.to_string()));

@@ -21,7 +21,7 @@ pub(crate) struct Interference {
     pub(crate) killed: HashSet<String>,
     /// Processes stopped by a signal, each with the start and end times. Their clocks continued.
     pub(crate) stopped: HashMap<String, Vec<(u64, u64)>>,
-    /// The begin and end of each fault other than a leave.
+    /// The start and end of each fault other than a leave.
     pub(crate) unplanned: Vec<(u64, u64)>,
 }
 
@@ -32,7 +32,7 @@ impl Interference {
         stops.iter().map(|(stop, go)| (*go).min(until).saturating_sub((*stop).max(from))).sum()
     }
 
-    /// Returns true if a fault other than a leave lasted at this time, or had ended at most `recovery` ms before.
+    /// Returns true if a fault other than a leave was active at this time, or had ended at most `recovery` ms before.
     fn is_disturbed(&self, at: u64, recovery: u64) -> bool {
         self.unplanned.iter().any(|(from, until)| (*from..=until + recovery).contains(&at))
     }
@@ -255,7 +255,7 @@ fn is_allowed(outcome: &str, delivered: Delivered) -> bool {
             | ("CONNECTION_LOST", Unknown)
             | ("TIMEOUT" | "CANCELLED", No | Unknown)
             | ("HANDLER_FAILED", Yes)
-            // Only actors cause the following ones.
+            // Only actors cause the following results.
             | ("ACTIVATION_FAILED", No)
             | ("CONFLICT", Yes)
             | ("STORAGE_UNAVAILABLE", No | Unknown)

@@ -19,7 +19,7 @@ const VALID: time::Duration = time::Duration::days(7);
 pub(crate) struct Security(Option<(Folder, String)>);
 
 impl Security {
-    /// Creates an authority below `folder`, unless `transport` is `None`.
+    /// Creates a certificate authority in `folder`, unless `transport` is `None`.
     pub(crate) fn new(folder: &Path, transport: Option<&str>) -> Result<Self> {
         let Some(transport) = transport else { return Ok(Self(None)) };
         let _: Transports = transport.parse()?;

@@ -30,7 +30,7 @@ impl Meeting {
 /// The namespaces and the Redis of one cluster. Must be dropped after the processes in them.
 pub(crate) struct Site {
     meeting: Meeting,
-    /// The number of silos, whose places come first.
+    /// The number of silos, which come first in `places`.
     silos: usize,
     redis: Option<Mutex<Redis>>,
     places: Vec<Place>,
@@ -38,8 +38,8 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// `redis` is the path of a redis-server, which is started if membership uses Redis, or if there is a folder for
-    /// its `data`.
+    /// Creates the namespaces. Starts the redis-server at the path `redis` if membership uses Redis or a `data` folder
+    /// is given.
     pub(crate) fn new(
         meeting: Meeting,
         redis: &str,
@@ -54,7 +54,7 @@ impl Site {
         Ok(Self { meeting, silos, redis: server.map(Mutex::new), places, network })
     }
 
-    /// The place of the process with this number.
+    /// The namespace and address of the process with this number.
     pub(crate) fn place(&self, number: usize) -> &Place {
         &self.places[number]
     }
@@ -79,7 +79,7 @@ impl Site {
         self.redis.as_ref().expect("only called for clusters with Redis")
     }
 
-    /// Separates a place from all others, including Redis, until the result is dropped.
+    /// Partitions a namespace from all others, including Redis, until the result is dropped.
     pub(crate) fn cut_off(&self, place: &Place) -> Result<Undo> {
         self.network.cut_off(place)
     }

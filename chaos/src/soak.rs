@@ -14,12 +14,12 @@ use crate::trend::{Sample, Slopes};
 /// The processes that run all the time. The silos come first.
 const STEADY: [&str; 6] = ["rust-1", "c-1", "python-1", "rust-client", "c-client", "python-client"];
 const STEADY_SILOS: usize = 3;
-/// The silo that leaves and is killed in turn.
+/// The silo that alternately leaves and is killed.
 const VICTIM: &str = "rust-victim";
 /// Calls per second of each process.
 const RATE: u32 = 400;
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
-/// The victim leaves at the beginning of a minute and is killed in its middle.
+/// The victim leaves on the minute and is killed on the half minute.
 const SAMPLES_BETWEEN_BLOWS: usize = 3;
 
 pub(crate) async fn run(programs: &Programs, minutes: u64) -> Result<()> {

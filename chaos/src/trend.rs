@@ -1,4 +1,4 @@
-//! Samples the resources of a process from `/proc`, and finds leaks by the growth in the later half of the
+//! Samples the resources of a process from `/proc`, and finds leaks by the growth in the second half of the
 //! samples. Only sampling does I/O.
 
 use std::fs;
@@ -29,7 +29,7 @@ impl Sample {
     }
 }
 
-/// The growth per hour, by least squares over the later half of the samples.
+/// The growth per hour, by least squares over the second half of the samples.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Slopes {
     pub(crate) memory: f64,

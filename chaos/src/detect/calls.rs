@@ -1,4 +1,4 @@
-//! Lets programs make calls at a fixed rate, without waiting for the results, and records the results.
+//! Makes observed programs call actors at a fixed rate (open loop), and records the results.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -49,7 +49,7 @@ struct Account {
 }
 
 impl Calls {
-    /// Lets each caller make a call at this interval, until [`end`](Self::end).
+    /// Starts one call per caller at this interval, until [`end`](Self::end).
     pub(crate) fn begin(callers: Vec<Caller>, every: Duration) -> Self {
         let account = Rc::new(Account::default());
         let mut running = JoinSet::new();

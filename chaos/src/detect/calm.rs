@@ -21,7 +21,7 @@ use crate::detect::watch::passed;
 use crate::process::die_with_parent;
 use crate::record::now;
 
-/// The interval of each program's calls, which keep the links busy.
+/// The interval between each program's calls, which keep the links busy.
 const EVERY: Duration = Duration::from_millis(100);
 /// The time after the last delay in which evictions are still counted.
 const AFTERWARDS: Duration = Duration::from_secs(10);

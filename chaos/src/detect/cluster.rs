@@ -1,4 +1,4 @@
-//! Five silos and a client that answer questions, each in its own network namespace.
+//! Five silos and a client that answer queries, each in its own network namespace.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -13,13 +13,13 @@ use crate::site::{Meeting, Site};
 pub(crate) const SILOS: usize = 5;
 /// The cluster name, which is the prefix of its keys in Redis.
 pub(crate) const NAME: &str = "detect";
-/// The number of actors for callers that call all of them.
+/// The number of actors that [`callers_of_all`] uses.
 const ACTORS: usize = 60;
 /// The polling interval of [`until`].
 const STEP: Duration = Duration::from_millis(10);
-/// The interval of heartbeats, the longest at which membership acts by itself.
+/// The heartbeat interval, the longest period of any membership timer.
 const RHYTHM: Duration = Duration::from_secs(10);
-/// The time limit for a cluster to become complete before a fault.
+/// The time limit for a cluster to converge before a fault.
 const CALM_LIMIT: Duration = Duration::from_secs(90);
 
 /// A silo or the client.
@@ -51,7 +51,7 @@ impl Member {
         self.process.kill().await
     }
 
-    /// Tells the member to leave; [`left`](Self::left) waits for the end of its process.
+    /// Tells the member to leave; [`left`](Self::left) waits for its process to exit.
     pub(crate) fn tell_to_leave(&mut self) -> Result<()> {
         self.talk()?.leave();
         self.talk = None;
@@ -143,7 +143,7 @@ impl Cluster {
         .await
     }
 
-    /// Waits for a complete cluster before a fault.
+    /// Waits for the cluster to converge before a fault.
     pub(crate) async fn calm(&self) -> Result<()> {
         let whole = self.whole(CALM_LIMIT).await?;
         whole.map(drop).ok_or_else(|| format!("not all silos saw each other within {CALM_LIMIT:?}").into())
@@ -176,7 +176,7 @@ impl Cluster {
         Ok(departures)
     }
 
-    /// Fails if a process ended by itself.
+    /// Fails if a process exited unexpectedly.
     pub(crate) fn check_alive(&mut self) -> Result<()> {
         for member in &mut self.members {
             if let Some(status) = member.process.ended() {
@@ -187,7 +187,7 @@ impl Cluster {
     }
 }
 
-/// Repeats an operation for each silo, each time with a complete cluster and at a random moment between
+/// Repeats an operation for each silo, each time with a converged cluster and at a random moment between
 /// heartbeats. Stops at the first error.
 pub(crate) async fn with_each<T>(
     cluster: &mut Cluster,

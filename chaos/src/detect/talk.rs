@@ -1,4 +1,4 @@
-//! Sends questions to an observed program and matches its answers by their tags, since they arrive in any
+//! Sends queries to an observed program and matches its answers by their tags, since they arrive in any
 //! order.
 
 use std::collections::HashMap;
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::Result;
 use crate::process::Pipes;
 
-/// The time limit for an answer: the longest stop plus the longest call, with a reserve for a loaded machine.
+/// The time limit for an answer: the longest stop plus the longest call, with a margin for a loaded machine.
 const LIMIT: Duration = Duration::from_secs(15);
 
 /// An answer, with its time in milliseconds of the monotonic clock.
@@ -30,7 +30,7 @@ enum Word {
     Leave,
 }
 
-/// A question that has been sent.
+/// A query that has been sent.
 pub(crate) struct Asked(oneshot::Receiver<Answer>);
 
 impl Talk {
@@ -41,7 +41,7 @@ impl Talk {
         Self(sender)
     }
 
-    /// Sends a question immediately; the answer can be awaited later.
+    /// Sends a query immediately; the answer can be awaited later.
     pub(crate) fn ask(&self, question: String) -> Asked {
         let (sender, answer) = oneshot::channel();
         // If the program has ended, `answer` returns the error.
@@ -86,7 +86,7 @@ async fn converse(pipes: Pipes, mut words: mpsc::UnboundedReceiver<Word>) {
         match (word, &mut input) {
             (Some(Word::Question(question, asked)), Some(input)) => {
                 waiting.insert(tag, asked);
-                // An error means that the program has just ended, which the end of its output reports.
+                // An error means that the program has just exited; EOF on its output reports that.
                 let _ = input.write_all(format!("{tag} {question}\n").as_bytes()).await;
             }
             _ => input = None,

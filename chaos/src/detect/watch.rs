@@ -9,7 +9,7 @@ use crate::detect::cluster::{Cluster, Member, SILOS, until};
 use crate::detect::figures::{Figure, Measure, most};
 use crate::record::now;
 
-/// The interval of each member's calls, which is the resolution of the figures.
+/// The interval between each member's calls, which is the resolution of the figures.
 pub(crate) const EVERY: Duration = Duration::from_millis(20);
 /// The time limit for an event. One that takes longer is reported as `never`.
 pub(crate) const LIMIT: Duration = Duration::from_secs(40);
@@ -90,7 +90,7 @@ impl Answered {
         Self { silos: most(&[self.silos, other.silos]), client: most(&[self.client, other.client]) }
     }
 
-    /// The later of both times.
+    /// The later of the two times.
     pub(crate) fn all(self) -> Option<Duration> {
         Some(self.silos?.max(self.client?))
     }

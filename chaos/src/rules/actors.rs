@@ -1,4 +1,4 @@
-//! Checks what actors promise beyond the delivery rules. Pure.
+//! Checks the guarantees of actors beyond the delivery rules. Pure.
 //!
 //! Each call appends its id to the state of its actor. So a state shows which calls were stored, and in which order.
 
@@ -29,8 +29,8 @@ pub(crate) fn failures(ledger: &Ledger) -> Vec<Broken> {
     failed.map(|end| Broken::new(Rule::Failed, ledger, end.call, described(ledger, end))).collect()
 }
 
-/// Returns the calls whose turn began later than `longest` ms after they were made and after the last turn of their
-/// actor, and the longest such pause.
+/// Returns the calls whose turn began more than `longest` ms after both the call and the end of the actor's previous
+/// turn, and the longest such pause.
 pub(crate) fn pauses(ledger: &Ledger, longest: u64) -> (Vec<Broken>, u64) {
     let begins: HashMap<_, _> = ledger.begins.iter().map(|begin| (begin.call, begin.at)).collect();
     let (mut broken, mut most) = (Vec::new(), 0);
@@ -91,11 +91,11 @@ impl Checker<'_> {
         self.ledger.names.text(end.outcome) == "ok"
     }
 
-    /// Checks that each call is there at most once, not if it failed for sure, and after all calls that had been
+    /// Checks that each call is stored at most once, never if it definitely failed, and after all calls that had been
     /// answered when it was made.
     fn check_state(&mut self, state: &State) {
         let mut seen = HashSet::new();
-        // The latest begin among the calls so far.
+        // The latest start among the calls so far.
         let mut latest: Option<&Begin> = None;
         for call in &state.calls {
             if !seen.insert(call) {

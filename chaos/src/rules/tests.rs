@@ -1,4 +1,4 @@
-//! The checker reports each broken rule, and nothing else. `ledger.rs` describes the lines of a ledger.
+//! Tests that the checker reports each broken rule, and nothing else. `ledger.rs` describes the lines of a ledger.
 
 use super::{Broken, Interference, Rule, check};
 use crate::ledger::Ledger;
@@ -139,7 +139,7 @@ fn calls_start_in_the_order_in_which_they_were_made() {
     // The caller's view at the end of a call does not matter.
     assert_eq!(broken(&inverted("call", [1, 2, 1], 0, ["s 0 5 1", "s 0 6 1"])), [Rule::OutOfOrder]);
     // The order is not checked if the silo restarted, if the caller's view changed between the calls, or if the
-    // silo was chosen by another view than the caller's.
+    // silo was chosen by a view other than the caller's.
     assert_eq!(broken(&inverted("call", [1, 1, 1], 0, ["s 0 5 1", "s 1 6 1"])), []);
     assert_eq!(broken(&inverted("call", [1, 1, 2], 0, ["s 0 5 2", "s 0 6 1"])), []);
     assert_eq!(broken(&inverted("call", [1, 1, 1], 0, ["s 0 5 1", "s 0 6 2"])), []);
