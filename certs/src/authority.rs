@@ -13,7 +13,7 @@ use rcgen::{
 use time::{Duration, OffsetDateTime};
 use yasna::{ASN1Result, construct_der, parse_der};
 
-/// The time by which a certificate is valid before its creation, because clocks differ.
+/// Certificates are backdated by this much, to allow for clock skew.
 const BEFORE: Duration = Duration::hours(1);
 
 /// A certificate authority: a private key, and the certificate that allows it to sign others.
@@ -149,7 +149,7 @@ pub(crate) fn encoded(certificate: &[u8]) -> String {
 
 fn params(key: &KeyPair) -> CertificateParams {
     let mut params = CertificateParams::default();
-    // A certificate refers to its issuer by name, so each key needs a different one.
+    // A certificate refers to its issuer by name, so each key needs a different name.
     let [.., a, b, c, d] = key.public_key_raw() else { unreachable!("a key has more than four bytes") };
     let name = format!("Quark development authority {a:02x}{b:02x}{c:02x}{d:02x}");
     params.distinguished_name.push(DnType::CommonName, name);

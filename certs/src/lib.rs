@@ -1,5 +1,5 @@
 //! A certificate authority for development and tests: creates the certificates that Quark's TLS requires.
-//! [`command::run`] is the command `quark certs` of the wheel and `cargo xtask certs`.
+//! [`command::run`] implements both the wheel's `quark certs` and `cargo xtask certs`.
 //!
 //! In production, use a real authority. Its certificates need the same contents as those of
 //! [`Authority::issue`].

@@ -6,10 +6,10 @@ use std::process::ExitCode;
 use quark_certs::command::{Failure, HELP, run};
 
 fn main() -> ExitCode {
-    // A path that is not UTF-8 is reported as missing.
+    // Invalid UTF-8 in an argument is replaced instead of causing a panic.
     let arguments: Vec<_> =
         std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
-    // A closed output is not an error, for example with `head`.
+    // Write errors are ignored, because a reader such as `head` may close the pipe early.
     match run(&arguments) {
         Ok(said) => {
             let _ = std::io::stdout().write_all(own_name(&said).as_bytes());
@@ -26,7 +26,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Replaces the name of the command in its texts.
+/// Substitutes this program's name in help and output.
 fn own_name(text: &str) -> String {
     text.replace("quark certs", "quark-certs")
 }

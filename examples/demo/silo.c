@@ -1,8 +1,8 @@
-/* The C silo of the demo. It has no actors, but calls those of the other silos. Each of its threads calls some of the counters,
- * one after the other.
+/* The C silo of the demo. It hosts no actors, but calls those of the other silos. Each of its threads calls some of the
+ * counters, one after the other.
  *
- * `demo-silo-c ID URL CLUSTER` prints `ready ENDPOINT -`, then a line for each call. It leaves when its standard input is
- * closed. */
+ * `demo-silo-c ID URL CLUSTER` prints `ready ENDPOINT -`, then a line for each call. It leaves when its standard input
+ * is closed. */
 
 #define _POSIX_C_SOURCE 200809L
 #include <quark.h>

@@ -15,7 +15,7 @@ import quark
 class Tally:
     """The state of a counter."""
 
-    #: The time at which this state began, which tells it from others of the same counter.
+    #: The creation time of this state. Distinguishes it from earlier, lost states of the same counter.
     since: int = 0
     count: int = 0
 

@@ -1,4 +1,4 @@
-"""Prints quark.hpp for Doxygen, with a comment for each member function that has none and only wraps another function."""
+"""Doxygen filter for the C++ headers: adds a comment to each undocumented member that only wraps another function."""
 
 import re
 import sys
@@ -9,7 +9,7 @@ FUNCTION = re.compile(r"    (?! |using|explicit)[\w:<>, &*]+ [&*]?(\w+)\(")
 
 
 def comment(name: str, body: str) -> Optional[str]:
-    """Returns the comment of a function that calls the one with `try_` or a function of quark.h."""
+    """Returns a comment for a function that wraps its `try_` variant or a function of quark.h."""
     if f"try_{name}(" in body:
         return f"Does the same as try_{name}(), but throws the error."
     wrapped = re.search(r"\bquark_(?!\w*_t\b)\w+", body)

@@ -23,7 +23,7 @@ html_copy_source = html_show_sphinx = add_module_names = False
 maximum_signature_line_length = 100
 autoclass_content = "both"
 autodoc_member_order = "bysource"
-# A link to something that the reference lacks is a mistake, except to the standard library and to private types.
+# Unresolved links are errors, except those to the standard library and to private types.
 nitpicky = True
 nitpick_ignore_regex = [("py:.*", r"(?!quark\.)[\w.]+(\[.*)?|quark\._.*")]
 suppress_warnings = ["ref.python"]  # `Silo` is in two modules.
@@ -48,7 +48,7 @@ for name, module in sorted(sys.modules.items()):
     for owner, (kind, *_) in found.tags.items():
         defined = getattr(module, owner, None)
         if kind == "class" and defined is not None:
-            # Sphinx looks for comments in this module. The package names another one, from which users import the class.
+            # Sphinx looks for comments in `__module__`, which the package has set to the public import path.
             defined.__module__ = name
             for attribute, text in vars(defined).get("__annotations__", {}).items():
                 if isinstance(text, str):
@@ -60,7 +60,7 @@ for name, module in sorted(sys.modules.items()):
 
 
 def complete(app: Sphinx, what: str, name: str, thing: Any, options: Any, lines: List[str]) -> None:
-    """Marks examples as code, and reports what has no description."""
+    """Marks examples as code, and reports undocumented items."""
     text = "\n".join(types[name.partition(".")[2]] if what == "data" else lines)
     lines[:] = re.sub(r"(?<=\n\n)(?=    )(?<!::\n\n)", ".. code-block:: python\n\n", text).splitlines()
     if what not in ("attribute", "data", "property"):

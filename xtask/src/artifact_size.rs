@@ -1,4 +1,4 @@
-//! Compares the size of release artifacts with the recorded one.
+//! Compares release artifacts with their recorded sizes.
 
 use std::fs;
 use std::path::Path;

@@ -37,7 +37,7 @@ pub(crate) fn chaos(mut args: Args) -> Result<()> {
     check_membership(&membership)?;
     check_transport(&transport)?;
     check_storage(storage.as_deref())?;
-    // Fail before the compilation, which takes long.
+    // Fail before the slow build.
     require_namespaces()?;
     let built = build()?;
     let server = redis::find_server(&built.python)?;
@@ -51,7 +51,7 @@ pub(crate) fn chaos(mut args: Args) -> Result<()> {
     process::run(chaos.args(storage))
 }
 
-/// Restarts silos with actors, beside a Redis.
+/// Runs rolling restarts of silos with actors, using a temporary Redis.
 fn restarts(mut args: Args) -> Result<()> {
     if args.flag("--inner") {
         let url = std::env::var_os("QUARK_TEST_REDIS")

@@ -27,7 +27,7 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     show(&built, membership.as_deref())
 }
 
-/// Runs the demo with the programs of the tests, for CI.
+/// Runs the demo for CI, reusing the binaries built for the tests.
 pub(crate) fn check() -> Result<()> {
     crate::test::programs_beside()?;
     let (python, binaries) = (Venv::ready(Needs::Build)?, target().join("debug"));

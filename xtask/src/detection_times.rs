@@ -1,4 +1,4 @@
-//! `detect`: measures the reaction time of membership to faults of a silo, as a table for the documentation.
+//! `detect`: measures how quickly membership reacts to silo faults, as a table for the documentation.
 //!
 //! The crate `quark-chaos` does the measuring; this module builds and starts it.
 

@@ -127,7 +127,7 @@ fn fuzz(binary: &Path, name: &str, seconds: u64) -> bool {
     held
 }
 
-/// Extracts the reason of a failure from the output: the lines from the panic up to libFuzzer's notes, and the
+/// Extracts the reason for a failure from the output: the lines from the panic up to libFuzzer's notes, and the
 /// path of the failing input.
 fn reason(said: &str) -> String {
     let is_before = |line: &&str| !line.contains("panicked at") && !line.contains("ERROR: libFuzzer");

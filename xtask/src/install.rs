@@ -59,7 +59,7 @@ pub(crate) fn install(built: &Path, tree: &Path) -> Result<()> {
             copy(&root().join(from), &tree.join(to))?;
         }
     }
-    // The program creates certificates on machines without Python.
+    // `quark-certs` creates certificates on machines without Python.
     let certs = tree.join("bin/quark-certs");
     make_folder_of(&certs)?;
     copy(&built.join("quark-certs"), &certs)?;
@@ -118,7 +118,7 @@ fn filled(template: &str, version: &str, abi: u32) -> Result<String> {
         ("@DESCRIPTION@", description.unwrap_or_default()),
         ("@POINTER_BYTES@", &size_of::<usize>().to_string()),
         ("@LINK_LINE@", LINK_LINE),
-        // Without `-l`, CMake could take the names for targets of the project.
+        // Without `-l`, CMake could mistake the names for targets of the project.
         ("@LINK_LIBRARIES@", &LINK_LINE.replace(' ', ";")),
     ]
     .iter()

@@ -23,7 +23,7 @@ const fn path(name: &'static str, times: usize, tolerance: f64) -> HotPath {
 
 /// Over ten runs on a busy machine, the counts varied by 0.002 % on single-threaded paths and by 0.45 % on
 /// the one with several threads. The tolerances are wider because inlining depends on how the compiler
-/// divides the crate: the same code in another folder differed by up to 5 %.
+/// splits the crate into codegen units: the same code in another folder differed by up to 5 %.
 const HOT_PATHS: [HotPath; 11] = [
     path("ring-lookup", 2000, 8.0),
     path("envelope-encode", 2000, 8.0),

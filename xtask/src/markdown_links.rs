@@ -1,4 +1,4 @@
-//! Adapts the links of Markdown pages that are installed at other paths than in the repository.
+//! Adapts the links of Markdown pages whose installed path differs from their path in the repository.
 
 use std::path::{Component, Path, PathBuf};
 

@@ -14,7 +14,7 @@ use crate::redis;
 
 /// The time limit of one measurement.
 const LIMIT: Duration = Duration::from_secs(1_800);
-/// All agents see a join or a leave within this many seconds.
+/// All agents must see a join or a leave within this many seconds.
 const GOAL: f64 = 1.0;
 /// The largest allowed growth of the commands per agent in a cluster ten times as large, as a factor.
 const MOST_GROWTH: f64 = 1.25;

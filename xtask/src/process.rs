@@ -73,7 +73,7 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.current_dir(root());
     // `cargo run` sets variables that describe xtask. Nested calls of cargo would rebuild packages that read
-    // them, and programs would load other libraries than when they are started by hand.
+    // them, and programs would load different libraries than when they are started by hand.
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
         if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") || text == "CARGO_BIN_NAME" {
@@ -120,7 +120,7 @@ pub(crate) fn run(command: &mut Command) -> Result<()> {
     }
 }
 
-/// Runs a command without printing its output, which a failure includes.
+/// Runs a command and captures its output. A failure includes that output.
 pub(crate) fn run_quietly(command: &mut Command) -> Result<Output> {
     let output = command.stdin(Stdio::null()).output().map_err(|e| not_started(command, &e))?;
     if output.status.success() {

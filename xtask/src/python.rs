@@ -20,11 +20,11 @@ pub(crate) enum Needs {
     Nothing,
     /// The tools that build the wheel.
     Build,
-    /// The imports of the tests.
+    /// The test dependencies.
     Tests,
-    /// The imports of the tests, and the libraries that Quark is compared with.
+    /// The test dependencies, and the libraries that Quark is compared with.
     Bench,
-    /// The imports of the tests, and the type checkers.
+    /// The test dependencies, and the type checkers.
     Types,
     /// The tools that build and audit a portable wheel.
     Dist,
@@ -43,7 +43,7 @@ pub(crate) enum Profile {
     Portable,
 }
 
-/// Held while the published wheel is built.
+/// The lock held while the published wheel is built.
 pub(crate) const DIST_LOCK: &str = "wheel-dist";
 
 /// The features of tokio that the workspace's tests enable in addition to the library's. Builds with the same
@@ -62,8 +62,8 @@ pub(crate) struct Venv {
 }
 
 impl Venv {
-    /// Returns the project's environment, created and filled if necessary. Only one process does this at a
-    /// time.
+    /// Returns the project's environment, creating it and installing packages if necessary. Only one process does this
+    /// at a time.
     pub(crate) fn ready(needs: Needs) -> Result<Self> {
         let _locked = locked("xtask-venv")?;
         let venv = Self::at(process::target().join("xtask-venv"), &Interpreter::find()?)?;
@@ -109,8 +109,8 @@ impl Venv {
         self.folder.join("bin").join(name)
     }
 
-    /// Builds the wheel and installs it if it has changed. With `QUARK_TEST_DIST`, installs the published wheel instead, which
-    /// CI builds during the Rust tests.
+    /// Builds the wheel and installs it if it has changed. With `QUARK_TEST_DIST`, installs the published wheel
+    /// instead, which CI builds during the Rust tests.
     pub(crate) fn install_wheel(&self, profile: Profile) -> Result<()> {
         if std::env::var_os("QUARK_TEST_DIST").is_some() {
             return step("the published wheel", || self.install_built(&dist_wheel::awaited()?));
@@ -141,7 +141,7 @@ impl Venv {
             Profile::Release => "wheel-release",
             Profile::Dist | Profile::Portable => DIST_LOCK,
         })?;
-        // Otherwise a wheel of another version could be taken for the new one.
+        // Otherwise a wheel of another version could be mistaken for the new one.
         for old in wheels(folder) {
             fs::remove_file(&old).map_err(|e| Failure::new(format!("{}: {e}", old.display())))?;
         }
@@ -157,7 +157,7 @@ impl Venv {
             Profile::Dist => maturin.args(["--profile", "dist", "--compatibility", "linux"]),
             Profile::Portable => self.portable(&mut maturin)?,
         };
-        // maturin uses the activated environment, which may be another one.
+        // maturin uses the activated environment, which may not be this one.
         maturin.env("VIRTUAL_ENV", &self.folder).env_remove("CONDA_PREFIX");
         process::run(&mut maturin)?;
         wheels(folder)
@@ -196,8 +196,8 @@ impl Venv {
         })
     }
 
-    /// Installs the packages of the first file, which includes the others. These are listed so that a change of any
-    /// file is noticed.
+    /// Installs the packages of the first file, which includes the others. All are listed so that a change to any file
+    /// is noticed.
     fn install(&self, files: &[&str]) -> Result<()> {
         let folder = process::root().join("python-tests");
         let mut content = String::new();
@@ -266,7 +266,7 @@ pub(crate) fn portable_flags() -> String {
 
 /// The path of the system's unwinder. CPython before 3.14 ends threads with `pthread_exit`, which unwinds
 /// their stacks with this library. zig would link its own unwinder into the wheel's library, and Rust frames can
-/// only be unwound by the one that they are linked with.
+/// only be unwound by the unwinder that they are linked with.
 fn unwinder() -> Result<String> {
     let output = process::run_quietly(process::command("cc").arg("-print-file-name=libgcc_s.so.1"))?;
     let path = String::from_utf8_lossy(&output.stdout).trim().to_owned();

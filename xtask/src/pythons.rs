@@ -1,5 +1,5 @@
-//! `pythons`: runs the Python tests with the same wheel on every supported CPython of this machine. With
-//! `--dist` it is the published wheel.
+//! `pythons`: runs the Python tests with the same wheel on every supported CPython of this machine. `--dist` selects
+//! the published wheel.
 //!
 //! The tests mostly wait, so as many versions run at once as there are cores. Each runs in its own process
 //! with its own Redis; its output is printed when it has ended.

@@ -1,5 +1,5 @@
-//! `reference`: builds the reference manuals of the public interfaces, each with the usual tool of its language. Its settings are
-//! in `tools/reference`. A warning is a failure.
+//! `reference`: builds the reference manuals of the public interfaces, each with the usual tool of its language. The
+//! settings are in `tools/reference`. A warning is a failure.
 
 use std::fs;
 use std::path::Path;
@@ -21,7 +21,7 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     PARTS.iter().filter(|(name, ..)| only.as_deref().is_none_or(|only| only == *name)).try_for_each(build)
 }
 
-/// Builds the references of C and Python. The check of the documentation builds that of Rust.
+/// Builds the C and Python references. The documentation check builds the Rust reference.
 pub(crate) fn check() -> Result<()> {
     PARTS.iter().filter(|(name, ..)| *name != "rust").try_for_each(build)
 }

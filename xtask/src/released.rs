@@ -1,7 +1,7 @@
 //! `released`: compares the public interfaces with those of the release.
 //!
 //! An interface is a list of facts, one per line, printed by the programs in `released/`. The facts of the
-//! release are stored there. New facts are allowed. A missing fact breaks programs and fails, unless
+//! release are stored there. New facts are allowed. A missing fact breaks existing programs and fails the check, unless
 //! `released/corrected.txt` lists it with a reason.
 
 use std::collections::HashSet;

@@ -38,8 +38,8 @@ fn deny_command(deny: &PathBuf, arguments: &[&str]) -> Command {
     command
 }
 
-/// Returns the program, built if necessary. That takes a minute; it is not optimized, because it runs for
-/// seconds.
+/// Returns the path of cargo-deny, building it if necessary. The build takes a minute and is unoptimized, because the
+/// program runs for only seconds.
 fn installed() -> Result<PathBuf> {
     let tools = target().join("tools");
     let deny = tools.join("bin/cargo-deny");

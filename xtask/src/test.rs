@@ -125,9 +125,10 @@ fn cargo_tests(part: Option<&str>, filter: Option<&str>, counts: &mut TestCounts
     if status.success() { Ok(()) } else { Err(Failure::new("`cargo test` failed, see above")) }
 }
 
-/// Runs tests, and failed ones a second time after all others, because tests with timeouts and killed processes can fail
-/// on a busy machine. A test that passes only then is reported, but does not fail the run. `command` gets the names of the
-/// failed tests, or `None` for all. Returns the decisive exit status.
+/// Runs tests and retries failures once at the end, because tests with timeouts and killed processes can fail
+/// on a busy machine. A test that passes only on retry is reported, but does not fail the run. `command` gets the names
+/// of the failed tests, or `None` for all. Returns the exit status of the retry if it passed, otherwise of the first
+/// run.
 fn run_tests(
     command: impl Fn(Option<&[String]>) -> Command,
     counts: &mut TestCounts,
@@ -177,7 +178,7 @@ fn python_tests(venv: &Venv, filter: Option<&str>, counts: &mut TestCounts) -> R
     pytest(venv, &[], filter, counts)
 }
 
-/// Builds the programs in C and Rust that Python tests run beside their own.
+/// Builds the C library and the Rust programs that Python tests, examples and the demo use.
 pub(crate) fn programs_beside() -> Result<()> {
     step("the library for C, and the Rust programs", || {
         // The same packages as in the Rust tests, so that nearly everything is compiled already.

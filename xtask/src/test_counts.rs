@@ -54,7 +54,7 @@ impl TestCounts {
         self.see_output(line);
     }
 
-    /// Removes the names of the failed tests. Returns `None` if something other than a test failed.
+    /// Takes the names of the failed tests. Returns `None` if something other than a test failed.
     pub(crate) fn take_failures(&mut self) -> Option<Vec<String>> {
         let failures = std::mem::take(&mut self.failures);
         (self.crashed == 0 && failures.len() == self.failed).then_some(failures)

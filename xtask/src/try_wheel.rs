@@ -1,4 +1,4 @@
-//! `try-wheel`: installs the wheel of `dist/` alone, without Rust in the PATH, and tries it.
+//! `try-wheel`: installs the wheel of `dist/` alone, without Rust in the PATH, and smoke-tests it.
 
 use std::ffi::OsString;
 use std::process::Command;
@@ -10,9 +10,9 @@ use crate::process::{self, Failure, Result, step, target};
 use crate::python::{Needs, Venv};
 use crate::{readme, redis};
 
-/// The number of processes for each import time; the median is printed.
+/// The number of samples for each import time; the median is printed.
 const STARTS: usize = 15;
-/// Modules listed with `--verbose`.
+/// The number of slowest modules that `--verbose` lists.
 const OFFENDERS: usize = 12;
 
 /// A program that ends while handlers run. CPython then unwinds the wheel's threads. This depends on the
@@ -85,7 +85,7 @@ fn path_without_rust(venv: &Venv) -> Result<OsString> {
         .map_err(|e| Failure::new(e.to_string()))
 }
 
-/// Prints the additional time of a process that imports Quark. There is no limit, because times depend on the
+/// Prints the startup time that importing Quark adds. There is no limit, because times depend on the
 /// machine.
 fn import_times(venv: &Venv, path: &OsString) -> Result<()> {
     let (mut quark, mut asyncio) = (Vec::new(), Vec::new());

@@ -8,7 +8,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use crate::Result;
 
-/// The time limit for the start of a silo.
+/// The time limit for a silo to start.
 const START_LIMIT: Duration = Duration::from_secs(30);
 
 /// The membership settings of all silos.
@@ -39,7 +39,7 @@ impl Meeting {
 /// The process of a silo. When dropped, it is told to leave and waited for.
 pub(crate) struct SiloProcess {
     pub(crate) endpoint: String,
-    /// The line that the program prints when it is ready.
+    /// The lines that the program prints after `ready`. `None` once taken.
     lines: Option<UnboundedReceiver<String>>,
     child: Child,
     stdin: Option<ChildStdin>,

@@ -1,5 +1,5 @@
-//! The calls: a thousand concurrent sessions of the client, each of which calls its counter repeatedly until told to stop, and
-//! those of the C silo.
+//! The demo's load: a thousand concurrent client sessions, each calling its counter until told to stop. Also records
+//! the calls of the C silo.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -33,7 +33,7 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Starts all sessions, and records the calls of which the C silo tells in `lines`.
+    /// Starts all sessions, and records the calls that the C silo reports in `lines`.
     pub(crate) fn start(
         caller: &Caller,
         lines: UnboundedReceiver<String>,
@@ -69,7 +69,7 @@ impl Load {
         }
     }
 
-    /// Reads what the C silo prints, until it ends.
+    /// Reads the C silo's output until the silo exits.
     async fn listen(self: Rc<Self>, mut lines: UnboundedReceiver<String>) {
         while let Some(line) = lines.recv().await {
             match parse(&line) {

@@ -1,5 +1,5 @@
-//! The demo: a cluster of silos in Rust, C and Python on this machine. A client and the C silo call a thousand actors, while
-//! one silo is killed, another joins and a third leaves. Started by `cargo xtask demo`.
+//! The demo: a cluster of silos in Rust, C and Python on this machine. A client and the C silo call a thousand actors,
+//! while one silo is killed, another joins and a third leaves. Started by `cargo xtask demo`.
 //!
 //! `quark-demo silo ID URL CLUSTER` is the Rust silo. `quark-demo run …` starts all processes and shows the
 //! results.

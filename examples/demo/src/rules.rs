@@ -1,5 +1,5 @@
-//! Checks the delivery rules against the callers' observations: each call ends once and by its deadline, with a reply or an
-//! allowed error. No call is counted twice, no counted call is lost, and no two turns of a counter overlap.
+//! Checks the delivery rules against the callers' observations: each call ends once and by its deadline, with a reply
+//! or an allowed error. No call is counted twice, no counted call is lost, and no two turns of a counter overlap.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
@@ -21,11 +21,11 @@ pub(crate) enum Caller {
 /// The observations of one counter. Its state may be lost with its silo, and a new one then begins at 1.
 #[derive(Default)]
 struct Observed {
-    /// The counts of each state, by the time at which that began.
+    /// The counts seen for each state, keyed by the state's creation time.
     states: HashMap<u64, HashSet<u64>>,
     /// The last state and count that each caller got.
     last: HashMap<Caller, (u64, u64)>,
-    /// The number of calls with unknown delivery.
+    /// The number of failed calls that may have run.
     unknown: u64,
 }
 
@@ -106,7 +106,7 @@ impl Rules {
         }
     }
 
-    /// Returns how many times a counter began at 1 again, because its silo no longer had it.
+    /// Returns how many times a counter restarted at 1 because its state was lost.
     pub(crate) fn lost_states(&self) -> usize {
         self.counters.values().map(|observed| observed.states.len().saturating_sub(1)).sum()
     }

@@ -131,8 +131,8 @@ fn language(silo: &str) -> &'static str {
     }
 }
 
-/// Waits until every counter of a silo that ended at `since` has answered elsewhere, and shows where. Returns the sorted times
-/// that this took.
+/// Waits until every counter of a silo that ended at `since` has answered elsewhere, and shows where. Returns each
+/// counter's downtime, sorted.
 async fn watch_return(
     screen: &Screen,
     load: &Load,

@@ -10,7 +10,7 @@ use crate::Result;
 /// The state of a counter.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Tally {
-    /// The time at which this state began, which tells it from others of the same counter.
+    /// The creation time of this state. Distinguishes it from earlier, lost states of the same counter.
     since: u64,
     count: u64,
 }

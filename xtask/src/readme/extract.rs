@@ -4,8 +4,8 @@
 //! Only the language is required. If the next such comment is `<!-- output -->`, the block after it is the
 //! expected output, in which three dots match any text.
 //!
-//! `file` saves a Python program for the `console` blocks of its page. These have their commands in lines that begin
-//! with `$ `, and the expected output in the others.
+//! `file` saves a Python program for the `console` blocks of its page. In those blocks, lines that begin with `$ ` are
+//! commands and the rest is expected output.
 
 use crate::process::{Failure, Result};
 
@@ -125,7 +125,7 @@ fn marked(words: &str, number: usize, count: usize) -> Result<Example> {
     Ok(example)
 }
 
-/// Names are used for files and programs.
+/// Returns `true` if `text` is usable as the name of a file and of a program.
 fn is_name(text: &str) -> bool {
     let inner = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
     text.starts_with(|c: char| c.is_ascii_lowercase()) && text.chars().all(inner)

@@ -11,7 +11,7 @@ use super::extract::{Example, Language};
 use crate::process::{self, Failure, Result, cargo, root, target};
 use crate::python::{TOKIO_OF_THE_TESTS, Venv};
 
-/// The Redis URL in the examples, which is replaced by the one for tests.
+/// The Redis URL in the examples, which is replaced by the URL of the test Redis.
 const LOCAL_REDIS: &str = "redis://localhost";
 
 /// The manifest of the Rust examples. It uses the workspace's profile and the tokio features of its tests only to
@@ -69,7 +69,7 @@ impl<'a> Runner<'a> {
     pub(crate) fn new(venv: &'a Venv) -> Result<Self> {
         let folder = target().join("readme");
         let redis = std::env::var("QUARK_TEST_REDIS").ok();
-        // Consoles begin without files of an earlier run.
+        // Console examples must not see files from an earlier run.
         let _ = fs::remove_dir_all(folder.join("console"));
         fs::create_dir_all(folder.join("console")).map_err(|e| at(&folder, &e))?;
         Ok(Self { venv, folder, redis, path: venv.path()? })
@@ -212,7 +212,7 @@ fn temporary() -> Result<File> {
     let path = std::env::temp_dir().join(name);
     let file =
         File::options().create_new(true).read(true).write(true).open(&path).map_err(|e| at(&path, &e))?;
-    // The file has no name any more, but can be used until it is closed.
+    // An unlinked file stays usable until it is closed.
     fs::remove_file(&path).map_err(|e| at(&path, &e))?;
     Ok(file)
 }
