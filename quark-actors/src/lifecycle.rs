@@ -137,7 +137,7 @@ impl<R> ActorLifecycle<R> {
 
     /// Returns true if failures of the last minute count against the actor.
     pub(crate) fn failed_recently(&self, now: Duration) -> bool {
-        self.backoff.as_ref().is_some_and(|backoff| !backoff.is_past(now))
+        self.backoff.as_ref().is_some_and(|backoff| !backoff.has_expired(now))
     }
 
     /// Adds a request that takes a turn.

@@ -1,6 +1,6 @@
 //! The allocator of the library: the system allocator with a per-thread cache of small free blocks.
 //!
-//! Calls are processed in batches that allocate some 60 blocks of one size and then free them. glibc caches 7
+//! Calls are processed in batches that allocate hundreds of blocks of one size and then free them. glibc caches 7
 //! blocks per size and thread; all others take several times as long. With the cache, `call_many` makes 1.17 × the calls.
 //! mimalloc was as fast, but uses locks, which may be held at a fork and never released in the child.
 
@@ -17,8 +17,8 @@ static ALLOCATOR: CachingAllocator = CachingAllocator;
 const GRANULARITY: usize = 16;
 /// Number of size classes; larger blocks are not cached.
 const SIZE_CLASSES: usize = 8;
-/// Cached blocks per size class and thread. All classes together hold at most 36 KiB.
-const MAX_FREE_BLOCKS: usize = 64;
+/// Cached blocks per size class and thread. All classes together hold at most 144 KiB.
+const MAX_FREE_BLOCKS: usize = 256;
 
 /// The system allocator with a per-thread cache of small free blocks.
 pub(crate) struct CachingAllocator;

@@ -3,10 +3,11 @@
 use std::ffi::c_void;
 use std::ptr;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use quark_core::host::{self, Grouping, RequestScope};
-use quark_core::{Error, Request, Result};
+use quark_core::{Error, Result};
 use smallvec::SmallVec;
 
 use crate::actor_host::run_turn;
@@ -32,7 +33,7 @@ const _: () = assert!(MAX_BATCH <= QUARK_MAX_BATCH);
 pub(crate) enum CallbackTask {
     Request {
         callback: CallbackRef<RequestFn>,
-        request: Request,
+        request: Box<quark_request_t>,
         token: CallbackToken,
     },
     /// A step in the life of an actor.
@@ -111,7 +112,7 @@ impl CallbackTask {
     pub(crate) fn refuse(self, error: Error) {
         match self {
             Self::Request { request, token, .. } => {
-                host::refuse(request, error);
+                host::refuse(request.request, error);
                 drop(token);
             }
             Self::Turn { turn, token, .. } => {
@@ -124,13 +125,13 @@ impl CallbackTask {
 
     /// Runs the first task together with the others, which must all belong to its batch. Leaves `tasks`
     /// empty.
-    pub(crate) fn run(tasks: &mut Vec<Self>) {
+    pub(crate) fn run(tasks: &mut Vec<Self>, now: Instant) {
         let mut tasks = tasks.drain(..);
         let Some(first) = tasks.next() else { return };
         match first {
             Self::Request { callback, request, token } => match callback.function {
                 RequestFn::Each(function) => {
-                    let Some(request) = prepare_request(request, &token) else { return };
+                    let Some(request) = start_request(request, &token, now) else { return };
                     let handling = RequestScope::of(&request.request);
                     let request = Box::into_raw(request);
                     // SAFETY: the token keeps `user_data` alive; the callback takes ownership of the request.
@@ -138,11 +139,11 @@ impl CallbackTask {
                 }
                 RequestFn::Batch(function) => {
                     let mut requests = SmallVec::<[_; MAX_BATCH]>::new();
-                    requests.extend(prepare_request(request, &token).map(Box::into_raw));
+                    requests.extend(start_request(request, &token, now).map(Box::into_raw));
                     // The first token is held until the callback returns, so the others may be dropped here.
                     for task in tasks {
                         let Self::Request { request, token, .. } = task else { continue };
-                        requests.extend(prepare_request(request, &token).map(Box::into_raw));
+                        requests.extend(start_request(request, &token, now).map(Box::into_raw));
                     }
                     if !requests.is_empty() {
                         let (first, count) = (requests.as_ptr(), requests.len());
@@ -199,13 +200,14 @@ impl CallbackTask {
     }
 }
 
-/// Converts a request for C. If the host is closed or the caller has given up, drops the request, which answers
+/// Marks a request as started. If the host is closed or the caller has given up, drops the request, which answers
 /// it, and returns `None`.
-fn prepare_request(request: Request, token: &CallbackToken) -> Option<Box<quark_request_t>> {
-    if token.is_closed() {
-        return None;
-    }
-    host::unless_abandoned(request).map(|request| Box::new(quark_request_t::new(request)))
+fn start_request(
+    mut request: Box<quark_request_t>,
+    token: &CallbackToken,
+    now: Instant,
+) -> Option<Box<quark_request_t>> {
+    (!token.is_closed() && host::start_in_place(&mut request.request, now)).then_some(request)
 }
 
 fn reply_and_error(result: Result<Bytes>) -> (*mut quark_bytes_t, *mut quark_error_t) {

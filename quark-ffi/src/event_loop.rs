@@ -69,7 +69,7 @@ impl CallbackLoop {
                 }
                 left -= taken;
                 // Without the lock: a callback may free objects whose tasks are queued.
-                CallbackTask::run(&mut tasks);
+                CallbackTask::run(&mut tasks, std::time::Instant::now());
                 if host::is_forked() {
                     count = 0;
                     break;

@@ -3,6 +3,7 @@
 use std::ffi::{CStr, c_char};
 use std::ptr::NonNull;
 
+use quark_core::host::name_from_utf8;
 use quark_core::{Error, ErrorKind, Result};
 
 /// The `INVALID_ARGUMENT` error for a NULL argument.
@@ -79,7 +80,7 @@ pub(crate) unsafe fn optional_text<'a>(pointer: *const c_char, name: &str) -> Re
     }
     // SAFETY: NUL-terminated, as required of the caller.
     let bytes = unsafe { CStr::from_ptr(pointer) };
-    bytes.to_str().map(Some).map_err(|_| Error::invalid(name, bytes, "is not valid UTF-8"))
+    name_from_utf8(bytes.to_bytes()).map(Some).map_err(|_| Error::invalid(name, bytes, "is not valid UTF-8"))
 }
 
 /// Takes back ownership of an object from C; `None` for NULL.

@@ -22,7 +22,7 @@ pub struct quark_request_t {
     strings: OnceBox<RequestStrings>,
 }
 
-const _: () = assert!(size_of::<quark_request_t>() <= 120);
+const _: () = assert!(size_of::<quark_request_t>() <= 128);
 
 #[derive(Default)]
 struct RequestStrings {

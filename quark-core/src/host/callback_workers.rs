@@ -52,8 +52,8 @@ impl Default for WorkerHooks {
 /// the table of pending calls that of replies. After a drop, the workers finish the queued items and end.
 pub struct Workers<T: Send + 'static>(Arc<WorkerPool<T>>);
 
-/// Handles a group of items and must leave the vector empty.
-type HandleItems<T> = dyn Fn(&mut Vec<T>) + Send + Sync;
+/// Handles a group of items, given the current time. Must leave the vector empty.
+type HandleItems<T> = dyn Fn(&mut Vec<T>, Instant) + Send + Sync;
 
 struct WorkerPool<T> {
     this: Weak<WorkerPool<T>>,
@@ -143,16 +143,16 @@ impl<T: Send + 'static> Workers<T> {
         hooks: WorkerHooks,
         run: impl Fn(T) + Send + Sync + 'static,
     ) -> Self {
-        let run = move |items: &mut Vec<T>| items.drain(..).for_each(&run);
+        let run = move |items: &mut Vec<T>, _| items.drain(..).for_each(&run);
         Self::make(name.into(), threads, hooks, Grouping::none(), run)
     }
 
-    /// Creates a pool that calls `run` for groups of items. `run` must leave the vector empty.
+    /// Creates a pool that calls `run` for groups of items, with the current time. `run` must leave the vector empty.
     pub fn grouped(
         name: impl Into<String>,
         threads: usize,
         grouping: Grouping<T>,
-        run: impl Fn(&mut Vec<T>) + Send + Sync + 'static,
+        run: impl Fn(&mut Vec<T>, Instant) + Send + Sync + 'static,
     ) -> Self {
         Self::make(name.into(), threads, WorkerHooks::default(), grouping, run)
     }
@@ -162,7 +162,7 @@ impl<T: Send + 'static> Workers<T> {
         threads: usize,
         hooks: WorkerHooks,
         grouping: Grouping<T>,
-        run: impl Fn(&mut Vec<T>) + Send + Sync + 'static,
+        run: impl Fn(&mut Vec<T>, Instant) + Send + Sync + 'static,
     ) -> Self {
         Self(Arc::new_cyclic(|this| WorkerPool {
             this: this.clone(),
@@ -328,12 +328,12 @@ impl<T: Send + 'static> WorkerPool<T> {
     /// Returns whether the callbacks were short, or `None` if there were none.
     fn run_items(&self, items: &mut Vec<T>) -> Option<bool> {
         let (begun, origin) = (Instant::now(), ProcessGeneration::current());
-        let (mut callbacks, mut took) = (0, Duration::ZERO);
-        while origin.is_current() && took <= self.hooks.longest_batch && self.next(items) {
-            (self.run)(items);
-            (callbacks, took) = (callbacks + 1, begun.elapsed());
+        let (mut callbacks, mut now, end) = (0, begun, begun + self.hooks.longest_batch);
+        while origin.is_current() && now <= end && self.next(items) {
+            (self.run)(items, now);
+            (callbacks, now) = (callbacks + 1, Instant::now());
         }
-        (callbacks > 0).then(|| took * SHORT_PER_BATCH < self.hooks.longest_batch * callbacks)
+        (callbacks > 0).then(|| (now - begun) * SHORT_PER_BATCH < self.hooks.longest_batch * callbacks)
     }
 
     /// Takes the next group of items. Returns false if there is none.

@@ -30,7 +30,7 @@ pub use runtime::{
 };
 
 pub use crate::process::fork::{ProcessGeneration, after_fork_in_child, is_forked};
-pub use crate::types::names::check_cluster;
+pub use crate::types::names::{check_cluster, name_from_utf8};
 pub use crate::types::trace_context::new_traceparent;
 pub use crate::wakeups::{DeferredWakeups, run as batch, run_foreign as batch_of_foreign};
 
@@ -146,8 +146,9 @@ pub fn waited(request: &crate::Request) -> std::time::Duration {
 /// Marks a request as queued by the host. If it is dropped in this state, as when the silo stops, the caller learns
 /// that it was not delivered. [`unless_abandoned`] removes the mark.
 #[must_use]
-pub fn queued(request: crate::Request) -> crate::Request {
-    request.queued()
+pub fn queued(mut request: crate::Request) -> crate::Request {
+    request.set_queued();
+    request
 }
 
 /// Same as [`Request::refuse`](crate::Request::refuse), for a host that keeps the object.
@@ -163,6 +164,13 @@ pub fn refuse(request: crate::Request, error: crate::Error) {
 /// Returns the request, or refuses it as not delivered and returns `None` if its caller no longer waits. To be called
 /// right before the handler, because the request may have been queued for long.
 #[must_use]
-pub fn unless_abandoned(request: crate::Request) -> Option<crate::Request> {
-    request.unless_abandoned()
+pub fn unless_abandoned(mut request: crate::Request) -> Option<crate::Request> {
+    request.start(tokio::time::Instant::now()).then_some(request)
+}
+
+/// Same as [`unless_abandoned`], for a host that keeps the object and has just read the clock. Returns false if the
+/// request was refused.
+#[must_use]
+pub fn start_in_place(request: &mut crate::Request, now: std::time::Instant) -> bool {
+    request.start(now.into())
 }

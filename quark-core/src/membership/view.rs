@@ -185,7 +185,7 @@ impl View {
 struct Rings {
     /// For all types that no silo declares.
     general: ServingSilos,
-    declared: HashMap<String, ServingSilos>,
+    declared: foldhash::HashMap<String, ServingSilos>,
 }
 
 /// The silos that serve an actor type.

@@ -92,7 +92,7 @@ impl Durations {
     pub(crate) fn end(
         &self,
         place: Place,
-        names: Option<Names>,
+        names: Option<&Names>,
         error: Option<ErrorKind>,
         duration: Duration,
     ) {
@@ -119,7 +119,7 @@ impl Durations {
     /// failed.
     pub fn record(&self, first: &str, second: &str, error: Option<ErrorKind>, duration: Duration) {
         let known = self.find(first, second).ok();
-        let slot = known.or_else(|| self.add((first.into(), second.into())));
+        let slot = known.or_else(|| self.add(&(first.into(), second.into())));
         self.outcomes(slot).record(error, duration);
     }
 
@@ -175,7 +175,8 @@ impl Durations {
     }
 
     /// Gives an operation a slot. Returns `None` if too many have one.
-    fn add(&self, names: Names) -> Option<u8> {
+    #[cold]
+    fn add(&self, names: &Names) -> Option<u8> {
         for slot in Self::slots(&names.0, &names.1) {
             let place = &self.named[usize::from(slot)];
             if place.get().is_none() {
@@ -190,7 +191,7 @@ impl Durations {
                 self.count.fetch_sub(1, Ordering::Relaxed);
             }
             // Another thread may have added the same operation.
-            if place.get().is_some_and(|operation| operation.names == names) {
+            if place.get().is_some_and(|operation| operation.names == *names) {
                 return Some(slot);
             }
         }
@@ -215,21 +216,18 @@ impl Stopwatch {
         Self { place: Some(place), names, began: now, durations: durations.clone() }
     }
 
-    pub(crate) fn end(mut self, error: Option<ErrorKind>) {
-        self.record(error);
-    }
-
-    fn record(&mut self, error: Option<ErrorKind>) {
+    pub(crate) fn end(&mut self, error: Option<ErrorKind>, now: Instant) {
         if let Some(place) = self.place.take() {
-            let names = self.names.take().map(|names| *names);
-            self.durations.end(place, names, error, self.began.elapsed());
+            self.durations.end(place, self.names.as_deref(), error, now - self.began);
         }
     }
 }
 
 impl Drop for Stopwatch {
     fn drop(&mut self) {
-        self.record(Some(ErrorKind::Cancelled));
+        if self.place.is_some() {
+            self.end(Some(ErrorKind::Cancelled), Instant::now());
+        }
     }
 }
 
@@ -254,7 +252,7 @@ mod tests {
     fn run(durations: &Durations, method: &str, error: Option<ErrorKind>) {
         let names: Names = ("Cart".into(), method.into());
         let place = durations.place(&names.0, &names.1);
-        durations.end(place, Some(names), error, Duration::from_millis(1));
+        durations.end(place, Some(&names), error, Duration::from_millis(1));
     }
 
     #[test]

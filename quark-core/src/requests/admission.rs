@@ -21,7 +21,6 @@ pub(crate) const INTERNAL_PREFIX: &str = "quark.";
 pub(crate) struct HandlerActivity {
     load: HandlerLoad,
     metrics: Arc<SiloMetrics>,
-    epoch: Instant,
     started: Started,
 }
 
@@ -35,11 +34,7 @@ struct Started {
 
 impl HandlerActivity {
     pub(crate) fn new(metrics: Arc<SiloMetrics>) -> Self {
-        Self { load: HandlerLoad::default(), started: Started::default(), metrics, epoch: Instant::now() }
-    }
-
-    fn nanos(&self, now: Instant) -> u64 {
-        u64::try_from(now.saturating_duration_since(self.epoch).as_nanos()).unwrap_or(u64::MAX)
+        Self { load: HandlerLoad::default(), started: Started::default(), metrics }
     }
 
     /// Returns the number of unanswered requests.
@@ -63,8 +58,7 @@ impl HandlerActivity {
 pub(crate) struct Admission {
     activity: Arc<HandlerActivity>,
     share: LoadShare,
-    /// Nanoseconds since the activity's epoch, because a request must stay small.
-    arrived: u64,
+    arrived: Instant,
     has_started: bool,
     /// `None` for Quark's own requests, and at the end.
     method: Option<Place>,
@@ -102,7 +96,7 @@ impl Admission {
         let has_details = names.is_some() || actor.is_some();
         Ok(Self {
             share,
-            arrived: activity.nanos(now),
+            arrived: now,
             has_started: false,
             method,
             details: has_details.then(|| Box::new(Details { names, actor, ..Details::default() })),
@@ -154,18 +148,17 @@ impl Admission {
     }
 
     pub(crate) fn since_arrival(&self, now: Instant) -> Duration {
-        Duration::from_nanos(self.activity.nanos(now).saturating_sub(self.arrived))
+        now - self.arrived
     }
 
     fn record(&mut self, error: Option<ErrorKind>) {
         let Some(method) = self.method.take() else { return };
         let (now, metrics) = (Instant::now(), &self.activity.metrics);
-        let Details { names, actor, started, .. } =
-            self.details.take().map(|details| *details).unwrap_or_default();
+        let names = self.details.as_ref().and_then(|details| details.names.as_ref());
         metrics.served.end(method, names, error, self.since_arrival(now));
-        if let Some(actor) = actor {
+        if let Some(Details { actor: Some(actor), started, .. }) = self.details.as_deref() {
             let busy = started.map(|started| now.saturating_duration_since(started)).unwrap_or_default();
-            metrics.hot_actors.record(actor, busy, now);
+            metrics.hot_actors.record(actor.clone(), busy, now);
         }
     }
 }
@@ -173,7 +166,9 @@ impl Admission {
 impl Drop for Admission {
     fn drop(&mut self) {
         // A one-way request whose handler returned without an answer.
-        self.record(None);
+        if self.method.is_some() {
+            self.record(None);
+        }
         self.activity.load.remove(self.share);
         if self.has_started {
             self.activity.started.ended.fetch_add(1, Ordering::Release);

@@ -87,9 +87,10 @@ where
     Fut: Future<Output = Result<R>> + Send + 'static,
     R: Into<Bytes> + Send + 'static,
 {
-    fn handle(&self, request: Request) {
+    fn handle(&self, mut request: Request) {
+        request.set_queued();
         let hash = |request: &Request| self.hasher.hash_one((request.actor_type(), request.actor_id()));
-        if let Err(request) = self.starters.push(request.queued(), hash) {
+        if let Err(request) = self.starters.push(request, hash) {
             request.refuse(Error::new(ErrorKind::NotRunning, "the handler was not started"));
         }
     }
@@ -101,13 +102,15 @@ where
 }
 
 /// Polls the handler once, which starts it in order; if it is not done, a task continues it.
-fn start<F, Fut, R>(function: &Arc<F>, request: Request)
+fn start<F, Fut, R>(function: &Arc<F>, mut request: Request)
 where
     F: Fn(Request) -> Fut + Send + Sync + 'static,
     Fut: Future<Output = Result<R>> + Send + 'static,
     R: Into<Bytes> + Send + 'static,
 {
-    let Some(mut request) = request.unless_abandoned() else { return };
+    if !request.start(Instant::now()) {
+        return;
+    }
     let end = RequestEnd { responder: request.take_responder(), admission: request.take_admission() };
     let context = inherited_context::RequestContext::of(&request);
     let function = function.clone();
@@ -177,7 +180,7 @@ impl Handlers {
 
 /// The handlers of a running silo, each with its load.
 pub(crate) struct HandlerTable {
-    by_type: HashMap<String, HandlerEntry>,
+    by_type: foldhash::HashMap<String, HandlerEntry>,
     catch_all: Option<HandlerEntry>,
 }
 

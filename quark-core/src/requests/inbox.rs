@@ -82,8 +82,10 @@ impl Inbox {
             }
             // The handlers are called without the lock, because they may call their own silo.
             drop(early);
-            for request in waiting {
-                let Some(request) = request.unless_abandoned_by(Instant::now()) else { continue };
+            for mut request in waiting {
+                if !request.dequeue(Instant::now()) {
+                    continue;
+                }
                 if let Some(entry) =
                     self.handlers.load().as_ref().and_then(|handlers| handlers.of(request.actor_type()))
                 {
@@ -172,7 +174,8 @@ impl Inbox {
         if !self.is_open.load(Ordering::Acquire)
             && let Some(early) = &mut *self.lock_early()
         {
-            early.push(request.queued());
+            request.set_queued();
+            early.push(request);
             return Ok(());
         }
         entry.handler.handle(request);

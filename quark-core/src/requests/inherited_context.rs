@@ -12,14 +12,21 @@ use crate::types::error::{Delivered, Error, ErrorKind, Result};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RequestContext {
     correlation_id: Text,
+    /// The deadline for the handler's own calls; `None` if no caller waits for the request, as for one-way requests.
+    deadline: Option<Instant>,
+    /// Boxed, because the context is copied twice for each poll of the handler.
+    lineage: Option<Box<Lineage>>,
+}
+
+/// The trace and the turns of actors that led to a call.
+#[derive(Clone, Debug, Default)]
+struct Lineage {
     traceparent: Text,
     tracestate: Text,
     /// The turns of actors that wait for the handler.
     chain: Text,
     /// The turn in which the handler runs.
     turn: Option<Turn>,
-    /// The deadline for the handler's own calls; `None` if no caller waits for the request, as for one-way requests.
-    deadline: Option<Instant>,
 }
 
 tokio::task_local! {
@@ -29,13 +36,20 @@ tokio::task_local! {
 impl RequestContext {
     pub(crate) fn of(request: &Request) -> Self {
         let awaited = !request.is_one_way() && !request.is_answered();
+        let (envelope, turn) = (request.envelope(), request.turn());
+        let has_lineage = turn.is_some() || !envelope.chain.is_empty() || !envelope.traceparent.is_empty();
+        let lineage = has_lineage.then(|| {
+            Box::new(Lineage {
+                traceparent: request.traceparent().into(),
+                tracestate: request.tracestate().into(),
+                chain: if awaited { envelope.chain.clone() } else { Text::default() },
+                turn,
+            })
+        });
         Self {
-            correlation_id: request.correlation_id().into(),
-            traceparent: request.traceparent().into(),
-            tracestate: request.tracestate().into(),
-            chain: if awaited { request.envelope().chain.clone() } else { Text::default() },
-            turn: request.turn(),
+            correlation_id: envelope.correlation_id.clone(),
             deadline: awaited.then(|| request.deadline()),
+            lineage,
         }
     }
 
@@ -44,20 +58,27 @@ impl RequestContext {
     pub(crate) fn of_hook(request: Option<&Request>, turn: Turn) -> Self {
         let context = request.map(Self::of).unwrap_or_default();
         // Other callers may wait for the hook too, with later deadlines.
-        Self { turn: Some(turn), deadline: None, ..context }
+        Self { deadline: None, ..context }.with_turn(Some(turn))
     }
 
     /// The context of `request`, in whose handler this turn began.
     pub(crate) fn within(&self, request: &Request) -> Self {
-        Self { turn: self.turn.clone(), ..Self::of(request) }
+        Self::of(request).with_turn(self.lineage.as_ref().and_then(|lineage| lineage.turn.clone()))
     }
 
-    pub(crate) fn with_trace(self, traceparent: Text, tracestate: Text) -> Self {
-        Self { traceparent, tracestate, ..self }
+    fn with_turn(mut self, turn: Option<Turn>) -> Self {
+        self.lineage.get_or_insert_default().turn = turn;
+        self
+    }
+
+    pub(crate) fn with_trace(mut self, traceparent: Text, tracestate: Text) -> Self {
+        let lineage = self.lineage.get_or_insert_default();
+        (lineage.traceparent, lineage.tracestate) = (traceparent, tracestate);
+        self
     }
 
     pub(crate) fn has_trace(&self) -> bool {
-        !self.traceparent.is_empty()
+        self.lineage.as_ref().is_some_and(|lineage| !lineage.traceparent.is_empty())
     }
 
     /// Runs a handler's future in the context of the request.
@@ -79,13 +100,14 @@ pub(crate) fn inherit(envelope: &mut Envelope) -> Option<Instant> {
             if envelope.correlation_id.is_empty() {
                 envelope.correlation_id.clone_from(&current.correlation_id);
             }
+            let Some(lineage) = &current.lineage else { return current.deadline };
             if envelope.traceparent.is_empty() {
-                envelope.traceparent.clone_from(&current.traceparent);
-                envelope.tracestate.clone_from(&current.tracestate);
+                envelope.traceparent.clone_from(&lineage.traceparent);
+                envelope.tracestate.clone_from(&lineage.tracestate);
             }
             if !envelope.one_way {
-                envelope.chain.clone_from(&current.chain);
-                if let Some(turn) = &current.turn {
+                envelope.chain.clone_from(&lineage.chain);
+                if let Some(turn) = &lineage.turn {
                     turn.append_to(&mut envelope.chain);
                 }
             }

@@ -275,31 +275,29 @@ impl Request {
 
     /// Marks the request as queued for its handler. If it is dropped in this state, the caller learns that it was not
     /// delivered.
-    pub(crate) fn queued(mut self) -> Self {
+    pub(crate) fn set_queued(&mut self) {
         self.queued = true;
-        self
     }
 
-    /// Returns the request, or refuses it with `TIMEOUT` and returns `None` if the caller no longer waits. To be called
-    /// right before the handler, because the request may have been queued for long.
-    pub(crate) fn unless_abandoned(self) -> Option<Self> {
-        let now = Instant::now();
-        let mut request = self.unless_abandoned_by(now)?;
-        if let Some(admission) = &mut request.admission {
+    /// Records that the handler gets the request. If the caller no longer waits, refuses it with `TIMEOUT` instead and
+    /// returns false. To be called right before the handler, because the request may have been queued for long.
+    pub(crate) fn start(&mut self, now: Instant) -> bool {
+        let is_awaited = self.dequeue(now);
+        if let Some(admission) = self.admission.as_mut().filter(|_| is_awaited) {
             admission.start(now);
         }
-        Some(request)
+        is_awaited
     }
 
-    /// Same as [`unless_abandoned`](Self::unless_abandoned), for a request that goes on waiting.
-    pub(crate) fn unless_abandoned_by(mut self, now: Instant) -> Option<Self> {
+    /// Same as [`start`](Self::start), for a request that moves to another queue.
+    pub(crate) fn dequeue(&mut self, now: Instant) -> bool {
         if !self.is_abandoned_by(now) {
             self.queued = false;
-            return Some(self);
+            return true;
         }
         let message = "the caller gave up, or its deadline passed, before the handler got the request";
-        self.refuse(Error::new(ErrorKind::Timeout, message).with_delivered(Delivered::No));
-        None
+        self.refuse_in_place(Error::new(ErrorKind::Timeout, message).with_delivered(Delivered::No));
+        false
     }
 
     /// Returns the version of the view by which the sender chose this silo. Each silo numbers its own views.

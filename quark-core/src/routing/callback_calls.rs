@@ -142,10 +142,9 @@ impl Router {
         });
         match prepared {
             Ok((destination, envelope, deadline)) => {
-                let completion = match destination {
-                    Destination::Local => completion,
-                    Destination::Remote(_) => self.measured(completion, &envelope, now),
-                };
+                if let Destination::Remote(_) = destination {
+                    self.measure(&mut completion, &envelope, now);
+                }
                 Some((destination, Dispatch::new(envelope, deadline, Some(completion))))
             }
             Err(error) => {

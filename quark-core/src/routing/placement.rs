@@ -85,7 +85,7 @@ impl fmt::Debug for Placement {
 
 /// The policies of a silo by actor type, with their round-robin counters.
 pub(crate) struct Placements {
-    by_type: HashMap<String, (Placement, AtomicUsize)>,
+    by_type: foldhash::HashMap<String, (Placement, AtomicUsize)>,
     /// The caller's zone.
     zone: Option<String>,
 }

@@ -17,6 +17,7 @@ use super::placement::{Placements, check_not_in_policy};
 use crate::membership::{Membership, View};
 use crate::metrics::Stopwatch;
 use crate::requests::admission::INTERNAL_PREFIX;
+use crate::requests::handler::BoxFuture;
 use crate::requests::inbox::Inbox;
 use crate::transport::{
     Completion, Dispatch, Engine, OneWayHandoff, Peer, PendingCall, Recipient, Ticket, begin_call_span,
@@ -49,6 +50,13 @@ pub(crate) struct Router {
 pub(super) enum Destination<'a> {
     Local,
     Remote(&'a Arc<Peer>),
+}
+
+/// The state of a call after the first attempt to send it.
+enum CallStart<'a> {
+    Sent(Option<Ticket>),
+    /// The outbox is full. Boxed, because this future is several times as large as the rest of a call.
+    WaitsForRoom(BoxFuture<'a, Result<Option<Ticket>>>),
 }
 
 impl Router {
@@ -160,12 +168,11 @@ impl Router {
     }
 
     /// Measures a call that leaves this process, unless it is one of Quark itself.
-    pub(super) fn measured(&self, completion: Completion, envelope: &Envelope, now: Instant) -> Completion {
-        if envelope.method_name.starts_with(INTERNAL_PREFIX) {
-            return completion;
+    pub(super) fn measure(&self, completion: &mut Completion, envelope: &Envelope, now: Instant) {
+        if !envelope.method_name.starts_with(INTERNAL_PREFIX) {
+            let called = &self.engine.metrics().called;
+            completion.measure(Stopwatch::begin(called, &envelope.actor_type, &envelope.method_name, now));
         }
-        let called = &self.engine.metrics().called;
-        completion.measured(Stopwatch::begin(called, &envelope.actor_type, &envelope.method_name, now))
     }
 
     /// Extends the message of `NO_SILO` if this silo still waits for `min_silos`.
@@ -214,34 +221,48 @@ impl Router {
         envelope: PooledEnvelope,
         timeout: Option<Duration>,
     ) -> Result<PooledEnvelope> {
+        let (sender, receiver) = oneshot::channel();
+        let ticket = match self.begin_call(envelope, timeout, Recipient::Future(sender))? {
+            CallStart::Sent(ticket) => ticket,
+            CallStart::WaitsForRoom(sending) => sending.await?,
+        };
+        match ticket {
+            Some(ticket) => PendingCall::new(self.engine.calls(), ticket, receiver).await,
+            None => receiver.await.unwrap_or_else(|_| Err(crate::types::error::not_running())),
+        }
+    }
+
+    fn begin_call(
+        &self,
+        envelope: PooledEnvelope,
+        timeout: Option<Duration>,
+        recipient: Recipient,
+    ) -> Result<CallStart<'_>> {
         let now = Instant::now();
         let (mut envelope, deadline) = self.prepare(envelope, timeout, now)?;
-        let (sender, receiver) = oneshot::channel();
-        let mut completion = Completion::from(Recipient::Future(sender));
+        let mut completion = Completion::from(recipient);
         completion.begin_span(self.engine.metrics(), &mut envelope);
-        let sent = match self.choose(&self.routes.load(), &mut envelope) {
+        let routes = self.routes.load();
+        let peer = match self.choose(&routes, &mut envelope) {
             Err(error) => {
                 completion.refuse(&error);
                 return Err(error);
             }
             Ok(Destination::Local) => {
-                Ok(self.deliver_locally(Dispatch::new(envelope, deadline, Some(completion)), now)?)
-            }
-            Ok(Destination::Remote(peer)) => {
-                let completion = self.measured(completion, &envelope, now);
                 let dispatch = Dispatch::new(envelope, deadline, Some(completion));
-                self.engine.try_send(peer, dispatch).map_err(|dispatch| (peer.clone(), dispatch))
+                return self.deliver_locally(dispatch, now).map(CallStart::Sent);
             }
+            Ok(Destination::Remote(peer)) => peer,
         };
-        let ticket = match sent {
-            Ok(ticket) => ticket,
-            Err((peer, dispatch)) => {
-                self.engine.reserve_and_send(&peer, dispatch).await.map_err(Dispatch::refuse)?
+        self.measure(&mut completion, &envelope, now);
+        match self.engine.try_send(peer, Dispatch::new(envelope, deadline, Some(completion))) {
+            Ok(ticket) => Ok(CallStart::Sent(ticket)),
+            Err(dispatch) => {
+                let peer = peer.clone();
+                Ok(CallStart::WaitsForRoom(Box::pin(async move {
+                    self.engine.reserve_and_send(&peer, dispatch).await.map_err(Dispatch::refuse)
+                })))
             }
-        };
-        match ticket {
-            Some(ticket) => PendingCall::new(self.engine.calls(), ticket, receiver).await,
-            None => receiver.await.unwrap_or_else(|_| Err(crate::types::error::not_running())),
         }
     }
 

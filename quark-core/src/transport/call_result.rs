@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use crate::metrics::Stopwatch;
 use crate::requests::admission::INTERNAL_PREFIX;
@@ -42,8 +43,8 @@ impl From<Recipient> for Completion {
 
 impl Completion {
     /// Measures the duration of the call.
-    pub(crate) fn measured(self, stopwatch: Stopwatch) -> Self {
-        Self { stopwatch: Some(stopwatch), ..self }
+    pub(crate) fn measure(&mut self, stopwatch: Stopwatch) {
+        self.stopwatch = Some(stopwatch);
     }
 
     /// Begins the span of the call, if the program records any.
@@ -52,6 +53,11 @@ impl Completion {
     }
 
     pub(crate) fn complete(self, result: Result<PooledEnvelope>) {
+        self.complete_at(result, Instant::now);
+    }
+
+    /// Same as [`complete`](Self::complete). `ended` returns the time of the end, and is called only for measured calls.
+    pub(crate) fn complete_at(mut self, result: Result<PooledEnvelope>, ended: impl FnOnce() -> Instant) {
         if let Some(span) = self.span {
             match &result {
                 Ok(response) if response.is_error => {
@@ -60,8 +66,8 @@ impl Completion {
                 result => span.end(result.as_ref().err()),
             }
         }
-        if let Some(stopwatch) = self.stopwatch {
-            stopwatch.end(error_of(&result));
+        if let Some(stopwatch) = &mut self.stopwatch {
+            stopwatch.end(error_of(&result), ended());
         }
         match self.recipient {
             // The receiver is gone if the caller gave up.
@@ -77,8 +83,8 @@ impl Completion {
         if let Some(span) = self.span {
             span.end(Some(error));
         }
-        if let Some(stopwatch) = self.stopwatch {
-            stopwatch.end(Some(error.kind()));
+        if let Some(mut stopwatch) = self.stopwatch {
+            stopwatch.end(Some(error.kind()), Instant::now());
         }
     }
 }

@@ -2,6 +2,7 @@
 //! response repeats the id, so it finds its call without a search. Pure.
 
 use crate::types::envelope::Text;
+use crate::types::names::name_from_utf8;
 
 /// Characters needed for 64 bits. Two such numbers fit into a [`Text`] without a heap allocation.
 const DIGITS: usize = 11;
@@ -36,7 +37,7 @@ impl MessageIds {
         let mut id = [0; 2 * DIGITS];
         id[..DIGITS].copy_from_slice(&self.prefix);
         id[DIGITS..].copy_from_slice(&encode_digits(call));
-        Text::from_utf8(id).expect("digits are ASCII")
+        name_from_utf8(&id).expect("digits are ASCII").into()
     }
 
     /// The number of the call; `None` if the id was not created here.

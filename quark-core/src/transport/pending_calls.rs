@@ -149,6 +149,7 @@ impl PendingCalls {
         &self,
         peer: &SiloId,
         response: PooledEnvelope,
+        arrived: Instant,
         freed: &mut FreedPermits<'_>,
     ) -> bool {
         let call = {
@@ -159,7 +160,7 @@ impl PendingCalls {
         };
         let Some(call) = call else { return false };
         freed.add();
-        call.completion.complete(Ok(response));
+        call.completion.complete_at(Ok(response), || arrived);
         true
     }
 

@@ -224,7 +224,7 @@ impl LinkReader<'_> {
             }
             return Ok(());
         }
-        if !self.engine.calls().respond(self.link.peer(), response, &mut self.freed_permits) {
+        if !self.engine.calls().respond(self.link.peer(), response, self.now, &mut self.freed_permits) {
             self.engine.counters().late_responses.fetch_add(1, Ordering::Relaxed);
         }
         Ok(())

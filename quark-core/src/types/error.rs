@@ -171,6 +171,7 @@ struct ErrorInner {
 impl Error {
     /// Creates an error with the default delivery state and retryability of `kind`.
     #[must_use]
+    #[cold]
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self(Box::new(ErrorInner {
             kind,
@@ -184,6 +185,7 @@ impl Error {
 
     /// Creates an `INVALID_ARGUMENT` error, `argument=value: problem`. Long values are shortened and secrets left out.
     #[must_use]
+    #[cold]
     pub fn invalid(argument: &str, value: impl fmt::Debug, problem: &str) -> Self {
         Self::new(ErrorKind::InvalidArgument, format!("{argument}={}: {problem}", shortened(&value)))
     }

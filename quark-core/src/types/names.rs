@@ -4,6 +4,7 @@
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::str::Utf8Error;
 use std::sync::Arc;
 
 use crate::types::error::{Error, Result};
@@ -87,6 +88,16 @@ impl std::str::FromStr for SiloId {
     fn from_str(s: &str) -> Result<Self> {
         Self::new(s)
     }
+}
+
+/// Same as [`str::from_utf8`], which is slow for short texts. Each message has up to five.
+///
+/// # Errors
+/// The bytes are not UTF-8.
+#[inline]
+pub fn name_from_utf8(bytes: &[u8]) -> Result<&str, Utf8Error> {
+    // SAFETY: ASCII is UTF-8.
+    if bytes.is_ascii() { Ok(unsafe { str::from_utf8_unchecked(bytes) }) } else { str::from_utf8(bytes) }
 }
 
 /// Validates a name: not empty, at most `max` bytes, no control characters.

@@ -123,7 +123,8 @@ impl Engine {
     ) -> Result<Option<Ticket>, (Dispatch, Error)> {
         match self.try_send(peer, dispatch) {
             Ok(ticket) => Ok(ticket),
-            Err(dispatch) => self.reserve_and_send(peer, dispatch).await,
+            // Boxed, to keep the future small in the common case.
+            Err(dispatch) => Box::pin(self.reserve_and_send(peer, dispatch)).await,
         }
     }
 

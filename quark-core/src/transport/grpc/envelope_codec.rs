@@ -12,6 +12,7 @@ use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder
 use crate::types::envelope::{Envelope, EnvelopeKind, Text};
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
+use crate::types::names::name_from_utf8;
 
 /// The most bytes for the keys, numbers and lengths of all fields.
 const MAX_OVERHEAD_BYTES: usize = 27 * (2 + 10);
@@ -270,7 +271,7 @@ fn cut_off(tag: u32) -> InvalidMessage {
 fn text(tag: u32, wire: WireType, rest: &mut &[u8], into: &mut Text) -> Result<(), InvalidMessage> {
     let bytes = bytes(tag, wire, rest)?;
     let no_text = |error| InvalidMessage::new(format!("field {tag} is no UTF-8: {error}"));
-    *into = Text::from_utf8(bytes).map_err(no_text)?;
+    *into = name_from_utf8(bytes).map_err(no_text)?.into();
     Ok(())
 }
 
@@ -328,7 +329,8 @@ impl Encoder for EnvelopeCodec {
     type Error = Status;
 
     fn encode(&mut self, envelope: PooledEnvelope, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.reserve(max_encoded_len(&envelope));
+        // Long names make the buffer grow once more.
+        buffer.reserve(MAX_OVERHEAD_BYTES + envelope.payload_len());
         encode(&envelope, buffer);
         Ok(())
     }
