@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use quark_core::host::{self, Grouping, RequestScope};
-use quark_core::{Error, Result};
+use quark_core::{Error, Request, Result};
 use smallvec::SmallVec;
 
 use crate::actor_host::run_turn;
@@ -33,7 +33,7 @@ const _: () = assert!(MAX_BATCH <= QUARK_MAX_BATCH);
 pub(crate) enum CallbackTask {
     Request {
         callback: CallbackRef<RequestFn>,
-        request: Box<quark_request_t>,
+        request: Request,
         token: CallbackToken,
     },
     /// A step in the life of an actor.
@@ -112,7 +112,7 @@ impl CallbackTask {
     pub(crate) fn refuse(self, error: Error) {
         match self {
             Self::Request { request, token, .. } => {
-                host::refuse(request.request, error);
+                host::refuse(request, error);
                 drop(token);
             }
             Self::Turn { turn, token, .. } => {
@@ -200,14 +200,11 @@ impl CallbackTask {
     }
 }
 
-/// Marks a request as started. If the host is closed or the caller has given up, drops the request, which answers
+/// Converts a request for C. If the host is closed or the caller has given up, drops the request, which answers
 /// it, and returns `None`.
-fn start_request(
-    mut request: Box<quark_request_t>,
-    token: &CallbackToken,
-    now: Instant,
-) -> Option<Box<quark_request_t>> {
-    (!token.is_closed() && host::start_in_place(&mut request.request, now)).then_some(request)
+fn start_request(mut request: Request, token: &CallbackToken, now: Instant) -> Option<Box<quark_request_t>> {
+    (!token.is_closed() && host::start_in_place(&mut request, now))
+        .then(|| Box::new(quark_request_t::new(request)))
 }
 
 fn reply_and_error(result: Result<Bytes>) -> (*mut quark_bytes_t, *mut quark_error_t) {

@@ -25,7 +25,6 @@ use crate::callback_types::{
 use crate::config::quark_config_t;
 use crate::event_loop::CallbackLoop;
 use crate::pointer;
-use crate::request::quark_request_t;
 use crate::silo_info::quark_silo_info_t;
 
 /// Runs the callbacks of one silo, client, membership or transport and owns their `user_data`.
@@ -392,7 +391,7 @@ struct CallbackHandler {
 
 impl Handler for CallbackHandler {
     fn handle(&self, request: Request) {
-        let request = Box::new(quark_request_t::new(host::queued(request)));
+        let request = host::queued(request);
         // If the host is closed, the request is dropped, which answers it.
         let Some(token) = self.host.token() else { return };
         self.executor.push(CallbackTask::Request { callback: self.callback, request, token });

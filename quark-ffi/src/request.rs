@@ -22,8 +22,6 @@ pub struct quark_request_t {
     strings: OnceBox<RequestStrings>,
 }
 
-const _: () = assert!(size_of::<quark_request_t>() <= 128);
-
 #[derive(Default)]
 struct RequestStrings {
     message_id: LazyCString,

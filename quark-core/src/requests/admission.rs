@@ -21,11 +21,11 @@ pub(crate) const INTERNAL_PREFIX: &str = "quark.";
 pub(crate) struct HandlerActivity {
     load: HandlerLoad,
     metrics: Arc<SiloMetrics>,
-    started: Started,
+    started: Box<StartedRequests>,
 }
 
 #[derive(Default)]
-struct Started {
+struct StartedRequests {
     /// The time between the arrival of requests and their start.
     waits: Histogram,
     /// The number of started requests that have ended.
@@ -34,7 +34,7 @@ struct Started {
 
 impl HandlerActivity {
     pub(crate) fn new(metrics: Arc<SiloMetrics>) -> Self {
-        Self { load: HandlerLoad::default(), started: Started::default(), metrics }
+        Self { load: HandlerLoad::default(), started: Box::default(), metrics }
     }
 
     /// Returns the number of unanswered requests.

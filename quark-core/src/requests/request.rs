@@ -25,7 +25,10 @@ use crate::types::parts_messages::WANTS_PARTS;
 ///
 /// Answer it with [`reply`](Self::reply) or [`fail`](Self::fail), from any thread, now or later. If it is dropped
 /// unanswered, the caller gets `HANDLER_FAILED`.
-pub struct Request {
+pub struct Request(Box<RequestState>);
+
+/// Boxed, because a request is moved a dozen times on the way to its handler.
+struct RequestState {
     envelope: PooledEnvelope,
     /// The caller, if another silo forwarded the request.
     origin: Option<Box<SiloId>>,
@@ -47,6 +50,9 @@ pub struct Request {
     admission: Option<Admission>,
 }
 
+// The largest block that glibc frees without merging it with its neighbours.
+const _: () = assert!(size_of::<RequestState>() <= 120);
+
 impl Request {
     /// Creates a request. `awaited` is false if no response may be sent.
     pub(crate) fn new(
@@ -55,7 +61,7 @@ impl Request {
         reply_route: ReplyRoute,
         awaited: bool,
     ) -> Self {
-        Self {
+        Self(Box::new(RequestState {
             envelope,
             origin: None,
             deadline,
@@ -67,31 +73,32 @@ impl Request {
             turn: 0,
             watched: AtomicBool::new(false),
             admission: None,
-        }
+        }))
     }
 
     /// Sets the caller of a forwarded request.
     pub(crate) fn with_origin(mut self, origin: SiloId) -> Self {
-        self.origin = Some(Box::new(origin));
+        self.0.origin = Some(Box::new(origin));
         self
     }
 
     /// Lets the handler answer in parts, if the caller reads them. The deadline of the call is that of the first part.
     pub(crate) fn accept_parts(&mut self, table: &Arc<PartsTable>) {
-        let Some(encoding) = self.envelope.encoding.strip_suffix(WANTS_PARTS).filter(|_| self.awaited) else {
+        let Some(encoding) = self.0.envelope.encoding.strip_suffix(WANTS_PARTS).filter(|_| self.0.awaited)
+        else {
             return;
         };
-        self.envelope.encoding = encoding.into();
-        let (first, deadline) = (self.response_head(), self.deadline);
-        let answer = table.accept(self.reply_route.clone(), first, deadline);
-        self.reply_route = ReplyRoute::new(answer);
-        self.deadline = deadline + MAX_TIMEOUT;
+        self.0.envelope.encoding = encoding.into();
+        let (first, deadline) = (self.response_head(), self.0.deadline);
+        let answer = table.accept(self.0.reply_route.clone(), first, deadline);
+        self.0.reply_route = ReplyRoute::new(answer);
+        self.0.deadline = deadline + MAX_TIMEOUT;
     }
 
     /// Undoes [`accept_parts`](Self::accept_parts), for a request that goes to another silo.
     pub(crate) fn without_parts(mut self, reply_route: ReplyRoute, deadline: Instant) -> Self {
-        (self.reply_route, self.deadline) = (reply_route, deadline);
-        self.envelope.encoding = format!("{}{WANTS_PARTS}", self.envelope.encoding).into();
+        (self.0.reply_route, self.0.deadline) = (reply_route, deadline);
+        self.0.envelope.encoding = format!("{}{WANTS_PARTS}", self.0.envelope.encoding).into();
         self
     }
 
@@ -107,70 +114,70 @@ impl Request {
                 format!("{name} answers in parts: the caller has to read them one by one"),
             )
         };
-        self.reply_route.sink.clone().in_parts().map(PartSender).ok_or_else(message)
+        self.0.reply_route.sink.clone().in_parts().map(PartSender).ok_or_else(message)
     }
 
     /// Returns the silo that forwarded the request, if any.
     pub(crate) fn forwarder(&self) -> Option<&SiloId> {
-        (self.envelope.hop_count > 0).then(|| self.reply_route.sink.silo())
+        (self.0.envelope.hop_count > 0).then(|| self.0.reply_route.sink.silo())
     }
 
     pub(crate) fn set_admission(&mut self, mut admission: Admission) {
-        admission.begin_span(&mut self.envelope);
-        self.admission = Some(admission);
+        admission.begin_span(&mut self.0.envelope);
+        self.0.admission = Some(admission);
     }
 
     /// Returns the time since the request was admitted; zero once it is answered.
     pub(crate) fn since_arrival(&self) -> Duration {
-        self.admission.as_ref().map_or(Duration::ZERO, |admission| admission.since_arrival(Instant::now()))
+        self.0.admission.as_ref().map_or(Duration::ZERO, |admission| admission.since_arrival(Instant::now()))
     }
 
     /// Returns the admission, unless a responder has taken it.
     pub(crate) fn take_admission(&mut self) -> Option<Admission> {
-        self.admission.take()
+        self.0.admission.take()
     }
 
     /// Returns the whole envelope.
     #[must_use]
     pub fn envelope(&self) -> &Envelope {
-        &self.envelope
+        &self.0.envelope
     }
 
     /// Returns the actor's type.
     #[must_use]
     pub fn actor_type(&self) -> &str {
-        &self.envelope.actor_type
+        &self.0.envelope.actor_type
     }
 
     /// Returns the actor's id.
     #[must_use]
     pub fn actor_id(&self) -> &str {
-        &self.envelope.actor_id
+        &self.0.envelope.actor_id
     }
 
     /// Returns the method name.
     #[must_use]
     pub fn method_name(&self) -> &str {
-        &self.envelope.method_name
+        &self.0.envelope.method_name
     }
 
     /// Returns the arguments.
     #[must_use]
     pub fn payload(&self) -> &Bytes {
-        &self.envelope.payload
+        &self.0.envelope.payload
     }
 
     /// Returns the correlation id, to be passed on with calls made by the handler.
     #[must_use]
     pub fn correlation_id(&self) -> &str {
-        &self.envelope.correlation_id
+        &self.0.envelope.correlation_id
     }
 
     /// Returns the W3C traceparent, to be passed on with calls made by the handler; empty if missing or invalid.
     #[must_use]
     pub fn traceparent(&self) -> &str {
-        if crate::types::trace_context::is_valid(&self.envelope.traceparent) {
-            &self.envelope.traceparent
+        if crate::types::trace_context::is_valid(&self.0.envelope.traceparent) {
+            &self.0.envelope.traceparent
         } else {
             ""
         }
@@ -179,8 +186,8 @@ impl Request {
     /// Returns the W3C tracestate that belongs to the traceparent; empty if missing or invalid.
     #[must_use]
     pub fn tracestate(&self) -> &str {
-        if crate::types::trace_context::is_valid_state(&self.envelope.tracestate) {
-            &self.envelope.tracestate
+        if crate::types::trace_context::is_valid_state(&self.0.envelope.tracestate) {
+            &self.0.envelope.tracestate
         } else {
             ""
         }
@@ -189,101 +196,105 @@ impl Request {
     /// Returns true if the request was answered. For a one-way request: if the handler has tried to answer.
     #[must_use]
     pub fn is_answered(&self) -> bool {
-        self.answered
+        self.0.answered
     }
 
     /// Returns the silo or client that made the request.
     #[must_use]
     pub fn caller(&self) -> &SiloId {
-        self.origin.as_deref().unwrap_or_else(|| self.reply_route.sink.silo())
+        self.0.origin.as_deref().unwrap_or_else(|| self.0.reply_route.sink.silo())
     }
 
     /// Returns true if TLS is used and the caller has no certificate.
     pub(crate) fn is_anonymous(&self) -> bool {
-        self.reply_route.sink.is_anonymous()
+        self.0.reply_route.sink.is_anonymous()
     }
 
     /// Returns the time at which the caller stops waiting.
     #[must_use]
     pub fn deadline(&self) -> Instant {
-        self.deadline
+        self.0.deadline
     }
 
     /// Returns the time until the deadline; zero if it has passed.
     #[must_use]
     pub fn time_left(&self) -> Duration {
-        self.deadline.saturating_duration_since(Instant::now())
+        self.0.deadline.saturating_duration_since(Instant::now())
     }
 
     /// Returns true if the caller no longer waits: it gave up, its deadline passed, or its link is gone. Always false
     /// for one-way requests. Long-running handlers should check this now and then.
     #[must_use]
     pub fn is_abandoned(&self) -> bool {
-        self.awaited && self.is_abandoned_by(Instant::now())
+        self.0.awaited && self.is_abandoned_by(Instant::now())
     }
 
     fn is_abandoned_by(&self, now: Instant) -> bool {
-        let ReplyRoute { sink, token } = &self.reply_route;
-        self.awaited && (self.deadline <= now || sink.is_abandoned(*token, &self.envelope.message_id))
+        let ReplyRoute { sink, token } = &self.0.reply_route;
+        self.0.awaited && (self.0.deadline <= now || sink.is_abandoned(*token, &self.0.envelope.message_id))
     }
 
     /// Completes when the caller no longer waits. Never completes for one-way requests; completes immediately if the
     /// request was answered.
     pub async fn abandoned(&self) {
-        if !self.awaited {
+        if !self.0.awaited {
             return std::future::pending().await;
         }
-        if self.answered {
+        if self.0.answered {
             return;
         }
-        if let Some(answer) = self.reply_route.sink.clone().in_parts() {
+        if let Some(answer) = self.0.reply_route.sink.clone().in_parts() {
             return answer.closed().await;
         }
         let (tell, told) = oneshot::channel();
-        self.watched.store(true, Ordering::Relaxed);
+        self.0.watched.store(true, Ordering::Relaxed);
         let then = move || {
             let _ = tell.send(());
         };
-        self.reply_route.sink.on_abandoned(self.reply_route.token, &self.envelope.message_id, Box::new(then));
+        self.0.reply_route.sink.on_abandoned(
+            self.0.reply_route.token,
+            &self.0.envelope.message_id,
+            Box::new(then),
+        );
         // An error means that another owner of the response has answered; either way, the wait is over.
         tokio::select! {
             _ = told => {}
-            () = tokio::time::sleep_until(self.deadline) => {}
+            () = tokio::time::sleep_until(self.0.deadline) => {}
         }
     }
 
     /// Replaces the method and the arguments, for a request that stands for another call.
     pub(crate) fn redirect(&mut self, method: Text, payload: Bytes, encoding: Text) {
-        (self.envelope.method_name, self.envelope.payload, self.envelope.encoding) =
+        (self.0.envelope.method_name, self.0.envelope.payload, self.0.envelope.encoding) =
             (method, payload, encoding);
     }
 
     /// Sets the number of the actor's turn that handles the request.
     pub(crate) fn set_turn(&mut self, turn: u64) {
-        self.turn = turn;
+        self.0.turn = turn;
     }
 
     /// Returns the actor's turn that handles the request, until it is answered.
     pub(crate) fn turn(&self) -> Option<Turn> {
-        let is_running = self.turn > 0 && !self.answered;
+        let is_running = self.0.turn > 0 && !self.0.answered;
         is_running.then(|| Turn {
-            actor_type: self.envelope.actor_type.clone(),
-            actor_id: self.envelope.actor_id.clone(),
-            number: self.turn,
+            actor_type: self.0.envelope.actor_type.clone(),
+            actor_id: self.0.envelope.actor_id.clone(),
+            number: self.0.turn,
         })
     }
 
     /// Marks the request as queued for its handler. If it is dropped in this state, the caller learns that it was not
     /// delivered.
     pub(crate) fn set_queued(&mut self) {
-        self.queued = true;
+        self.0.queued = true;
     }
 
     /// Records that the handler gets the request. If the caller no longer waits, refuses it with `TIMEOUT` instead and
     /// returns false. To be called right before the handler, because the request may have been queued for long.
     pub(crate) fn start(&mut self, now: Instant) -> bool {
         let is_awaited = self.dequeue(now);
-        if let Some(admission) = self.admission.as_mut().filter(|_| is_awaited) {
+        if let Some(admission) = self.0.admission.as_mut().filter(|_| is_awaited) {
             admission.start(now);
         }
         is_awaited
@@ -292,7 +303,7 @@ impl Request {
     /// Same as [`start`](Self::start), for a request that moves to another queue.
     pub(crate) fn dequeue(&mut self, now: Instant) -> bool {
         if !self.is_abandoned_by(now) {
-            self.queued = false;
+            self.0.queued = false;
             return true;
         }
         let message = "the caller gave up, or its deadline passed, before the handler got the request";
@@ -303,13 +314,13 @@ impl Request {
     /// Returns the version of the view by which the sender chose this silo. Each silo numbers its own views.
     #[must_use]
     pub fn view_version(&self) -> u64 {
-        self.envelope.view_version
+        self.0.envelope.view_version
     }
 
     /// Returns true if the caller expects no response.
     #[must_use]
     pub fn is_one_way(&self) -> bool {
-        self.envelope.one_way
+        self.0.envelope.one_way
     }
 
     /// Replies; the payload may be empty. Does nothing for a one-way request.
@@ -349,39 +360,39 @@ impl Request {
     }
 
     pub(crate) fn give_back_with(self, error: Error) {
-        if self.responder_taken && !self.is_one_way() {
+        if self.0.responder_taken && !self.is_one_way() {
             return;
         }
-        self.reply_route.sink.clone().give_back(self, error);
+        self.0.reply_route.sink.clone().give_back(self, error);
     }
 
     /// Converts an unanswered request into the response that returns it.
     pub(crate) fn into_returned(mut self, error: &Error) -> (u64, PooledEnvelope) {
-        self.responder_taken = true;
-        self.answered = true;
-        if let Some(admission) = self.admission.take() {
+        self.0.responder_taken = true;
+        self.0.answered = true;
+        if let Some(admission) = self.0.admission.take() {
             admission.undo();
         }
-        self.envelope.give_back(error);
-        (self.reply_route.token, std::mem::take(&mut self.envelope))
+        self.0.envelope.give_back(error);
+        (self.0.reply_route.token, std::mem::take(&mut self.0.envelope))
     }
 
     /// Takes the right to respond, after which the request itself cannot be answered.
     pub(crate) fn take_responder(&mut self) -> Option<Responder> {
-        if std::mem::replace(&mut self.responder_taken, true) {
+        if std::mem::replace(&mut self.0.responder_taken, true) {
             return None;
         }
-        let (reply_route, head) = (self.reply_route.clone(), self.response_head());
-        Some(Responder::new(reply_route, head, self.admission.take()))
+        let (reply_route, head) = (self.0.reply_route.clone(), self.response_head());
+        Some(Responder::new(reply_route, head, self.0.admission.take()))
     }
 
     /// Creates the response without its payload.
     fn response_head(&self) -> PooledEnvelope {
-        let request = &self.envelope;
+        let request = &self.0.envelope;
         let mut head = PooledEnvelope::default();
         head.message_id.clone_from(&request.message_id);
         head.correlation_id.clone_from(&request.correlation_id);
-        if self.reply_route.sink.repeats_names() {
+        if self.0.reply_route.sink.repeats_names() {
             head.actor_type.clone_from(&request.actor_type);
             head.actor_id.clone_from(&request.actor_id);
             head.method_name.clone_from(&request.method_name);
@@ -392,35 +403,37 @@ impl Request {
     /// Splits the request for forwarding into its envelope and the right to respond.
     pub(crate) fn into_parts(mut self) -> (PooledEnvelope, Option<Responder>) {
         let responder = self.take_responder();
-        (std::mem::take(&mut self.envelope), responder)
+        (std::mem::take(&mut self.0.envelope), responder)
     }
 
     fn answer(&mut self, result: Result<Bytes>) -> Result<()> {
-        if self.envelope.one_way {
-            self.answered = true;
-            if let Some(admission) = self.admission.take() {
+        if self.0.envelope.one_way {
+            self.0.answered = true;
+            if let Some(admission) = self.0.admission.take() {
                 admission.end(result.as_ref().err());
             }
             return Ok(());
         }
         match self.take_responder() {
             Some(responder) => {
-                self.answered = true;
+                self.0.answered = true;
                 responder.respond(result)
             }
-            None => Err(Error::invalid("request", self.envelope.message_id.as_str(), "was answered before")),
+            None => {
+                Err(Error::invalid("request", self.0.envelope.message_id.as_str(), "was answered before"))
+            }
         }
     }
 }
 
 impl Drop for Request {
     fn drop(&mut self) {
-        if !self.responder_taken {
-            let error = if self.queued { crate::types::error::not_running() } else { dropped_error() };
+        if !self.0.responder_taken {
+            let error = if self.0.queued { crate::types::error::not_running() } else { dropped_error() };
             let _ = self.answer(Err(error));
         }
-        if *self.watched.get_mut() {
-            self.reply_route.sink.unwatch(&self.envelope.message_id);
+        if *self.0.watched.get_mut() {
+            self.0.reply_route.sink.unwatch(&self.0.envelope.message_id);
         }
     }
 }

@@ -118,7 +118,7 @@ impl Responder {
         if let Some(admission) = admission {
             admission.end(result.as_ref().err());
         }
-        head.respond(result);
+        head.set_result(result);
         reply_route.sink.answer(reply_route.token, head);
         refused.map_or(Ok(()), Err)
     }
@@ -133,7 +133,7 @@ impl Responder {
                 if !sink.takes_returns() {
                     let mut head = head;
                     // Without the returned payload.
-                    head.respond(returned.into_result().map_err(|error| error.with_data(Bytes::new())));
+                    head.set_result(returned.into_result().map_err(|error| error.with_data(Bytes::new())));
                     return sink.answer(reply_route.token, head);
                 }
                 returned.message_id.clone_from(&head.message_id);

@@ -189,10 +189,7 @@ impl Envelope {
 
     /// Converts this request into its response in place.
     pub(crate) fn respond(&mut self, result: Result<Bytes>) {
-        // Field by field, because this runs for each call and an envelope is large.
         self.payload.clear();
-        self.timestamp = unix_millis();
-        self.kind = EnvelopeKind::Response;
         self.timeout_ms = 0;
         self.one_way = false;
         self.hop_count = 0;
@@ -206,15 +203,20 @@ impl Envelope {
         self.view_version = 0;
         self.anywhere = false;
         self.parts_bytes = 0;
+        self.error_message.clear();
+        self.error_code = 0;
+        self.delivered = None;
+        self.retryable = false;
+        self.set_result(result);
+    }
+
+    /// Completes a response that has only ids and names so far.
+    pub(crate) fn set_result(&mut self, result: Result<Bytes>) {
+        self.timestamp = unix_millis();
+        self.kind = EnvelopeKind::Response;
         self.is_error = result.is_err();
         match result {
-            Ok(payload) => {
-                self.response_payload = payload;
-                self.error_message.clear();
-                self.error_code = 0;
-                self.delivered = None;
-                self.retryable = false;
-            }
+            Ok(payload) => self.response_payload = payload,
             Err(error) => {
                 self.response_payload = error.data().clone();
                 self.error_message = truncated(error.message());
