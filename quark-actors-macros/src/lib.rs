@@ -91,6 +91,10 @@ fn expand(
                     <#this>::on_deactivate(self, turn, reason).await
                 }
             }),
+            "timeout" => {
+                let problem = format!("`{ident}Ref::timeout` sets the time limit of calls; rename this method");
+                return Err(syn::Error::new_spanned(&function.sig.ident, problem));
+            }
             _ => methods.push(method(function)?),
         }
     }
@@ -266,14 +270,16 @@ fn arm(this: &Type, method: &Method) -> proc_macro2::TokenStream {
     let name = name_of(ident);
     let (names, types): (Vec<_>, Vec<_>) = method.parameters.iter().cloned().unzip();
     let texts = names.iter().map(name_of);
+    // By position, because a parameter's name could shadow a variable of the generated code.
+    let positions = (0..names.len()).map(syn::Index::from);
     let ended = match result(&method.signature.output).1 {
         true => quote!(ended.map_err(::quark_actors::Error::from)?),
         false => quote!(ended),
     };
     quote! {
         #name => {
-            let (#(#names,)*): (#(#types,)*) = ::quark_actors::arguments(#name, &[#(#texts),*], payload)?;
-            let ended = <#this>::#ident(self, access, #(#names),*).await;
+            let _arguments: (#(#types,)*) = ::quark_actors::arguments(#name, &[#(#texts),*], payload)?;
+            let ended = <#this>::#ident(self, access, #(_arguments.#positions),*).await;
             ::std::result::Result::Ok(::quark_actors::encode(#name, &#ended)?)
         }
     }

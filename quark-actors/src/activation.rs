@@ -62,7 +62,7 @@ pub(crate) struct ActivationState<H: Host> {
     pub(crate) timers: Option<Box<Timers>>,
     pub(crate) reminders: Option<Box<PendingReminders>>,
     /// The running turn is a timer tick.
-    is_tick: bool,
+    pub(crate) is_tick: bool,
     /// Makes a test clock wait for the running turn or deactivation, if the clock triggered it.
     pub(crate) work_guard: WorkGuard,
 }

@@ -22,6 +22,11 @@ impl Log {
         lines.len()
     }
 
+    /// The parameter has the name of a variable in the generated code.
+    async fn contains(&self, lines: &mut Turn<Vec<String>>, access: String) -> bool {
+        lines.contains(&access)
+    }
+
     async fn all(&self, lines: &mut Turn<Vec<String>>) -> Vec<String> {
         lines.clone()
     }
@@ -42,10 +47,12 @@ impl Log {
 /// Counts writes, and fails while it is away.
 #[derive(Default)]
 struct Watched {
-    store: MemoryStore,
+    store: Arc<MemoryStore>,
     writes: AtomicUsize,
     is_away: AtomicBool,
     fails_once: AtomicBool,
+    /// The next write takes five seconds.
+    is_slow_once: AtomicBool,
 }
 
 impl Watched {
@@ -64,10 +71,17 @@ impl Store for Watched {
     }
     fn save(&self, actor: ActorKey, over: Option<Tag>, record: Record) -> BoxFuture<'static, Result<bool>> {
         self.writes.fetch_add(1, Ordering::Relaxed);
-        if self.is_away.load(Ordering::Relaxed) || self.fails_once.swap(false, Ordering::Relaxed) {
-            return Box::pin(async { Err(Error::new(ErrorKind::StorageUnavailable, "away")) });
-        }
-        self.store.save(actor, over, record)
+        let fails = self.is_away.load(Ordering::Relaxed) || self.fails_once.swap(false, Ordering::Relaxed);
+        let (is_slow, store) = (self.is_slow_once.swap(false, Ordering::Relaxed), self.store.clone());
+        Box::pin(async move {
+            if is_slow {
+                tokio::time::sleep(Duration::from_secs(5)).await;
+            }
+            if fails {
+                return Err(Error::new(ErrorKind::StorageUnavailable, "away"));
+            }
+            store.save(actor, over, record).await
+        })
     }
     fn delete(&self, actor: ActorKey, over: Tag) -> BoxFuture<'static, Result<bool>> {
         self.store.delete(actor, over)
@@ -100,6 +114,7 @@ async fn a_type_that_saves_later_merges_its_changes_into_one_write() {
     for line in ["a", "b", "c"] {
         log.add(line.to_owned()).await.unwrap();
     }
+    assert!(log.contains("b".to_owned()).await.unwrap());
     assert_eq!(store.writes.load(Ordering::Relaxed), 0);
     clock.advance(Duration::from_secs(10)).await;
     assert_eq!((store.writes.load(Ordering::Relaxed), store.lines().await.len()), (1, 3));
@@ -107,6 +122,20 @@ async fn a_type_that_saves_later_merges_its_changes_into_one_write() {
     assert_eq!(store.lines().await.len(), 3);
     silo.stop(LIMIT).await;
     assert_eq!(store.lines().await, ["a", "b", "c", "d"], "the end of an actor stores its state");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_waits_for_a_running_late_save_and_repeats_it_if_it_fails() {
+    for fails in [false, true] {
+        let store =
+            Arc::new(Watched { fails_once: fails.into(), is_slow_once: true.into(), ..Watched::default() });
+        let silo = start("a", "running", late(&store, &Clock::default())).await;
+        Log::at(&silo, "1").add("a".to_owned()).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(11)).await;
+        assert_eq!((store.writes.load(Ordering::Relaxed), store.lines().await.len()), (1, 0));
+        silo.stop(LIMIT).await;
+        assert_eq!(store.lines().await, ["a"], "fails: {fails}");
+    }
 }
 
 #[tokio::test]

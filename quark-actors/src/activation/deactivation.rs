@@ -13,6 +13,20 @@ impl<H: Host> Activation<H> {
     /// Completes a deactivation. `encoded` is the final state, if it changed.
     pub(crate) fn ended(self: &Arc<Self>, generation: u32, encoded: Option<Bytes>) -> Option<Job<H>> {
         let mut state = self.current(generation)?;
+        // The next activation must see a running save. If that fails, the state is written again below.
+        if let Some(saving) = state.stored.take_saving() {
+            let (end, _) = state.stored.begin_save();
+            let this = self.clone();
+            drop(state);
+            self.actor_type.spawn(async move {
+                let _ = saving.await;
+                drop(end);
+                if let Some(job) = this.ended(generation, encoded) {
+                    job.run();
+                }
+            });
+            return None;
+        }
         let ops = state.take_reminder_ops(Vec::new(), true);
         let change = self.change(&state, encoded, ops).or_else(|| state.stored.final_write());
         let change = change.filter(|_| !state.lifecycle.is_deleted());
