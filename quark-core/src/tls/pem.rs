@@ -93,8 +93,9 @@ pub fn private_key(path: &Path, file: &[u8]) -> Result<PrivateKeyDer<'static>, S
 }
 
 /// Returns true if `text` is the content of a PEM or DER file instead of a path.
-pub(super) fn is_content(text: &str) -> bool {
-    text.contains(BEGIN)
+pub(crate) fn is_content(text: &str) -> bool {
+    // Without the space, which is a plus sign in some URLs.
+    text.contains(BEGIN.trim_end())
         || decoded(text).is_some_and(|bytes| bytes.starts_with(BEGIN.as_bytes()) || is_one_element(&bytes))
 }
 

@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use super::{is_scheme, scheme_only};
+use crate::tls::pem;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, shortened};
 
@@ -115,9 +116,9 @@ impl RedisUrl {
         let login = userinfo.map(parse_login).transpose()?;
         let tls = scheme.starts_with("rediss");
         let mut options = QueryOptions::parse(query)?;
-        let ca = options.take("ca")?.map(PathBuf::from);
-        let certificate = match (options.take("cert")?, options.take("key")?) {
-            (Some(certificate), Some(key)) => Some((PathBuf::from(certificate), PathBuf::from(key))),
+        let ca = options.take_path("ca")?;
+        let certificate = match (options.take_path("cert")?, options.take_path("key")?) {
+            (Some(certificate), Some(key)) => Some((certificate, key)),
             (None, None) => None,
             _ => return Err("cert= and key= need each other".to_owned()),
         };
@@ -227,11 +228,7 @@ impl QueryOptions {
         let mut options: Vec<(String, String)> = Vec::new();
         for option in query.split('&').filter(|option| !option.is_empty()) {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
-            let value = decode(value)?;
-            if options.iter().any(|(other, _)| other == name) {
-                return Err(format!("has {} twice", shortened(&name)));
-            }
-            options.push((name.to_owned(), value));
+            options.push((name.to_owned(), decode(value)?));
         }
         let has_password = options.iter().any(|(name, _)| name == SENTINEL_PASSWORD);
         Ok(Self { remaining: options, has_password })
@@ -240,7 +237,20 @@ impl QueryOptions {
     fn take(&mut self, name: &str) -> Result<Option<String>, InvalidUrlReason> {
         let Some(at) = self.remaining.iter().position(|(other, _)| other == name) else { return Ok(None) };
         let value = self.remaining.remove(at).1;
+        if self.remaining.iter().any(|(other, _)| other == name) {
+            return Err(format!("has {name:?} twice"));
+        }
         if value.is_empty() { Err(format!("{name}= is empty")) } else { Ok(Some(value)) }
+    }
+
+    /// Refuses the content of a file, because paths appear in logs and errors, and the content may be a private key.
+    fn take_path(&mut self, name: &str) -> Result<Option<PathBuf>, InvalidUrlReason> {
+        match self.take(name)? {
+            Some(value) if pem::is_content(&value) => {
+                Err(format!("{name}= is the text of a file; it must be the path of one"))
+            }
+            value => Ok(value.map(PathBuf::from)),
+        }
     }
 
     fn reject_unknown(self) -> Result<(), InvalidUrlReason> {
@@ -360,6 +370,9 @@ mod tests {
             ("redis+sentinel://h:1/s/x", "must be a number"),
             ("redis+sentinel://h:1/s?sentinel_user=x", "sentinel_password="),
             ("redis+sentinel://h:1/s?sentinel_password=x&s3cret", "%26"),
+            ("redis+sentinel://h:1/s?sentinel_password=x&s3cret&s3cret", "%26"),
+            ("rediss://h?cert=x&key=-----BEGIN PRIVATE KEY-----%0As3cret", "key= is the text of a file"),
+            ("rediss://h?cert=x&key=-----BEGIN+PRIVATE+KEY-----%0As3cret", "key= is the text of a file"),
             ("redis+cluster://h", "host:port"),
             ("redis+cluster://h:1/0", "no databases"),
             ("redis+unix://h:1", "unknown scheme"),
