@@ -38,19 +38,18 @@ impl GossipAgent {
     }
 
     pub(super) async fn perform_actions(&mut self) {
-        let (suspects, evicted) = (self.suspects.len(), self.evicted.len());
-        let mut votes = 0;
+        let (suspects, mut has_news) = (self.suspects.len(), false);
         for action in self.monitor.take_actions() {
             match action {
                 // Probes have been started already, and every update reads all rows.
                 Action::Probe(_) | Action::ReadRow(_) => {}
                 Action::Vote(silo) => {
-                    votes += usize::from(self.suspects.insert(instance(&silo), silo).is_none());
+                    has_news |= self.suspects.insert(instance(&silo), silo).is_none();
                 }
                 Action::WithdrawVote(silo) => drop(self.suspects.remove(&instance(&silo))),
                 Action::Evict(silo) => {
                     self.monitor.log_eviction(&silo);
-                    self.evicted.insert(instance(&silo), self.monitor.now());
+                    has_news |= self.evicted.insert(instance(&silo), self.monitor.now()).is_none();
                     if self.evicted.len() > MAX_INSTANCES_PER_KEY {
                         let oldest = self
                             .evicted
@@ -66,7 +65,7 @@ impl GossipAgent {
         }
         let detector = &self.monitor.detector;
         self.suspects.retain(|(id, incarnation), _| detector.has_incarnation(id, *incarnation));
-        if votes > 0 || self.suspects.len() != suspects || self.evicted.len() != evicted {
+        if has_news || self.suspects.len() != suspects {
             self.node.publish_failures(self.suspects.keys(), self.evicted.keys()).await;
             self.node.gossip_with_all().await;
         }
