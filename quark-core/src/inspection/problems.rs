@@ -52,8 +52,14 @@ pub(super) fn lost_silos(events: &[EventSummary], time: f64) -> BTreeSet<String>
     let is_lost =
         |event: &&EventSummary| event.kind == "lost" && time - event.time < LOST_SILO_RETENTION_SECS;
     let has_left = |event: &&EventSummary| {
-        let text = format!("silo {} leaves", event.subject);
-        events.iter().any(|other| other.text == text && event.time - other.time < LOST_SILO_RETENTION_SECS)
+        let times_of = |verb: &str| {
+            let text = format!("silo {} {verb}", event.subject);
+            events.iter().filter(move |other| other.text == text).map(|other| other.time)
+        };
+        // A leave before the last join belongs to an earlier incarnation.
+        let joins = times_of("joined").filter(|joined| *joined < event.time);
+        let since = joins.fold(event.time - LOST_SILO_RETENTION_SECS, f64::max);
+        times_of("leaves").any(|left| left > since)
     };
     events
         .iter()
@@ -116,7 +122,7 @@ fn slow_silos(method: &str, silos: &BTreeMap<String, RequestStats>) -> Vec<Clust
         silo_problem(
             silo,
             false,
-            format!("is slow: {method} takes {:.0} ms, on others {usual:.1} ms", interval.mean_ms()),
+            format!("is slow: {method} takes {:.0} ms, on others {usual:.1} ms", interval.work_ms()),
         )
     })
     .collect()
@@ -215,6 +221,22 @@ mod tests {
             "b: the actor Cart/ann is busy 99 % of the time",
         ];
         assert_eq!(texts(find(&lost, &silos, &views, &StatsByMethod::new(), &methods, &[hot])), expected);
+    }
+
+    #[test]
+    fn an_earlier_stop_does_not_hide_a_crash() {
+        let lost_after = |verbs: [&str; 2]| {
+            let event = |(time, verb): (u8, &str)| EventSummary {
+                time: time.into(),
+                silo: "b".to_owned(),
+                kind: verb.to_owned(),
+                subject: "a".to_owned(),
+                text: format!("silo a {verb}"),
+                count: 1,
+            };
+            lost_silos(&[(1, verbs[0]), (2, verbs[1]), (3, "lost")].map(event), 4.0).len()
+        };
+        assert_eq!((lost_after(["joined", "leaves"]), lost_after(["leaves", "joined"])), (0, 1));
     }
 
     #[test]
