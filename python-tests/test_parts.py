@@ -192,3 +192,8 @@ def test_blocking_programs_read_parts_with_for() -> None:
         [thread.start() for thread in threads]
         [thread.join(LIMIT) for thread in threads]
         assert not any(thread.is_alive() for thread in threads)
+
+
+async def test_the_actor_types_of_quark_itself_take_no_handler() -> None:
+    with pytest.raises(quark.InvalidArgumentError, match='"quark.silo": is an actor type of Quark itself'):
+        await quark.Silo("a", membership="memory://reserved", handlers={"quark.silo": lambda request: b""}).start()

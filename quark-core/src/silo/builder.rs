@@ -166,6 +166,13 @@ impl SiloBuilder {
                 .catch_all
                 .replace(handler)
                 .map(|_| Error::invalid("handler", "", "was given twice")),
+            Some(actor_type) if [inspection::TYPE, answers_in_parts::TYPE].contains(&actor_type.as_str()) => {
+                Some(Error::invalid(
+                    "handlers",
+                    actor_type,
+                    "is an actor type of Quark itself; choose another name",
+                ))
+            }
             Some(actor_type) => {
                 let checked = check_name("actor_type", &actor_type, MAX_ACTOR_NAME_BYTES).err();
                 let twice =
