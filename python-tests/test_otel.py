@@ -1,7 +1,7 @@
 """Spans and metrics for the OpenTelemetry SDK and prometheus_client of the program."""
 
 import re
-from typing import Any, Dict, Iterator, List
+from typing import Any, AsyncIterator, Dict, Iterator, List
 
 import pytest
 from opentelemetry import trace
@@ -66,6 +66,19 @@ async def test_arguments_may_have_names(spans: InMemorySpanExporter) -> None:
     async with silo() as a:
         assert await a.call(actor_type="Stock", actor_id="pear", method="take", payload=b"") == b"pear"
     assert sorted(named(spans)) == ["CLIENT Stock/take", "SERVER Stock/take"]
+
+
+async def test_handlers_may_yield_parts(spans: InMemorySpanExporter) -> None:
+    async def give(request: quark.Request) -> AsyncIterator[bytes]:
+        yield request.payload
+
+    def give_on_thread(request: quark.Request) -> Iterator[bytes]:
+        yield request.payload
+
+    async with quark.Silo("a", membership="memory://otel", handlers={"Loop": give, "Thread": give_on_thread}) as a:
+        for actor_type in ("Loop", "Thread"):
+            assert [part async for part in a.call_stream(actor_type, "1", "go", b"x")] == [b"x"]
+    assert {"SERVER Loop/go", "SERVER Thread/go"} <= set(named(spans))
 
 
 async def test_a_failure_marks_both_spans(spans: InMemorySpanExporter) -> None:

@@ -101,7 +101,7 @@ def wrap(
     """Returns the function with which the native module starts a handler, and whether that is a coroutine function."""
     if not callable(handler):
         raise TypeError(f"{name}={handler!r}: must be callable, not {type(handler).__name__}")
-    handler = _sending_parts(handler)
+    handler = sending_parts(handler)
     call = getattr(handler, "__call__", None)
     if inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(call):
         from ._async_handlers import wrap as wrap_async  # Imports asyncio, so only if needed.
@@ -110,7 +110,7 @@ def wrap(
     return _wrap_sync(handler, handler_context), False
 
 
-def _sending_parts(handler: Callable[[Request], Any]) -> Callable[[Request], Any]:
+def sending_parts(handler: Callable[[Request], Any]) -> Callable[[Request], Any]:
     """Returns a handler that sends what a generator yields; other handlers stay as they are."""
     from . import _parts
 

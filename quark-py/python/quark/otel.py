@@ -54,7 +54,7 @@ def instrument(tracer_provider: Optional[TracerProvider] = None) -> None:
     begin, end, fail, reject = runner.begin, runner.end, runner.fail, runner.reject
 
     def wrap_traced(handler: Any, *others: Any) -> Any:
-        return wrap(_traced_handler(tracer, handler) if callable(handler) else handler, *others)
+        return wrap(_traced_handler(tracer, _handlers.sending_parts(handler)) if callable(handler) else handler, *others)
 
     def begin_traced(self: Any, job: Any) -> Any:
         if job.request is not None:
