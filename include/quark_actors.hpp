@@ -667,6 +667,20 @@ private:
 #endif
     }
 
+    /// Returns the result of `function`, or the `Error` that it throws.
+    template <class Value, class F>
+    static Result<Value> result_or_thrown(F &&function) {
+#if QUARK_HPP_EXCEPTIONS
+        try {
+            return function();
+        } catch (const Error &error) {
+            return Result<Value>(error);
+        }
+#else
+        return function();
+#endif
+    }
+
     template <class M>
     static void run(A &actor, quark_turn_t *turn, const M &method) noexcept {
         using Signature = SignatureOf<decltype(method.function)>;
@@ -747,7 +761,7 @@ private:
                     return function(seen, std::move(given)...);
                 }
             };
-            Result<Value> result = std::apply(call, std::move(arguments));
+            Result<Value> result = result_or_thrown<Value>([&] { return std::apply(call, std::move(arguments)); });
             Result<std::string> encoded = std::string();
             if (!result) {
                 encoded = result.error();

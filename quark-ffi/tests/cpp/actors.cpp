@@ -69,6 +69,9 @@ public:
         }
     }
     static std::string peek(const Basket &stored, const std::string &item) {
+#if QUARK_HPP_EXCEPTIONS
+        if (item.empty()) throw quark::Error(QUARK_HANDLER_FAILED, "no item", "1");
+#endif
         const auto found = stored.items.find(item);
         return found == stored.items.end() ? stored.note.value_or("nothing") : std::to_string(found->second);
     }
@@ -255,6 +258,9 @@ int main() {
     const quark::Result<int> refused = ann.try_call(&Cart::take, "plum");
     says(refused, QUARK_HANDLER_FAILED, "no plum left");
     CHECK(refused.error().data() == "0");
+#if QUARK_HPP_EXCEPTIONS
+    CHECK(ann.try_call(&Cart::peek, "").error().data() == "1");
+#endif
     CHECK(!ann.try_call(&Cart::fail));
     CHECK(fine(ann.try_call(&Cart::total)) == 4);
 
