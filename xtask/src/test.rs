@@ -85,7 +85,11 @@ fn programs_with_tree(tree: &Path, filter: Option<&str>) -> Result<()> {
     })?;
     println!("\n{counts}");
     counts.write("dist-summary.txt")?;
-    if status.success() && counts.passed > 0 { Ok(()) } else { Err(Failure::new("there were failures")) }
+    if status.success() && counts.passed > 0 && counts.failed == 0 {
+        Ok(())
+    } else {
+        Err(Failure::new("there were failures"))
+    }
 }
 
 /// The packages that belong to a part.
