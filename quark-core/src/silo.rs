@@ -1,24 +1,20 @@
-//! [`Silo`] and [`Client`]. This module assembles all other parts of the crate; this file also holds the graceful stop.
+//! [`Silo`] and [`Client`]. This module assembles all other parts of the crate.
 
 mod builder;
 mod client;
+mod graceful_stop;
 mod same_storage;
+mod startup;
 
 use std::ops::Deref;
-use std::sync::Arc;
 use std::time::Duration;
-
-use tokio::time::Instant;
 
 pub use self::builder::SiloBuilder;
 pub use self::client::{Client, ClientBuilder};
+use self::graceful_stop::stop;
 use crate::caller::Caller;
 use crate::membership::Membership;
-use crate::requests::inherited_context;
-use crate::routing::router::Router;
 use crate::silo_config::SiloConfig;
-use crate::silo_info::SiloStatus;
-use crate::telemetry::SILO;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::Result;
 use crate::types::names::SiloId;
@@ -122,60 +118,4 @@ impl Drop for Silo {
     fn drop(&mut self) {
         self.caller.0.abort();
     }
-}
-
-async fn stop(router: Arc<Router>, drain: Duration) {
-    if !router.engine().is_running() {
-        return;
-    }
-    let leaving = leave(router.clone(), drain);
-    if inherited_context::is_in_handler() {
-        // The stop waits for this handler, so the handler must not wait for the stop.
-        tokio::spawn(leaving);
-    } else {
-        leaving.await;
-    }
-}
-
-/// Time after which a stop logs that it is still waiting for handlers.
-const WARN_AFTER: Duration = Duration::from_secs(1);
-
-async fn leave(router: Arc<Router>, drain: Duration) {
-    let engine = router.engine();
-    let deadline = Instant::now() + drain.min(crate::types::argument_checks::MAX_TIMEOUT);
-    let id = engine.local();
-    router.set_leaving();
-    tracing::info!(target: SILO, silo = %id, "leaving");
-    // Announced first, so that other silos send new requests to the new owners.
-    let told =
-        tokio::time::timeout_at(deadline, router.membership().announce(SiloStatus::ShuttingDown)).await;
-    if let Ok(Err(error)) = told {
-        tracing::warn!(target: SILO, silo = %id, %error, "could not announce the leave");
-    }
-    // Others ask this silo for actors until it has none, so the links must stay open for requests.
-    router.inbox().hand_over(deadline).await;
-    engine.drain(deadline).await;
-    let mut poll = tokio::time::interval(Duration::from_millis(2));
-    let mut warn_at = Some(Instant::now() + WARN_AFTER);
-    while !(router.inbox().is_idle() && router.is_ownership_released()) && Instant::now() < deadline {
-        poll.tick().await;
-        if warn_at.is_some_and(|at| Instant::now() >= at) {
-            warn_at = None;
-            let (requests, left) = (router.inbox().requests(), deadline.duration_since(Instant::now()));
-            let handed_over = router.is_ownership_released();
-            tracing::warn!(target: SILO, silo = %id, requests, handed_over, ?left, "the stop waits for handlers or ownership watches");
-        }
-    }
-    router.inbox().stop_handlers(deadline).await;
-    const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
-    match tokio::time::timeout(LEAVE_TIMEOUT, router.membership().stop()).await {
-        Ok(Err(error)) => tracing::warn!(target: SILO, silo = %id, %error, "the membership failed to stop"),
-        Err(_) => {
-            tracing::warn!(target: SILO, silo = %id, "the membership did not stop in time");
-        }
-        Ok(Ok(())) => {}
-    }
-    engine.stop().await;
-    router.abort();
-    tracing::info!(target: SILO, silo = %id, "stopped");
 }

@@ -5,16 +5,15 @@
 
 pub(crate) mod events;
 pub(crate) mod hot_actors;
+mod log_throttle;
 pub(crate) mod spans;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Duration;
-
-use tokio::time::Instant;
+use std::sync::{Arc, OnceLock};
 
 use self::events::EventLog;
 use self::hot_actors::HotActors;
+pub(crate) use self::log_throttle::LogThrottle;
 use self::spans::Tracer;
 use crate::metrics::Durations;
 use crate::types::error::ErrorKind;
@@ -100,26 +99,6 @@ impl Counters {
     }
 }
 
-/// Limits log messages that remote peers can trigger at will to one per interval.
-#[derive(Default)]
-pub(crate) struct LogThrottle(Mutex<(Option<Instant>, u64)>);
-
-impl LogThrottle {
-    const INTERVAL: Duration = Duration::from_secs(10);
-
-    /// Returns the number of messages suppressed since the last one if a message may be logged now, else `None`.
-    pub(crate) fn allow(&self) -> Option<u64> {
-        let mut state = self.0.lock().expect("no panic while locked");
-        let (last_logged, suppressed) = &mut *state;
-        if last_logged.is_some_and(|last_logged| last_logged.elapsed() < Self::INTERVAL) {
-            *suppressed += 1;
-            return None;
-        }
-        *last_logged = Some(Instant::now());
-        Some(std::mem::take(suppressed))
-    }
-}
-
 /// Target of events about silos and clients.
 pub const SILO: &str = "quark::silo";
 /// Target of events about the cluster view.
@@ -138,20 +117,5 @@ pub(crate) fn health_changed(health: &Health) {
             tracing::info!(target: SILO, %health, "not healthy");
         }
         _ => tracing::warn!(target: SILO, %health, "not healthy"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn repeated_messages_are_throttled_and_counted() {
-        let throttle = LogThrottle::default();
-        assert_eq!(throttle.allow(), Some(0));
-        assert_eq!((throttle.allow(), throttle.allow()), (None, None));
-        tokio::time::advance(LogThrottle::INTERVAL).await;
-        assert_eq!(throttle.allow(), Some(2));
-        assert_eq!(throttle.allow(), None);
     }
 }

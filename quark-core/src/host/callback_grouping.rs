@@ -1,6 +1,11 @@
-//! Grouping of queued items for callbacks that take several at once.
+//! Limits on the work that a worker takes at once: the duration of a batch of callbacks, and the items that one
+//! callback gets as a group.
 
 use std::collections::VecDeque;
+use std::time::Duration;
+
+/// Time after which a batch ends, so that the wake-ups for its replies are delivered. Each batch costs several system calls.
+pub(super) const LONGEST_BATCH: Duration = Duration::from_micros(60);
 
 /// Decides which items of a queue are taken together: the first, and the following ones that belong with it.
 pub struct Grouping<T> {

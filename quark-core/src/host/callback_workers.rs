@@ -13,23 +13,17 @@ use std::time::{Duration, Instant};
 use futures_util::task::AtomicWaker;
 
 use super::blocked_callbacks::{BlockingPool, POOL};
-use super::callback_grouping::Grouping;
-use super::drive_backoff::DriveBackoff;
-use super::lead_worker::Lead;
+use super::callback_grouping::{Grouping, LONGEST_BATCH};
+use super::drive_backoff::{DriveBackoff, MAX_WORKER_ABSENCE};
+use super::lead_worker::{Lead, SHORT_PER_BATCH};
 use super::runtime::request_io_thread;
 use super::runtime_driver::{DriveGuard, Driver};
 use crate::process::fork::ProcessGeneration;
-use crate::process::threads::{self, SignalMask};
+use crate::process::signal_masks::SignalMask;
+use crate::process::threads;
 use crate::telemetry::{HANDLER, LogThrottle};
 use crate::types::error::{Error, Result};
 use crate::wakeups::{self, PendingWakeups, Wake};
-
-/// Time after which a batch ends, so that the wake-ups for its replies are delivered. Each batch costs several system calls.
-const LONGEST_BATCH: Duration = Duration::from_micros(60);
-/// Callbacks are short if a batch has time for this many.
-const SHORT_PER_BATCH: u32 = 4;
-/// Batches longer than this count as long absences from driving.
-const MAX_ABSENCE: Duration = Duration::from_micros(400);
 
 /// Wrappers around a pool's work. Each must call its argument exactly once.
 pub struct WorkerHooks {
@@ -314,8 +308,8 @@ impl<T: Send + 'static> WorkerPool<T> {
             let mut state = self.lock();
             let absence = begun.elapsed();
             // During a backoff, competing with the I/O thread slows batches down. Those must not extend the backoff.
-            if absence <= MAX_ABSENCE || !state.drive_backoff.is_active() {
-                state.drive_backoff.record(absence, MAX_ABSENCE);
+            if absence <= MAX_WORKER_ABSENCE || !state.drive_backoff.is_active() {
+                state.drive_backoff.record(absence, MAX_WORKER_ABSENCE);
             }
             state.lead.end_batch(between.lead_batch.take(), were_short);
         }

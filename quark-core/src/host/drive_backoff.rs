@@ -4,6 +4,12 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+/// Batches longer than this count as long absences from driving.
+pub(super) const MAX_WORKER_ABSENCE: Duration = Duration::from_micros(400);
+
+/// Absences from driving longer than this count as long, because the watchdog then lets the I/O thread take over.
+pub(super) const MAX_LOOP_ABSENCE: Duration = Duration::from_millis(1);
+
 /// Number of short absences that offset a long one. A third long absence that is not offset starts a pause.
 const SHORTS_PER_LONG: u32 = 16;
 const MAX_SCORE: u32 = 2 * SHORTS_PER_LONG;

@@ -16,15 +16,13 @@ use nix::poll::{PollFd, PollFlags, PollTimeout};
 use tokio::io::unix::AsyncFd;
 
 use super::Mailbox;
-use super::drive_backoff::DriveBackoff;
+use super::drive_backoff::{DriveBackoff, MAX_LOOP_ABSENCE};
 use super::runtime_driver::{DriveGuard, Driver};
 use crate::wakeups::{DeferredWakeups, Wake};
 
 /// Maximum time that a loop drives without a message, and thus the longest delay of signals, which interrupt the loop's
 /// usual wait but not the runtime.
 const MAX_DRIVE: Duration = Duration::from_millis(20);
-/// Absences from driving longer than this count as long, because the watchdog then lets the I/O thread take over.
-const MAX_ABSENCE: Duration = Duration::from_millis(1);
 
 /// Registers the loop's descriptor with the runtime. Called in the runtime's context.
 pub type RegisterFd = Box<dyn Fn() -> io::Result<AsyncFd<Arc<OwnedFd>>> + Send + Sync>;
@@ -138,7 +136,7 @@ impl<T: Send + 'static> LoopWait<T> {
         let mut history = self.history();
         let last_drive = history.last_drive.take();
         if let Some(last_drive) = last_drive {
-            history.backoff.record(now.duration_since(last_drive), MAX_ABSENCE);
+            history.backoff.record(now.duration_since(last_drive), MAX_LOOP_ABSENCE);
         }
         let is_busy_now =
             history.last_message.is_some_and(|last_message| now.duration_since(last_message) < MAX_DRIVE);

@@ -3,6 +3,9 @@
 //! Waking a thread costs more than a short callback. So a worker whose callbacks were short takes the lead, and the other
 //! workers stay asleep. It loses the lead if a callback blocks.
 
+/// Callbacks are short if a batch has time for this many.
+pub(super) const SHORT_PER_BATCH: u32 = 4;
+
 /// Batches without a lead after a callback has blocked. Each one that blocks a lead worker stops the whole queue for a moment.
 const SUSPENDED_BATCHES: u64 = 256;
 

@@ -15,7 +15,8 @@ use tracing::subscriber::Interest;
 use tracing::{Event, Level, Metadata, Subscriber};
 
 use crate::process::fork::{PerProcess, ProcessGeneration, is_forked};
-use crate::process::threads::{self, SignalMask};
+use crate::process::signal_masks::SignalMask;
+use crate::process::threads;
 use crate::types::error::{Error, ErrorKind, Result};
 
 /// A log message.

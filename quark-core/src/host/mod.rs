@@ -13,10 +13,12 @@ mod lead_worker;
 mod log_queue;
 mod runtime;
 mod runtime_driver;
+mod sigpipe;
 
-pub use crate::process::threads::{SignalMask, set_stack_size, start as start_thread};
+pub use crate::process::signal_masks::SignalMask;
+pub use crate::process::threads::{set_stack_size, start as start_thread};
 pub use crate::requests::call_chain::Turn;
-pub use crate::requests::start_order::Starters;
+pub use crate::requests::per_actor_order::Starters;
 pub use callback_grouping::Grouping;
 pub use callback_workers::{WorkerHooks, Workers};
 pub use event_loop_queue::Mailbox;

@@ -1,17 +1,19 @@
-//! The process-wide runtime for programs in other languages, and blocking on its results.
+//! The process-wide runtime for programs in other languages. A forked child cannot use that of its parent.
 //!
 //! The runtime is single-threaded, because a pool of threads is slower and uses more CPU for wake-ups between them.
 
+mod blocking_calls;
+
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc};
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
 
 use once_cell::sync::OnceCell;
 use tokio::runtime::Handle;
 
+pub use self::blocking_calls::{ResultSender, Waiter, check_may_block, result_channel, run};
 use super::runtime_driver::Driver;
 use crate::process::fork::{PerProcess, is_forked};
 use crate::types::error::{Error, ErrorKind, Result};
@@ -88,33 +90,6 @@ pub fn fork_hook_installed() {
     FORK_HOOK_INSTALLED.store(true, Ordering::Relaxed);
 }
 
-/// Checks that this thread may make a blocking call.
-///
-/// # Errors
-/// `REENTRANT` on the thread that drives the runtime, and if too many callbacks are blocked already; `NOT_RUNNING` in a
-/// forked child.
-pub fn check_may_block() -> Result<()> {
-    host_runtime()?;
-    if crate::wakeups::is_driving() {
-        return Err(Error::new(
-            ErrorKind::Reentrant,
-            "a blocking call on the thread that drives Quark would wait for itself",
-        ));
-    }
-    super::blocked_callbacks::check_depth()
-}
-
-/// Runs a future on the process-wide runtime and blocks until it completes.
-///
-/// # Errors
-/// `REENTRANT` on the thread that drives the runtime, `NOT_RUNNING` in a forked child, and the future's own.
-pub fn run<T: Send + 'static>(future: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
-    check_may_block()?;
-    let (done, waiter) = result_channel();
-    handle()?.spawn(async move { done.send(future.await) });
-    waiter.wait()
-}
-
 /// The result of [`poll_once`].
 pub enum Polled<T, F> {
     /// The future completed.
@@ -137,51 +112,10 @@ pub fn poll_once<F: Future>(future: F) -> Result<Polled<F::Output, F>> {
     })
 }
 
-/// Waits for one result on a host thread.
-pub struct Waiter<T>(mpsc::Receiver<Result<T>>);
-
-/// Sends the result that a [`Waiter`] waits for.
-pub struct ResultSender<T>(mpsc::SyncSender<Result<T>>);
-
-impl<T> ResultSender<T> {
-    /// Sends the result. Never blocks.
-    pub fn send(self, result: Result<T>) {
-        let _ = self.0.send(result);
-    }
-}
-
-/// Creates a channel for one result.
-#[must_use]
-pub fn result_channel<T: Send + 'static>() -> (ResultSender<T>, Waiter<T>) {
-    let (sender, receiver) = mpsc::sync_channel(1);
-    (ResultSender(sender), Waiter(receiver))
-}
-
-impl<T> Waiter<T> {
-    /// Blocks until the result arrives. If this thread is a worker, another one takes over in the meantime.
-    ///
-    /// # Errors
-    /// The result's own; `NOT_RUNNING` if the sender was dropped.
-    pub fn wait(self) -> Result<T> {
-        super::blocked_callbacks::run_blocking(|| self.0.recv())
-            .unwrap_or_else(|_| Err(crate::types::error::not_running()))
-    }
-
-    /// Blocks for `limit` at most; `None` if the result has not arrived by then.
-    ///
-    /// # Errors
-    /// Those of [`wait`](Self::wait).
-    pub fn wait_for(&mut self, limit: Duration) -> Option<Result<T>> {
-        match super::blocked_callbacks::run_blocking(|| self.0.recv_timeout(limit)) {
-            Ok(result) => Some(result),
-            Err(mpsc::RecvTimeoutError::Timeout) => None,
-            Err(mpsc::RecvTimeoutError::Disconnected) => Some(Err(crate::types::error::not_running())),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]

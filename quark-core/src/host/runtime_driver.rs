@@ -11,12 +11,12 @@ use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 
-use nix::sys::signal::{SigSet, SigmaskHow, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::Notify;
 
-use crate::process::threads;
+use super::sigpipe::{SigpipeGuard, sigpipe};
+use crate::process::{signal_masks, threads};
 use crate::types::error::{Error, ErrorKind, Result};
 use crate::wakeups::{self, Wake};
 
@@ -59,7 +59,7 @@ impl Driver {
         let failed = |error: io::Error| Error::new(ErrorKind::Internal, format!("no runtime: {error}"));
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         // Applies to threads for blocking tasks, which also run the program's callback for credentials.
-        runtime.thread_stack_size(threads::program_stack_size()).on_thread_start(threads::block_signals);
+        runtime.thread_stack_size(threads::program_stack_size()).on_thread_start(signal_masks::block_signals);
         let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
         let sigpipe_fd = SignalFd::with_flags(&sigpipe(), flags).map_err(|error| failed(error.into()))?;
         let driver = Arc::new(Self {
@@ -212,43 +212,9 @@ impl DriveGuard<'_> {
     }
 }
 
-fn sigpipe() -> SigSet {
-    let mut signals = SigSet::empty();
-    signals.add(Signal::SIGPIPE);
-    signals
-}
-
-/// Blocks SIGPIPE while a thread drives. Writing to a closed connection raises it, which would end a C program that
-/// does not handle it. Signals raised in the meantime are discarded before the program's code runs again.
-struct SigpipeGuard<'a> {
-    pending: &'a SignalFd,
-    /// The thread's previous signal mask, if it has to be restored.
-    before: Option<SigSet>,
-}
-
-impl<'a> SigpipeGuard<'a> {
-    /// Returns `None` if the program blocks SIGPIPE itself.
-    fn block(pending: &'a SignalFd) -> Option<Self> {
-        if threads::are_signals_blocked() {
-            return Some(Self { pending, before: None });
-        }
-        let before = sigpipe().thread_swap_mask(SigmaskHow::SIG_BLOCK).ok()?;
-        (!before.contains(Signal::SIGPIPE)).then_some(Self { pending, before: Some(before) })
-    }
-}
-
-impl Drop for SigpipeGuard<'_> {
-    fn drop(&mut self) {
-        while matches!(self.pending.read_signal(), Ok(Some(_))) {}
-        if let Some(Err(error)) = self.before.map(|before| before.thread_set_mask()) {
-            tracing::warn!(target: crate::telemetry::SILO, %error, "SIGPIPE stays blocked");
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use nix::sys::signal::raise;
+    use nix::sys::signal::{SigSet, Signal, raise};
 
     use super::*;
 
@@ -282,7 +248,7 @@ mod tests {
         });
         assert!(!is_blocked());
         assert!(driver.sigpipe_fd.read_signal().unwrap().is_none());
-        threads::block_signals();
+        signal_masks::block_signals();
         drive(&|| raise(Signal::SIGPIPE).unwrap());
         assert!(is_blocked(), "the thread blocked SIGPIPE before it drove");
         assert!(driver.sigpipe_fd.read_signal().unwrap().is_none(), "the signal would reach the program");

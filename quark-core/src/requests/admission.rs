@@ -13,9 +13,7 @@ use crate::telemetry::hot_actors::ActorName;
 use crate::telemetry::spans::{self, Span, SpanKind};
 use crate::types::envelope::Envelope;
 use crate::types::error::{Error, ErrorKind};
-
-/// The prefix of the actor types and methods that belong to Quark itself. They are not measured.
-pub(crate) const INTERNAL_PREFIX: &str = "quark.";
+use crate::types::names::INTERNAL_PREFIX;
 
 /// The requests of one handler. The thread that admits them and those that run them use different cache lines.
 pub(crate) struct HandlerActivity {

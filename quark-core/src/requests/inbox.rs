@@ -1,17 +1,20 @@
 //! The inbox: finds the handler of each received request and passes it on in order, or refuses it immediately.
 
+mod handler_shutdown;
+mod held_until_open;
+
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwapOption;
 use tokio::runtime::Handle;
-use tokio::time::{Duration, Instant};
+use tokio::time::Instant;
 
 use crate::requests::admission::Admission;
 use crate::requests::answers_in_parts::{self, PartsTable};
-use crate::requests::handler::{BoxFuture, Handler, HandlerTable, Handlers};
 use crate::requests::handler_limits::{HandlerCapacity, Overload};
+use crate::requests::handler_table::{HandlerTable, Handlers};
 use crate::requests::request::Request;
 use crate::telemetry::SiloMetrics;
 use crate::types::error::{Error, ErrorKind, not_running};
@@ -47,56 +50,6 @@ impl Inbox {
         if let Some(handlers) = &*self.handlers.load() {
             handlers.all().for_each(|entry| entry.handler.start(runtime));
         }
-    }
-
-    /// Lets all handlers hand over to other silos.
-    pub(crate) async fn hand_over(&self, deadline: Instant) {
-        self.end_handlers(deadline, |handler| handler.hand_over(deadline)).await;
-    }
-
-    /// Stops all handlers.
-    pub(crate) async fn stop_handlers(&self, deadline: Instant) {
-        self.end_handlers(deadline, |handler| handler.stop(deadline)).await;
-    }
-
-    /// Handlers observe the deadline themselves and may take a little longer to cancel running work.
-    async fn end_handlers(&self, deadline: Instant, end: impl Fn(&dyn Handler) -> BoxFuture<'static, ()>) {
-        const GRACE: Duration = Duration::from_secs(2);
-        let ends = match &*self.handlers.load() {
-            Some(handlers) => handlers.all().map(|entry| end(&*entry.handler)).collect(),
-            None => Vec::new(),
-        };
-        let _ = tokio::time::timeout_at(deadline + GRACE, futures_util::future::join_all(ends)).await;
-    }
-
-    /// Starts passing requests to handlers. Other silos may find this one before its program has received the silo
-    /// object that handlers need; requests received until then are queued.
-    pub(crate) fn open(&self) {
-        loop {
-            let mut early = self.lock_early();
-            let waiting = early.as_mut().map(std::mem::take).unwrap_or_default();
-            if waiting.is_empty() {
-                *early = None;
-                self.is_open.store(true, Ordering::Release);
-                return;
-            }
-            // The handlers are called without the lock, because they may call their own silo.
-            drop(early);
-            for mut request in waiting {
-                if !request.dequeue(Instant::now()) {
-                    continue;
-                }
-                if let Some(entry) =
-                    self.handlers.load().as_ref().and_then(|handlers| handlers.of(request.actor_type()))
-                {
-                    entry.handler.handle(request);
-                }
-            }
-        }
-    }
-
-    fn lock_early(&self) -> MutexGuard<'_, Option<Vec<Request>>> {
-        self.early.lock().expect("no panic while locked")
     }
 
     /// Drops the handlers and all queued requests.

@@ -2,12 +2,14 @@
 
 pub(crate) mod admission;
 pub(crate) mod answers_in_parts;
+pub(crate) mod async_handler;
 pub(crate) mod call_chain;
 pub(crate) mod handler;
 pub(crate) mod handler_limits;
+pub(crate) mod handler_table;
 pub(crate) mod inbox;
 pub(crate) mod inherited_context;
 pub(crate) mod outgoing_parts;
+pub(crate) mod per_actor_order;
 pub(crate) mod request;
 pub(crate) mod responder;
-pub(crate) mod start_order;

@@ -9,13 +9,12 @@ use tokio::time::Instant;
 use super::peer_lookup::Routes;
 use super::router::{Destination, Router};
 use crate::membership::View;
-use crate::requests::admission::INTERNAL_PREFIX;
-use crate::requests::handler::HandlerTable;
+use crate::requests::handler_table::HandlerTable;
 use crate::requests::request::Request;
 use crate::silo_info::SiloStatus;
 use crate::transport::{Dispatch, Peer, QueuedRequest, Recipient, RequestReceiver};
 use crate::types::error::{Error, ErrorKind};
-use crate::types::names::SiloId;
+use crate::types::names::{INTERNAL_PREFIX, SiloId};
 
 impl Router {
     fn admit(&self, request: Request) {

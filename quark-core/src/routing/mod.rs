@@ -3,6 +3,7 @@
 pub(crate) mod callback_calls;
 pub(crate) mod explanation;
 mod forwarding;
+mod one_way_requests;
 pub(crate) mod ownership;
 mod peer_lookup;
 pub(crate) mod placement;

@@ -4,12 +4,12 @@ use std::sync::atomic::Ordering;
 
 use super::router::Router;
 use crate::metrics::{Instrument, InstrumentKind, Metric, MetricSet, STORE_DURATION};
-use crate::requests::admission::INTERNAL_PREFIX;
-use crate::requests::handler::HandlerEntry;
+use crate::requests::handler_table::HandlerEntry;
 use crate::ring::HashRing;
 use crate::silo_info::SiloStatus;
 use crate::types::envelope::Text;
 use crate::types::health::Health;
+use crate::types::names::INTERNAL_PREFIX;
 
 const fn instrument(
     name: &'static str,

@@ -4,11 +4,13 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::builder::{SiloBuilder, assemble, join, serve_http};
-use super::{Silo, stop};
+use super::Silo;
+use super::builder::SiloBuilder;
+use super::graceful_stop::stop;
+use super::startup::{assemble, join, serve_http};
 use crate::caller::Caller;
 use crate::membership::{MembershipUrl, Role};
-use crate::requests::handler::Handlers;
+use crate::requests::handler_table::Handlers;
 use crate::routing::placement::Placement;
 use crate::silo_config::SiloConfig;
 use crate::silo_info::common_transport::Transports;

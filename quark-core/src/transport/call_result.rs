@@ -7,12 +7,12 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::metrics::Stopwatch;
-use crate::requests::admission::INTERNAL_PREFIX;
 use crate::telemetry::SiloMetrics;
 use crate::telemetry::spans::{self, Span, SpanKind};
 use crate::types::envelope::Envelope;
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, ErrorKind, Result, not_running};
+use crate::types::names::INTERNAL_PREFIX;
 
 /// Completes one call.
 pub(crate) struct Completion {

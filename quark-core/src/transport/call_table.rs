@@ -4,7 +4,6 @@
 
 mod timer_wheel;
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -111,7 +110,6 @@ pub(crate) struct CallTable {
     epoch: Instant,
     slots: Vec<CallSlot>,
     free: Vec<u32>,
-    by_custom_id: HashMap<Box<str>, Ticket>,
     /// The first slot of each bucket plus one, or 0.
     heads: Vec<u32>,
     /// One bit for each bucket that is not empty.
@@ -129,7 +127,6 @@ impl CallTable {
             epoch,
             slots: Vec::new(),
             free: Vec::new(),
-            by_custom_id: HashMap::new(),
             heads: vec![0; BUCKETS],
             occupied: vec![0; BUCKETS / 64],
             swept_until: 0,
@@ -154,12 +151,9 @@ impl CallTable {
         completion: Completion,
     ) -> Result<Ticket, (Error, Completion)> {
         if let Some(custom_id) = custom_id
-            && self.by_custom_id.contains_key(custom_id)
+            && let Err(error) = self.ids.check_unused(custom_id)
         {
-            return Err((
-                Error::invalid("message_id", custom_id, "is that of another call in flight"),
-                completion,
-            ));
+            return Err((error, completion));
         }
         let tick = self.tick_after(deadline).max(self.swept_until + 1);
         let slot = self.free.pop().unwrap_or_else(|| {
@@ -168,7 +162,7 @@ impl CallTable {
         });
         let ticket = Ticket { slot, generation: self.slots[slot as usize].generation };
         let extras = custom_id.map(|custom_id| {
-            self.by_custom_id.insert(custom_id.into(), ticket);
+            self.ids.add_custom(custom_id, ticket.to_bits());
             Box::new(CallExtras { custom_id: Some(custom_id.into()), ..CallExtras::default() })
         });
         let next = self.add_to_bucket(slot, tick);
@@ -189,10 +183,7 @@ impl CallTable {
 
     /// The ticket for this message id. It may belong to a call that has ended.
     pub(crate) fn find(&self, message_id: &str) -> Option<Ticket> {
-        match self.ids.call(message_id) {
-            Some(bits) => Some(Ticket::from_bits(bits)),
-            None => self.by_custom_id.get(message_id).copied(),
-        }
+        self.ids.call(message_id).map(Ticket::from_bits)
     }
 
     /// Returns `true` if the call's request was addressed to this peer. Message ids can be guessed, so only
@@ -222,7 +213,7 @@ impl CallTable {
         self.len -= 1;
         self.remove_from_bucket(&entry);
         if let Some(custom_id) = entry.call.custom_id() {
-            self.by_custom_id.remove(custom_id);
+            self.ids.remove_custom(custom_id);
         }
         Some(entry.call)
     }

@@ -8,6 +8,7 @@ mod closed_links;
 mod known_peers;
 mod request_checks;
 mod resending;
+mod returned_request_delay;
 mod sending;
 mod shutdown;
 
@@ -23,7 +24,7 @@ pub(crate) use self::closed_links::connection_lost;
 pub(crate) use self::sending::{Dispatch, MAX_SEND_BATCH};
 use super::carrier::{Carrier, Hello};
 use super::link::{Link, PeerKind};
-use super::outbox::{QueuedRequest, is_permanent};
+use super::outbox::QueuedRequest;
 use super::peer::Peer;
 use super::pending_calls::PendingCalls;
 use super::reconnect_order::{EpochCounter, SenderEpochs};

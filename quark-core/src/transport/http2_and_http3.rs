@@ -1,8 +1,9 @@
 //! The carrier of a silo or client: listens on all configured networks and dials each peer on one that both
 //! speak.
 
+mod probe_without_common_transport;
+
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -10,9 +11,7 @@ use futures_util::future::BoxFuture;
 use super::carrier::{Accept, Address, Carrier, Hello, Incoming};
 use super::grpc::{self, Carriers};
 use super::link::Outgoing;
-use crate::silo_info::SiloInfo;
 use crate::silo_info::common_transport::{CommonTransport, Transports};
-use crate::silo_info::probe_result::{Probe, Prober};
 use crate::transport::TransportConfig;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{ErrorKind, Result};
@@ -96,16 +95,5 @@ impl Carrier for Networks {
 
     fn abort(&self) {
         self.all().for_each(Carrier::abort);
-    }
-}
-
-impl Prober for Networks {
-    fn probe(&self, from: &SiloId, silo: &SiloInfo, limit: Duration) -> BoxFuture<'static, Probe> {
-        match self.carrier_for(&silo.silo_id, silo.transports) {
-            Ok(carrier) => carrier.probe(from, silo, limit),
-            // Without a common network, this silo cannot probe the other one. That must not count against the
-            // other silo, which is probed by silos that can reach it.
-            Err(_) => std::future::ready(Probe::Answered).boxed(),
-        }
     }
 }

@@ -5,6 +5,8 @@
 //! passes received messages to the reader in `receiving`.
 
 mod outgoing;
+mod plain_peer_size_limit;
+mod unread_answer_limits;
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,6 +17,7 @@ use futures_util::task::AtomicWaker;
 use tokio::time::Instant;
 
 pub(crate) use self::outgoing::Outgoing;
+use self::unread_answer_limits::memory_bytes;
 use super::abandoned_requests::{Abandoned, OnAbandoned};
 use super::control_messages;
 use super::engine::Engine;
@@ -27,27 +30,15 @@ use super::write_signal::WriteSignal;
 use crate::requests::request::Request;
 use crate::requests::responder::ReplySink;
 use crate::transport::TransportConfig;
-use crate::types::envelope::{Envelope, EnvelopeKind};
+use crate::types::envelope::EnvelopeKind;
 use crate::types::envelope_pool::PooledEnvelope;
-use crate::types::error::{Delivered, Error, ErrorKind};
+use crate::types::error::{Delivered, Error};
 use crate::types::names::SiloId;
 use crate::wakeups::{self, Wake};
 
 /// Payload bytes taken at a time from the outbox and from the answers. Taking more would only lose more when
 /// the link breaks.
 const MAX_TAKEN_BYTES: usize = 256 * 1024;
-
-/// The limit of unread answers; above the number of pending calls of any real peer. Lower in tests.
-const MAX_UNREAD_ANSWERS: usize = if cfg!(any(test, quark_fuzzing)) { 1 << 10 } else { 1 << 20 };
-/// A generous estimate of the size of an unread answer, in bytes.
-const ANSWER_BYTES: usize = 1_024;
-/// Memory of a message in addition to its content, in bytes.
-const MESSAGE_BYTES: usize = 512;
-
-/// The default message limit of gRPC libraries.
-const DEFAULT_GRPC_MESSAGE_LIMIT: usize = 4 * 1024 * 1024;
-/// The maximum size of the field `timeout_ms`, which is added when a request is sent.
-const TIMEOUT_BYTES: usize = 11;
 
 /// The two kinds of peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,19 +111,6 @@ struct LinkState {
     peer_quiesced: bool,
     /// The stream has ended; answers are dropped.
     closed: bool,
-}
-
-/// Approximate memory of a waiting message. Includes the texts, whose length the peer chooses.
-fn memory_bytes(message: &Envelope) -> usize {
-    let texts = [
-        &message.message_id,
-        &message.actor_id,
-        &message.actor_type,
-        &message.method_name,
-        &message.correlation_id,
-        &message.error_message,
-    ];
-    MESSAGE_BYTES + message.payload_len() + texts.iter().map(|text| text.len()).sum::<usize>()
 }
 
 impl LinkState {
@@ -273,25 +251,6 @@ impl Link {
     pub(crate) fn set_seems_plain(self: &Arc<Self>) {
         self.seems_plain.store(true, Ordering::Release);
         self.request_wake();
-    }
-
-    /// Checks that the peer accepts a message of this size. Returns `None` while the peer's kind is unknown.
-    ///
-    /// # Errors
-    /// `PAYLOAD_TOO_LARGE`. On such a message, a plain peer would end the stream, and with it all other calls.
-    pub(crate) fn check_message_size(&self, message: &Envelope) -> Option<Result<(), Error>> {
-        // A plain peer's limit covers the whole message, not only the payload.
-        let limit = self.max_payload.max(DEFAULT_GRPC_MESSAGE_LIMIT);
-        if self.is_announced() || message.max_encoded_len() + TIMEOUT_BYTES <= limit {
-            return Some(Ok(()));
-        }
-        if self.kind().is_none() && !self.seems_plain.load(Ordering::Acquire) {
-            return None;
-        }
-        let length = message.encode().len() + TIMEOUT_BYTES;
-        let message =
-            format!("the message has {length} bytes with its names, a plain gRPC peer takes {limit}");
-        Some(if length > limit { Err(Error::new(ErrorKind::PayloadTooLarge, message)) } else { Ok(()) })
     }
 
     fn lock(&self) -> MutexGuard<'_, LinkState> {
@@ -435,38 +394,6 @@ impl Link {
         self.reader_waker.register(cx.waker());
         if self.lock().closed { Poll::Ready(()) } else { Poll::Pending }
     }
-
-    /// Sets `overloaded` if too many answer bytes wait.
-    fn update_overload(&self, state: &LinkState) {
-        if state.answer_bytes > self.answer_capacity {
-            self.overloaded.store(true, Ordering::Release);
-        }
-    }
-
-    /// Returns `true` if the peer reads its answers so slowly that new requests are refused.
-    pub(crate) fn is_overloaded(&self) -> bool {
-        self.overloaded.load(Ordering::Acquire)
-    }
-
-    /// Returns `true` if the peer keeps sending without reading any answers, refusals included. Such a link
-    /// is closed.
-    pub(crate) fn exceeds_unread_limit(&self) -> bool {
-        let replies = self.answer_capacity.saturating_mul(2).saturating_add(self.max_payload);
-        let most = replies.saturating_add(MAX_UNREAD_ANSWERS * ANSWER_BYTES);
-        let state = self.lock();
-        state.answers.len() > MAX_UNREAD_ANSWERS || state.answer_bytes > most
-    }
-
-    /// Returns `true` if the reader must pause, because a plain peer has too many unread answers. The reader is
-    /// woken when the peer has read some. There is no pause for announced peers: two silos that both stopped
-    /// reading would deadlock.
-    pub(crate) fn pauses_reading(&self, cx: &Context<'_>) -> bool {
-        if self.is_announced() || !self.is_overloaded() {
-            return false;
-        }
-        self.reader_waker.register(cx.waker());
-        self.is_overloaded()
-    }
 }
 
 /// Increments a counter that has no concurrent writer; about ten times cheaper than an atomic increment.
@@ -490,14 +417,7 @@ impl ReplySink for Link {
             }
             return;
         }
-        if state.answer_bytes > self.answer_capacity.saturating_mul(2)
-            && !response.response_payload.is_empty()
-        {
-            let message =
-                format!("the caller reads its answers too slowly: {} bytes wait", state.answer_bytes);
-            let error = Error::new(ErrorKind::Overloaded, message).with_delivered(Delivered::Yes);
-            response.respond(Err(error.with_retryable(false)));
-        }
+        self.shed_reply(&state, &mut response);
         let is_announced = self.is_announced();
         if !is_announced && let Some(Err(error)) = self.check_message_size(&response) {
             response.respond(Err(error.with_delivered(Delivered::Yes)));

@@ -1,7 +1,12 @@
-//! Generated message ids: the number of the sender, then that of its call, each in a fixed number of characters. A
-//! response repeats the id, so it finds its call without a search. Pure.
+//! Message ids of calls. Ids chosen by the caller must be unique among the pending calls. Pure.
+//!
+//! A generated id is the number of the sender, then that of its call, each in a fixed number of characters. A response
+//! repeats the id, so it finds its call without a search.
+
+use std::collections::HashMap;
 
 use crate::types::envelope::Text;
+use crate::types::error::{Error, Result};
 use crate::types::names::name_from_utf8;
 
 /// Characters needed for 64 bits. Two such numbers fit into a [`Text`] without a heap allocation.
@@ -25,12 +30,14 @@ const VALUES: [u8; 256] = {
 /// Creates and parses the ids of one sender.
 pub(super) struct MessageIds {
     prefix: Digits,
+    /// The numbers of pending calls whose ids the caller chose.
+    custom: HashMap<Box<str>, u64>,
 }
 
 impl MessageIds {
     /// `sender` must be unique to this sender.
     pub(super) fn new(sender: u64) -> Self {
-        Self { prefix: encode_digits(sender) }
+        Self { prefix: encode_digits(sender), custom: HashMap::new() }
     }
 
     pub(super) fn id(&self, call: u64) -> Text {
@@ -40,9 +47,29 @@ impl MessageIds {
         name_from_utf8(&id).expect("digits are ASCII").into()
     }
 
-    /// The number of the call; `None` if the id was not created here.
+    /// The number of the call; `None` if the id was neither generated here nor added as a custom id.
     pub(super) fn call(&self, id: &str) -> Option<u64> {
-        id.as_bytes().strip_prefix(&self.prefix).and_then(decode_digits)
+        id.as_bytes()
+            .strip_prefix(&self.prefix)
+            .and_then(decode_digits)
+            .or_else(|| self.custom.get(id).copied())
+    }
+
+    /// # Errors
+    /// `INVALID_ARGUMENT` if a pending call has this custom id.
+    pub(super) fn check_unused(&self, id: &str) -> Result<()> {
+        if self.custom.contains_key(id) {
+            return Err(Error::invalid("message_id", id, "is that of another call in flight"));
+        }
+        Ok(())
+    }
+
+    pub(super) fn add_custom(&mut self, id: &str, call: u64) {
+        self.custom.insert(id.into(), call);
+    }
+
+    pub(super) fn remove_custom(&mut self, id: &str) {
+        self.custom.remove(id);
     }
 }
 

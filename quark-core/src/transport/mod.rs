@@ -32,6 +32,7 @@ mod part_window;
 mod payload_parts;
 mod peer;
 mod pending_calls;
+mod permanent_errors;
 mod receiving;
 mod reconnect_order;
 mod request_receiver;

@@ -7,9 +7,12 @@
 //! to one actor still keep their order: a request that follows a large one to the same actor joins the large
 //! queue, and the last piece of a large request is sent only after the small ones queued before it.
 
+mod cancellation;
+mod large_requests;
+
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::Notify;
@@ -17,18 +20,16 @@ use tokio::time::Instant;
 
 use super::call_result::Completion;
 use super::call_table::{Route, Ticket, ceil_millis};
-use super::control_messages;
 use super::engine::Dispatch;
 use super::link::Link;
 use super::numbered_queue::NumberedQueue;
 use super::one_way_handoff::OneWayHandoff;
 use super::outbox_capacity::{Cost, Quota, actor_hash};
-use super::payload_parts;
-use super::pending_calls::PendingCalls;
+use super::permanent_errors::is_permanent;
 use super::reconnect_order::EpochCounter;
 use crate::types::envelope::Envelope;
 use crate::types::envelope_pool::PooledEnvelope;
-use crate::types::error::{Error, ErrorKind, Result};
+use crate::types::error::{Error, Result};
 use crate::types::names::SiloId;
 
 /// A request waiting to be sent.
@@ -230,11 +231,6 @@ impl Outbox {
         }
     }
 
-    /// Returns `true` if a large request to the same actor is queued or waiting for capacity.
-    pub(crate) fn follows_large_request(&self, envelope: &Envelope) -> bool {
-        self.has_large.load(Ordering::Acquire) && self.lock().actors.contains_key(&actor_hash(envelope))
-    }
-
     pub(crate) fn lock(&self) -> MutexGuard<'_, OutboxState> {
         self.state.lock().expect("no panic while an outbox is locked")
     }
@@ -287,57 +283,6 @@ impl Outbox {
         SentRanges { small, ..SentRanges::default() }
     }
 
-    /// Takes the next piece of the first large request for `link`: a part of at most `max_part` bytes, or the
-    /// request itself with the rest of its payload. Without `max_part` (the peer does not support parts) the
-    /// request is sent whole.
-    pub(crate) fn take_large(
-        &self,
-        link: &Arc<Link>,
-        progress: &mut PartProgress,
-        max_part: Option<usize>,
-        into: &mut VecDeque<PooledEnvelope>,
-    ) -> Piece {
-        let mut state = self.lock();
-        if !state.is_attached_to(link) {
-            return Piece::Nothing;
-        }
-        let Some((number, request)) = state.large.front() else { return Piece::Nothing };
-        let payload = &request.envelope.payload;
-        if progress.number != number {
-            *progress = PartProgress { number, sent: 0 };
-        }
-        if let Some(most) = max_part
-            && let Some(part) = payload_parts::next_part(payload, progress.sent, most)
-            && request.deadline > Instant::now()
-        {
-            if part.is_empty() {
-                return Piece::Nothing;
-            }
-            into.push_back(control_messages::part(
-                control_messages::REQUEST_PART,
-                &request.envelope.message_id,
-                payload.slice(part.clone()),
-                part.start,
-            ));
-            progress.sent = part.end;
-            return Piece::Part(part.len());
-        }
-        if state.small.first_number() < request.after_small {
-            return Piece::Nothing;
-        }
-        let Some(checked) = link.check_message_size(&request.envelope) else { return Piece::Nothing };
-        let Some(mut request) = state.pop_large() else { return Piece::Nothing };
-        drop(state);
-        self.large.give_back(request.cost.units);
-        if let Err(error) = checked {
-            return Piece::Refused(request, error);
-        }
-        request.envelope.parts_bytes = progress.sent as u64;
-        request.envelope.payload = request.envelope.payload.slice(progress.sent..);
-        into.extend(request.into_outgoing(Instant::now()));
-        Piece::Request(SentRanges { large: number..number + 1, ..SentRanges::default() })
-    }
-
     /// Removes all requests. Requests to one actor stay in order.
     pub(crate) fn drain(&self) -> Vec<QueuedRequest> {
         let mut state = self.lock();
@@ -351,42 +296,6 @@ impl Outbox {
 
     pub(crate) fn give_back(&self, cost: Cost) {
         self.quota(cost.size).give_back(cost.units);
-    }
-
-    /// Handles a caller that gave up: removes its request if no link has taken it, else tells the peer to
-    /// cancel it.
-    pub(crate) fn cancel(
-        self: &Arc<Self>,
-        position: OutboxPosition,
-        message_id: &str,
-        calls: &PendingCalls,
-    ) -> CancelOutcome {
-        if position == OutboxPosition::RETURNED {
-            return CancelOutcome::Unsent;
-        }
-        let mut state = self.lock();
-        let withdrawn = state.withdraw(position);
-        if withdrawn.is_some() {
-            // Another call may have ended meanwhile, and wait for this lock to withdraw its request. It does not learn
-            // the new position and finds nothing at the old one. So its request is sent, and its caller is told that it
-            // may have been delivered.
-            state.close_gaps(|ticket, position| {
-                calls.reroute(ticket, Some(Route { outbox: self.clone(), position }));
-            });
-        }
-        let link = state.link.clone();
-        drop(state);
-        if let Some(link) = link.filter(|link| link.is_announced()) {
-            // Sent in both cases: the peer may hold parts of a withdrawn request.
-            link.send_control(control_messages::message(control_messages::CANCEL, message_id));
-        }
-        match withdrawn {
-            Some(request) => {
-                self.give_back(request.cost);
-                CancelOutcome::Unsent
-            }
-            None => CancelOutcome::Sent,
-        }
     }
 
     pub(crate) fn has_link(&self) -> bool {
@@ -435,60 +344,6 @@ impl OutboxState {
         }
     }
 
-    /// Counts a large request of this actor. Later requests to the actor are treated as large.
-    pub(crate) fn add_large(&mut self, actor: u64) {
-        *self.actors.entry(actor).or_default() += 1;
-        self.has_large.store(true, Ordering::Release);
-    }
-
-    /// Removes a large request of this actor from the count.
-    pub(crate) fn remove_large(&mut self, actor: u64) {
-        if let Some(count) = self.actors.get_mut(&actor) {
-            *count -= 1;
-            if *count == 0 {
-                self.actors.remove(&actor);
-                self.has_large.store(!self.actors.is_empty(), Ordering::Release);
-            }
-        }
-    }
-
-    fn pop_large(&mut self) -> Option<QueuedRequest> {
-        let request = self.large.pop()?;
-        self.remove_large(actor_hash(&request.envelope));
-        Some(request)
-    }
-
-    fn withdraw(&mut self, position: OutboxPosition) -> Option<QueuedRequest> {
-        match position.size {
-            SizeClass::Small => self.small.withdraw(position.number),
-            SizeClass::Large => {
-                let request = self.large.withdraw(position.number)?;
-                self.remove_large(actor_hash(&request.envelope));
-                Some(request)
-            }
-        }
-    }
-
-    fn close_gaps(&mut self, mut moved: impl FnMut(Ticket, OutboxPosition)) {
-        let mut moved_to = |size, request: &QueuedRequest, number| {
-            if let Some(ticket) = request.ticket {
-                moved(ticket, OutboxPosition { size, number });
-            }
-        };
-        if let Some(old) =
-            self.small.close_gaps(|request, number| moved_to(SizeClass::Small, request, number))
-        {
-            // Large requests refer to small ones by number. After renumbering they wait for all small
-            // requests, which is at least as strict.
-            let next = self.small.next_number();
-            self.large
-                .iter_mut()
-                .filter(|request| request.after_small > old.start)
-                .for_each(|request| request.after_small = next);
-        }
-        self.large.close_gaps(|request, number| moved_to(SizeClass::Large, request, number));
-    }
-
     pub(crate) fn link(&self) -> Option<&Arc<Link>> {
         self.link.as_ref()
     }
@@ -496,9 +351,4 @@ impl OutboxState {
     pub(crate) fn is_attached_to(&self, link: &Arc<Link>) -> bool {
         self.link.as_ref().is_some_and(|attached| Arc::ptr_eq(attached, link))
     }
-}
-
-/// Returns `true` if reconnecting is useless.
-pub(crate) fn is_permanent(error: &Error) -> bool {
-    matches!(error.kind(), ErrorKind::Incompatible | ErrorKind::Unauthenticated)
 }

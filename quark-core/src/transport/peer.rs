@@ -2,6 +2,7 @@
 
 mod dialling;
 mod duplicate_links;
+mod expected_hello;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -31,7 +32,7 @@ pub(crate) struct Peer {
 struct PeerState {
     address: Option<Address>,
     /// The silo's membership entry has a protocol version, so dialling waits for its hello.
-    expects_hello: bool,
+    has_protocol_version: bool,
     /// The silo sent a hello on an earlier link.
     has_sent_hello: bool,
     /// A link is wanted even if the outbox is empty.
@@ -64,7 +65,7 @@ impl Peer {
     pub(crate) fn update(&self, info: &SiloInfo) {
         let mut state = self.lock();
         state.address = Some(Address { endpoint: info.endpoint.clone(), transports: info.transports });
-        state.expects_hello = info.protocol_version.is_some();
+        state.has_protocol_version = info.protocol_version.is_some();
         drop(state);
         self.has_endpoint.store(true, Ordering::Release);
         self.changed.notify_one();

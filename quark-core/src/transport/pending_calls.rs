@@ -1,5 +1,7 @@
 //! The shared table of pending calls: adds a lock, a capacity limit and a deadline task to [`CallTable`].
 
+mod timeouts;
+
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll};
@@ -249,33 +251,6 @@ impl PendingCalls {
         });
         count
     }
-
-    /// Ends calls when their deadlines pass. Runs until dropped.
-    pub(crate) async fn watch_deadlines(self: Arc<Self>) {
-        loop {
-            let due = {
-                let mut state = self.lock();
-                state.next_check = state.table.next_due();
-                state.next_check
-            };
-            let sleep = async {
-                match due {
-                    Some(due) => tokio::time::sleep_until(due).await,
-                    None => std::future::pending().await,
-                }
-            };
-            tokio::select! {
-                biased;
-                () = sleep => {}
-                () = self.wake.notified() => continue,
-            }
-            let calls = self.lock().table.expire(Instant::now());
-            self.end_all(calls, |call| {
-                let outcome = self.cancel_request(call);
-                timeout_error(call, outcome)
-            });
-        }
-    }
 }
 
 /// With this many free permits, returning more can be delayed.
@@ -306,23 +281,6 @@ impl Drop for FreedPermits<'_> {
     fn drop(&mut self) {
         self.give_back();
     }
-}
-
-/// The error for a call whose deadline has passed.
-fn timeout_error(call: &CallRecord, outcome: CancelOutcome) -> Error {
-    let Some(Route { outbox, .. }) = &call.route else {
-        return Error::new(ErrorKind::Timeout, "no reply from this silo's own handler before the deadline");
-    };
-    let peer = outbox.peer();
-    if outcome == CancelOutcome::Sent {
-        return Error::new(ErrorKind::Timeout, format!("no reply from silo {peer} before the deadline"));
-    }
-    if outbox.has_link() {
-        let message = format!("the request to silo {peer} was not sent before the deadline");
-        return Error::new(ErrorKind::Timeout, message).with_delivered(Delivered::No).with_retryable(true);
-    }
-    let reason = outbox.link_error().map(|error| format!(": {}", error.message())).unwrap_or_default();
-    Error::new(ErrorKind::Unreachable, format!("no link to silo {peer} before the deadline{reason}"))
 }
 
 /// The error for a call whose caller gave up.

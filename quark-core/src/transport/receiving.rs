@@ -1,11 +1,12 @@
 //! Reads links: completes calls with responses, passes requests to the
 //! [`RequestReceiver`](super::RequestReceiver) and handles control messages.
 
+mod request_defaults;
+
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream as _;
@@ -19,16 +20,13 @@ use super::payload_parts::{AssembledPayload, PartAssembler};
 use super::pending_calls::FreedPermits;
 use super::reconnect_order::{LatestEpoch, LinkEpoch};
 use crate::requests::request::Request;
-use crate::requests::responder::{ReplyRoute, payload_too_large};
+use crate::requests::responder::payload_too_large;
 use crate::types::envelope::{Envelope, EnvelopeKind};
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Delivered, Error, ErrorKind, Result, not_running};
-use crate::types::names::{MAX_MESSAGE_ID_BYTES, SiloId};
+use crate::types::names::MAX_MESSAGE_ID_BYTES;
 use crate::wakeups;
 
-/// Upper limit of received timeouts, in milliseconds (366 days), so that the current time plus a timeout cannot
-/// overflow.
-const MAX_TIMEOUT_MS: u64 = 366 * 24 * 3600 * 1000;
 /// Messages read from one link before other tasks run.
 const MAX_BATCH: usize = 256;
 
@@ -331,30 +329,6 @@ fn take_payload(
 }
 
 impl Engine {
-    /// Creates a request received on this link at `now`; its answer goes back on the same link.
-    fn request_from(&self, link: &Arc<Link>, mut envelope: PooledEnvelope, now: Instant) -> Request {
-        let timeout = match envelope.timeout_ms {
-            0 => self.config().default_timeout,
-            ms => Duration::from_millis(ms.min(MAX_TIMEOUT_MS)),
-        };
-        if envelope.correlation_id.is_empty() {
-            envelope.correlation_id = envelope.message_id.clone();
-        }
-        let origin = match envelope.origin.as_str() {
-            origin if origin.is_empty() || origin == link.peer().as_str() => None,
-            origin => SiloId::new(origin).ok(),
-        };
-        let awaited = !envelope.one_way;
-        if awaited {
-            link.request_received();
-        }
-        let request = Request::new(envelope, now + timeout, ReplyRoute::new(link.clone()), awaited);
-        match origin {
-            Some(origin) => request.with_origin(origin),
-            None => request,
-        }
-    }
-
     /// Counts a request that reaches no handler.
     pub(crate) fn count_refused(&self, request: &Request, error: &Error) {
         let (envelope, metrics) = (request.envelope(), self.metrics());
@@ -376,6 +350,8 @@ impl Engine {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use futures_util::StreamExt as _;
 
     use super::*;
@@ -383,6 +359,7 @@ mod tests {
     use crate::transport::TransportConfig;
     use crate::transport::carrier::{Accept as _, Hello};
     use crate::transport::http2_and_http3::Networks;
+    use crate::types::names::SiloId;
 
     struct IgnoreRequests;
 

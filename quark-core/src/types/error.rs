@@ -2,10 +2,14 @@
 //!
 //! The wire and both bindings use these numbers; tests compare the lists in C and Python with [`ErrorKind::ALL`].
 
+mod redaction;
+
 use std::fmt;
 use std::num::NonZero;
 
 use bytes::Bytes;
+
+pub(crate) use self::redaction::shortened;
 
 /// `Result` with Quark's [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -259,32 +263,6 @@ impl Error {
 /// The error for calls on anything that has not started or has stopped.
 pub(crate) fn not_running() -> Error {
     Error::new(ErrorKind::NotRunning, "the silo is not running")
-}
-
-/// Formats a value with `Debug`, cut to a length that fits into a message. Returns only `…` if the value may hold a
-/// secret, because programs pass the value of one argument as another by mistake.
-pub(crate) fn shortened(value: &impl fmt::Debug) -> String {
-    const LIMIT: usize = 120;
-    let mut text = format!("{value:?}");
-    if holds_secret(&text) {
-        return "…".to_owned();
-    }
-    if text.len() > LIMIT {
-        let mut end = LIMIT;
-        while !text.is_char_boundary(end) {
-            end -= 1;
-        }
-        text.truncate(end);
-        text.push('…');
-    }
-    text
-}
-
-/// Detects private keys, certificates, and Redis URLs with a password other than `***`.
-fn holds_secret(text: &str) -> bool {
-    let login = text.rsplit_once('@').is_some_and(|(login, _)| !login.ends_with(":***"));
-    let option = text.split("password=").skip(1).any(|password| !password.starts_with("***"));
-    text.contains("-----BEGIN ") || (text.contains("redis") && text.contains(":/") && (login || option))
 }
 
 impl fmt::Display for Error {

@@ -18,6 +18,9 @@ pub(crate) const MAX_METHOD_BYTES: usize = 1024;
 /// Longest message id, in bytes of UTF-8.
 pub(crate) const MAX_MESSAGE_ID_BYTES: usize = 64;
 
+/// The prefix of the actor types and methods that belong to Quark itself. They are not measured.
+pub(crate) const INTERNAL_PREFIX: &str = "quark.";
+
 /// The id of a silo or client.
 ///
 /// 1 to 255 bytes of UTF-8 without control characters; all other characters are allowed, colons and braces too. Cheap

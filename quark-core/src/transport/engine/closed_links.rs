@@ -5,7 +5,8 @@ use std::sync::Arc;
 use super::Engine;
 use crate::telemetry::LINK;
 use crate::transport::link::Link;
-use crate::transport::outbox::{Outbox, SentRanges, is_permanent};
+use crate::transport::outbox::{Outbox, SentRanges};
+use crate::transport::permanent_errors::is_permanent;
 use crate::types::error::{Error, ErrorKind};
 use crate::types::names::SiloId;
 

@@ -1,49 +1,17 @@
-//! Resends requests that reached no handler, because their silo is gone or has returned them.
+//! Moves requests that reached no handler to another silo's outbox, or fails them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
-
-use tokio::time::Instant;
 
 use super::Engine;
 use crate::telemetry::LINK;
-use crate::transport::call_table::{Route, Ticket};
-use crate::transport::outbox::{QueuedRequest, SizeClass};
+use crate::transport::call_table::Route;
+use crate::transport::outbox::QueuedRequest;
 use crate::transport::outbox_capacity::Cost;
 use crate::transport::peer::Peer;
-use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::Error;
 
-/// The time after which returned requests are sent again.
-const RESEND_PAUSE: Duration = Duration::from_millis(50);
-
 impl Engine {
-    /// Resends a returned request after a pause that lets the view update. Such requests keep their order. If the deadline is
-    /// near, the caller gets `refusal`.
-    pub(crate) fn send_again(&self, ticket: Ticket, envelope: PooledEnvelope, refusal: Error) {
-        let Some(deadline) = self.calls.take_back(ticket) else { return };
-        if deadline < Instant::now() + 2 * RESEND_PAUSE {
-            self.calls.fail(ticket, refusal);
-            return;
-        }
-        let cost = Cost { size: SizeClass::Small, units: 0 };
-        let request =
-            QueuedRequest { envelope, deadline, ticket: Some(ticket), handoff: None, cost, after_small: 0 };
-        let mut returned = self.returned.lock().expect("no panic while locked");
-        returned.push(request);
-        if returned.len() == 1
-            && let Some(engine) = self.this()
-        {
-            drop(returned);
-            self.spawn(async move {
-                tokio::time::sleep(RESEND_PAUSE).await;
-                let returned = std::mem::take(&mut *engine.returned.lock().expect("no panic while locked"));
-                engine.with_receiver(|receiver| receiver.resend(returned));
-            });
-        }
-    }
-
     /// Moves an unsent request to another silo's outbox. Its call keeps its ticket, and requests moved one
     /// after another keep their order.
     pub(crate) fn resend(&self, peer: &Arc<Peer>, mut request: QueuedRequest) {

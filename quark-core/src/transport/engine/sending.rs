@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
 
-use super::{Engine, is_permanent};
+use super::Engine;
 use crate::requests::handler_limits::Permit;
 use crate::transport::call_result::Completion;
 use crate::transport::call_table::Ticket;
@@ -15,6 +15,7 @@ use crate::transport::one_way_handoff::OneWayHandoff;
 use crate::transport::outbox::OutboxState;
 use crate::transport::outbox_capacity::{Cost, QuotaWaiter};
 use crate::transport::peer::Peer;
+use crate::transport::permanent_errors::is_permanent;
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, ErrorKind, Result, not_running};
 

@@ -1,13 +1,9 @@
 //! Dials peers: one HTTP/2 connection with one stream on it. HTTP/3 shares the code that opens the stream.
-//!
-//! Only peers that have sent a hello are pinged. A plain gRPC server closes a connection that pings it more than
-//! once in five minutes. There, TCP keep-alive detects a dead host.
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, Instant};
 
 use futures_util::Stream;
 use futures_util::future::BoxFuture;
@@ -22,6 +18,7 @@ use tonic::client::GrpcService;
 use super::burst_pacing::Paced;
 use super::envelope_codec::EnvelopeCodec;
 use super::headers_and_status::{PROTOCOL, append_sources, error_from_status, read_hello, write_hello};
+use super::keep_alive::PingTimer;
 use super::oversized_messages::LimitedBody;
 use super::tcp_socket::{self, GrpcSocket};
 use super::{FRAME_BYTES, PATH, Settings};
@@ -176,46 +173,5 @@ impl tower_service::Service<http::Request<Body>> for Channel {
             }
             Ok(response.map(|body| Body::new(LimitedBody::new(body, max_message))))
         })
-    }
-}
-
-/// The timer that hyper uses for pings. It does not fire until the peer has sent its hello.
-struct PingTimer(Arc<AtomicBool>);
-
-struct PingSleep {
-    sleep: Pin<Box<tokio::time::Sleep>>,
-    is_announced: Arc<AtomicBool>,
-}
-
-impl hyper::rt::Timer for PingTimer {
-    fn sleep(&self, duration: Duration) -> Pin<Box<dyn hyper::rt::Sleep>> {
-        self.sleep_until(self.now() + duration)
-    }
-
-    fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn hyper::rt::Sleep>> {
-        let sleep = Box::pin(tokio::time::sleep_until(deadline.into()));
-        Box::pin(PingSleep { sleep, is_announced: self.0.clone() })
-    }
-
-    fn now(&self) -> Instant {
-        tokio::time::Instant::now().into_std()
-    }
-}
-
-impl hyper::rt::Sleep for PingSleep {}
-
-impl Future for PingSleep {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        /// The interval at which to check again whether the peer has sent its hello.
-        const RETRY: Duration = Duration::from_secs(1);
-        loop {
-            ready!(self.sleep.as_mut().poll(cx));
-            if self.is_announced.load(Ordering::Relaxed) {
-                return Poll::Ready(());
-            }
-            self.sleep.as_mut().reset(tokio::time::Instant::now() + RETRY);
-        }
     }
 }

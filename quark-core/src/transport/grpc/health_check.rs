@@ -4,33 +4,26 @@
 //!
 //! The response to `Check` carries the silo's hello in its metadata. Silos use it to probe each other.
 
+mod probe_outcome;
+
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::{Ready, ready};
-use std::io;
 use std::marker::PhantomData;
-use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _};
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
-use http::uri::PathAndQuery;
 use prost::Message;
 use tokio::sync::watch;
 use tonic::body::Body;
-use tonic::client::GrpcService;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::server::{ServerStreamingService, UnaryService};
 use tonic::{Request, Response, Status};
 
-use super::Settings;
-use super::client::{BoxError, start_http2};
-use super::headers_and_status::{read_hello, write_hello};
-use super::tcp_socket::{self, ConnectError};
-use crate::silo_info::SiloInfo;
-use crate::silo_info::probe_result::Probe;
-use crate::tls::HandshakeError;
+pub(super) use self::probe_outcome::{check_health, probe, probe_result};
+use super::headers_and_status::write_hello;
 use crate::transport::carrier::{Accept, Hello};
 
 const CHECK: &str = "/grpc.health.v1.Health/Check";
@@ -60,56 +53,6 @@ pub(super) fn answer(
         })
     }
     .boxed()
-}
-
-/// Probes a silo: connects to its endpoint, calls `Check` and compares the hello.
-pub(super) async fn probe(settings: Settings, silo: SiloInfo, cluster: String, limit: Duration) -> Probe {
-    let probe = probe_without_limit(&settings, &silo, &cluster);
-    tokio::time::timeout(limit, probe).await.unwrap_or(Probe::Silent)
-}
-
-async fn probe_without_limit(settings: &Settings, silo: &SiloInfo, cluster: &str) -> Probe {
-    let to = &silo.endpoint;
-    let socket = match tcp_socket::open(settings, to, &silo.silo_id).await {
-        Ok(socket) => socket,
-        Err(error) => return probe_result(&error),
-    };
-    let Ok(grpc) = start_http2(settings, to, socket).await else { return Probe::Silent };
-    check_health(grpc, silo, cluster).await
-}
-
-/// The probe result for a failed connection.
-pub(super) fn probe_result(error: &ConnectError) -> Probe {
-    match error {
-        ConnectError::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused => Probe::Refused,
-        ConnectError::Handshake(HandshakeError::WrongPeer(_)) => Probe::Refused,
-        // An expired certificate does not mean that the silo is gone. Counting it as such could evict every
-        // silo at once.
-        ConnectError::Handshake(HandshakeError::Expired(_)) => Probe::Answered,
-        ConnectError::Io(_) | ConnectError::Handshake(_) => Probe::Silent,
-    }
-}
-
-/// Calls `Check` on a connection and evaluates the hello in the response.
-pub(super) async fn check_health<T>(mut grpc: tonic::client::Grpc<T>, silo: &SiloInfo, cluster: &str) -> Probe
-where
-    T: GrpcService<Body>,
-    T::ResponseBody: http_body::Body<Error: Into<BoxError>> + Send + 'static,
-{
-    let response = async {
-        grpc.ready().await.ok()?;
-        let request = Request::new(HealthCheckRequest::default());
-        let path = PathAndQuery::from_static(CHECK);
-        grpc.unary::<_, HealthCheckResponse, _>(request, path, HealthCodec::new()).await.ok()
-    };
-    // Any reaction, even a closed connection, comes from a live process. Plain gRPC servers may lack the
-    // health service, and the oldest silos send no hello.
-    let hello = response.await.and_then(|response| read_hello(response.metadata()).ok().flatten());
-    match hello {
-        Some(hello) if hello.cluster != cluster => Probe::Refused,
-        Some(hello) => Probe::answered_by(silo, &hello.silo_id, hello.incarnation),
-        None => Probe::Answered,
-    }
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -14,6 +14,7 @@ mod headers_and_status;
 mod health_check;
 #[cfg(feature = "http3")]
 mod http3;
+mod keep_alive;
 mod oversized_messages;
 mod plaintext_permission;
 mod server;

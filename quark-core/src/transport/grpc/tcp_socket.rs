@@ -4,12 +4,11 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
-use socket2::TcpKeepalive;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
+use super::keep_alive::set_keepalive;
 use super::{Settings, plaintext_permission};
 use crate::tls::{self, HandshakeError, TlsStream};
 use crate::types::endpoint::Endpoint;
@@ -97,17 +96,6 @@ pub(super) async fn open(
             Ok(GrpcSocket::tls(stream))
         }
     }
-}
-
-/// Enables TCP keep-alive, which detects a dead host for peers that cannot be pinged. Failures are ignored.
-fn set_keepalive(stream: &TcpStream, settings: &Settings) {
-    let socket = socket2::SockRef::from(stream);
-    // The option takes whole seconds and rejects 0.
-    let interval = settings.probe_interval.max(Duration::from_secs(1));
-    let _ = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(interval).with_interval(interval));
-    // Keep-alive does not probe while sent data is unacknowledged, so that time is limited too.
-    #[cfg(target_os = "linux")]
-    let _ = socket.set_tcp_user_timeout(Some(settings.probe_interval + settings.probe_timeout));
 }
 
 impl ConnectError {

@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
-use futures_util::StreamExt as _;
-
 use super::Peer;
 use crate::telemetry::LINK;
-use crate::transport::carrier::{Address, Hello, Inbound, Incoming};
+use crate::transport::carrier::{Address, Incoming};
 use crate::transport::engine::Engine;
-use crate::transport::link::{Link, Outgoing, PeerKind};
-use crate::transport::outbox::is_permanent;
+use crate::transport::link::{Link, Outgoing};
+use crate::transport::permanent_errors::is_permanent;
 use crate::types::backoff::Backoff;
 use crate::types::error::{Error, ErrorKind, Result};
 
@@ -21,7 +19,7 @@ impl Peer {
         if !wanted || state.migration.is_some() || self.outbox.has_link() {
             return None;
         }
-        let expects_hello = state.expects_hello || state.has_sent_hello;
+        let expects_hello = state.expects_hello();
         state.address.clone().map(|address| (address, expects_hello))
     }
 
@@ -109,28 +107,7 @@ impl Peer {
             Err(Error::new(ErrorKind::Unreachable, format!("{endpoint} did not answer within {timeout:?}")))
         })?;
         if expects_hello {
-            // Nothing is sent before the hello. The process at this address might be another silo, or a
-            // suspended one that would later read this link alongside a newer one.
-            match tokio::time::timeout(timeout, incoming.next()).await {
-                Ok(Some(Ok(Inbound::Hello(hello)))) => engine.check_hello(link, hello.as_ref())?,
-                Ok(Some(Ok(Inbound::Envelope(_)))) => {
-                    return Err(Error::new(
-                        ErrorKind::Protocol,
-                        format!("{endpoint} sent a message before its headers"),
-                    ));
-                }
-                Ok(Some(Err(error))) => return Err(error),
-                Ok(None) => {
-                    return Err(Error::new(ErrorKind::Unreachable, format!("{endpoint} closed the stream")));
-                }
-                Err(_) => {
-                    // A plain peer, which sends no hello, may have replaced the silo.
-                    self.lock().has_sent_hello = false;
-                    let message =
-                        format!("{endpoint} accepted, and did not announce itself within {timeout:?}");
-                    return Err(Error::new(ErrorKind::Unreachable, message));
-                }
-            }
+            self.wait_for_hello(engine, link, &mut incoming, &endpoint).await?;
         }
         let state = self.lock();
         if self.outbox.has_link() {
@@ -183,24 +160,5 @@ impl Engine {
         }
         peer.outbox.set_link_error(Some(error));
         self.link_lost(&peer.id);
-    }
-
-    /// Verifies the identity of a dialled peer. Without a hello the peer is plain.
-    pub(crate) fn check_hello(&self, link: &Arc<Link>, hello: Option<&Hello>) -> Result<()> {
-        let Some(hello) = hello else {
-            link.set_kind(PeerKind::Plain);
-            return Ok(());
-        };
-        self.check_cluster(hello)?;
-        if hello.silo_id != *link.peer() {
-            let message = format!("the silo at that endpoint is {}, not {}", hello.silo_id, link.peer());
-            return Err(Error::new(ErrorKind::Unreachable, message));
-        }
-        link.set_takes_returns(hello.takes_returns);
-        link.set_kind(PeerKind::Announced);
-        if let Some(peer) = self.peer(link.peer().as_str()) {
-            peer.lock().has_sent_hello = true;
-        }
-        Ok(())
     }
 }

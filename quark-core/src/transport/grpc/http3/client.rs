@@ -16,7 +16,8 @@ use quinn::{ClientConfig, Connection};
 use tonic::body::Body;
 
 use super::body::{self, ReceivedBody};
-use super::udp_socket::{SharedSockets, UnreachableEvents};
+use super::closed_port_detection::UnreachableEvents;
+use super::udp_socket::SharedSockets;
 use super::{CLOSE_NO_ERROR, CLOSE_REFUSED, QuicSettings, connect_error};
 use crate::silo_info::SiloInfo;
 use crate::silo_info::probe_result::Probe;

@@ -3,6 +3,7 @@
 
 mod body;
 mod client;
+mod closed_port_detection;
 mod server;
 mod udp_socket;
 

@@ -1,0 +1,105 @@
+//! Signal masks. Quark's threads block signals, which belong to the program's own threads. Callbacks run with the
+//! program's mask, because the threads and processes that they start inherit it.
+
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::{SigSet, SigmaskHow, Signal};
+
+thread_local! {
+    /// True if signals are permanently blocked on this thread.
+    static SIGNALS_BLOCKED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Blocks signals on this thread permanently.
+pub(crate) fn block_signals() {
+    SIGNALS_BLOCKED.set(blockable().thread_block().is_ok());
+}
+
+/// Returns true if signals, including SIGPIPE, are permanently blocked on this thread.
+pub(crate) fn are_signals_blocked() -> bool {
+    SIGNALS_BLOCKED.get()
+}
+
+/// All signals except the synchronous ones. These report an error of the thread itself, so the program's handlers for
+/// them must run on Quark's threads too.
+pub(super) fn blockable() -> SigSet {
+    let mut signals = SigSet::all();
+    let synchronous = [
+        Signal::SIGABRT,
+        Signal::SIGBUS,
+        Signal::SIGFPE,
+        Signal::SIGILL,
+        Signal::SIGSEGV,
+        Signal::SIGSYS,
+        Signal::SIGTRAP,
+    ];
+    synchronous.into_iter().for_each(|signal| signals.remove(signal));
+    signals
+}
+
+/// Maximum age of a cached mask of the main thread. Reading it costs as much as handling a message.
+const MASK_CACHE_TIME: Duration = Duration::from_millis(100);
+
+/// The signal mask for running the program's code on Quark's threads: the current mask of the main thread or, if the
+/// system does not tell it, that of the thread that created this value.
+#[derive(Clone, Copy)]
+pub struct SignalMask(SigSet);
+
+impl SignalMask {
+    /// Captures the mask of the current thread as the fallback.
+    #[must_use]
+    pub fn of_current_thread() -> Self {
+        Self(SigSet::thread_get_mask().unwrap_or_else(|_| SigSet::empty()))
+    }
+
+    fn now(self) -> SigSet {
+        thread_local! {
+            static CACHED: Cell<Option<(Instant, SigSet)>> = const { Cell::new(None) };
+        }
+        let (now, cached) = (Instant::now(), CACHED.get());
+        if let Some((then, signals)) = cached
+            && now.duration_since(then) < MASK_CACHE_TIME
+        {
+            return signals;
+        }
+        let Some(mut signals) = main_thread_mask() else {
+            return cached.map_or(self.0, |(_, signals)| signals);
+        };
+        // The main thread may run an event loop that blocks SIGPIPE while it drives the runtime.
+        if !self.0.contains(Signal::SIGPIPE) {
+            signals.remove(Signal::SIGPIPE);
+        }
+        CACHED.set(Some((now, signals)));
+        signals
+    }
+
+    /// Runs `work`, which is the program's code, with this mask.
+    pub fn run<T>(self, work: impl FnOnce() -> T) -> T {
+        struct RestoreMask(Option<SigSet>, bool);
+        impl Drop for RestoreMask {
+            fn drop(&mut self) {
+                if let Some(before) = self.0 {
+                    let _ = before.thread_set_mask();
+                }
+                SIGNALS_BLOCKED.set(self.1);
+            }
+        }
+        let before = self.now().thread_swap_mask(SigmaskHow::SIG_SETMASK).ok();
+        let _restore = RestoreMask(before, SIGNALS_BLOCKED.replace(false));
+        work()
+    }
+}
+
+/// Reads the mask from `/proc`. Returns nothing if that is not available, or while libc or Quark block signals for a
+/// moment to start a thread or a process.
+fn main_thread_mask() -> Option<SigSet> {
+    /// Signals 32 and 33, which programs cannot block.
+    const LIBC_SIGNALS: u64 = 0b11 << 31;
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let bits = status.lines().find_map(|line| line.strip_prefix("SigBlk:"))?;
+    let bits = u64::from_str_radix(bits.trim(), 16).ok().filter(|bits| bits & LIBC_SIGNALS == 0)?;
+    let signals: SigSet =
+        Signal::iterator().filter(|signal| bits & (1 << (*signal as i32 - 1)) != 0).collect();
+    (signals != blockable().iter().collect()).then_some(signals)
+}

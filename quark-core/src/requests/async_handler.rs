@@ -1,0 +1,113 @@
+//! Runs an async Rust function as a [`Handler`]. Its result, or its panic, answers the request.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use super::handler::Handler;
+use crate::requests::admission::Admission;
+use crate::requests::inherited_context;
+use crate::requests::per_actor_order::Starters;
+use crate::requests::request::Request;
+use crate::requests::responder::Responder;
+use crate::telemetry::HANDLER;
+use crate::types::error::{Error, ErrorKind, Result};
+
+/// Runs an async function as a handler.
+///
+/// Requests for one actor start in order of arrival and may overlap afterwards.
+pub(crate) struct AsyncHandler<F> {
+    function: Arc<F>,
+    hasher: RandomState,
+    starters: Starters<Request>,
+}
+
+impl<F, Fut, R> AsyncHandler<F>
+where
+    F: Fn(Request) -> Fut + Send + Sync + 'static,
+    Fut: Future<Output = Result<R>> + Send + 'static,
+    R: Into<Bytes> + Send + 'static,
+{
+    pub(crate) fn new(function: F) -> Self {
+        Self { function: Arc::new(function), hasher: RandomState::new(), starters: Starters::default() }
+    }
+}
+
+impl<F, Fut, R> Handler for AsyncHandler<F>
+where
+    F: Fn(Request) -> Fut + Send + Sync + 'static,
+    Fut: Future<Output = Result<R>> + Send + 'static,
+    R: Into<Bytes> + Send + 'static,
+{
+    fn handle(&self, mut request: Request) {
+        request.set_queued();
+        let hash = |request: &Request| self.hasher.hash_one((request.actor_type(), request.actor_id()));
+        if let Err(request) = self.starters.push(request, hash) {
+            request.refuse(Error::new(ErrorKind::NotRunning, "the handler was not started"));
+        }
+    }
+
+    fn start(&self, runtime: &Handle) {
+        let function = self.function.clone();
+        self.starters.run(runtime, move |request| start(&function, request));
+    }
+}
+
+/// Polls the handler once, which starts it in order; if it is not done, a task continues it.
+fn start<F, Fut, R>(function: &Arc<F>, mut request: Request)
+where
+    F: Fn(Request) -> Fut + Send + Sync + 'static,
+    Fut: Future<Output = Result<R>> + Send + 'static,
+    R: Into<Bytes> + Send + 'static,
+{
+    if !request.start(Instant::now()) {
+        return;
+    }
+    let end = RequestEnd { responder: request.take_responder(), admission: request.take_admission() };
+    let context = inherited_context::RequestContext::of(&request);
+    let function = function.clone();
+    let work = async move { function(request).await.map(Into::into) };
+    let mut work = Box::pin(context.scope(AssertUnwindSafe(work).catch_unwind()));
+    match work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(ended) => end.finish(ended),
+        Poll::Pending => {
+            tokio::spawn(async move { end.finish(work.await) });
+        }
+    }
+}
+
+/// Ends a request when its function has returned.
+struct RequestEnd {
+    /// `None` for a one-way request.
+    responder: Option<Responder>,
+    /// `None` if the responder has it.
+    admission: Option<Admission>,
+}
+
+impl RequestEnd {
+    fn finish(self, ended: std::thread::Result<Result<Bytes>>) {
+        let result = ended.unwrap_or_else(|panic| {
+            let text = panic
+                .downcast_ref::<&str>()
+                .copied()
+                .or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+            let message = format!("the handler panicked: {}", text.unwrap_or("(no message)"));
+            tracing::error!(target: HANDLER, %message, "handler panicked");
+            Err(Error::new(ErrorKind::HandlerFailed, message))
+        });
+        if let Some(admission) = self.admission {
+            admission.end(result.as_ref().err());
+        }
+        if let Some(responder) = self.responder {
+            let _ = responder.respond_as_handler(result);
+        } else if let Err(error) = result {
+            tracing::warn!(target: HANDLER, %error, "a one-way request failed");
+        }
+    }
+}

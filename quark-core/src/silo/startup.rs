@@ -1,0 +1,159 @@
+//! The start of a silo or client: the order of its steps, the advertised endpoint, and the clean-up after a failure.
+
+use std::sync::Arc;
+
+use super::builder::SiloBuilder;
+use super::{Silo, same_storage};
+use crate::caller::Caller;
+use crate::inspection::{self, HttpServer, Inspector};
+use crate::membership::{Membership, MembershipConfig, Role};
+use crate::requests::answers_in_parts::{self, PartsHandler, PartsTable};
+use crate::requests::handler_limits::HandlerCapacity;
+use crate::requests::handler_table::Handlers;
+use crate::requests::inbox::Inbox;
+use crate::routing::placement::Placements;
+use crate::routing::router::Router;
+use crate::silo_config::SiloConfig;
+use crate::silo_info::{SiloInfo, SiloStatus};
+use crate::telemetry::SILO;
+use crate::transport::{Carrier, Engine, LoopbackNetwork, Networks, RequestReceiver};
+use crate::types::endpoint::Endpoint;
+use crate::types::error::{Error, ErrorKind, Result};
+
+impl SiloBuilder {
+    /// Starts the silo on the current tokio runtime: listens, joins the cluster, and returns when the silo is in its
+    /// own view.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`, `ADDRESS_IN_USE`, `MEMBERSHIP_UNAVAILABLE`, `ID_IN_USE` or `INCOMPATIBLE`.
+    pub async fn start(self) -> Result<Silo> {
+        let silo = self.start_closed().await?;
+        silo.opener()();
+        Ok(silo)
+    }
+
+    /// Same as [`start`](Self::start), but queues requests until the function returned by [`Silo::opener`] is called.
+    /// For programs whose handlers need the silo object, which must be stored first.
+    ///
+    /// # Errors
+    /// Those of [`start`](Self::start).
+    pub async fn start_closed(self) -> Result<Silo> {
+        let config = self.config?;
+        config.validate()?;
+        if let Some(placed) = self.handlers.actors.iter().find(|name| config.placement.contains_key(*name)) {
+            return Err(Error::invalid("placement", placed, "is an actor type, which the ring alone places"));
+        }
+        let actors = self.handlers.actors.clone();
+        let mut handlers = self.handlers;
+        let inspector = Inspector::new();
+        handlers.by_type.insert(inspection::TYPE.to_owned(), inspector.clone());
+        handlers.internal.push(inspection::TYPE.to_owned());
+        let (router, guard) = assemble(&config, handlers, self.network)?;
+        inspector.inspect(&router);
+        let engine = router.engine().clone();
+        engine.metrics().set_tracer(self.tracer);
+        let receiver: Arc<dyn RequestReceiver> = router.clone();
+        engine.start(Arc::downgrade(&receiver), Some(config.listen.clone())).await?;
+        let bound = engine.endpoint().cloned().unwrap_or(config.listen);
+        let endpoint = match &config.advertise {
+            None => bound,
+            // Port 0 in `advertise` means the actual listening port.
+            Some(advertise) if advertise.port() == 0 => advertise.with_port(bound.port()),
+            Some(advertise) => advertise.clone(),
+        };
+        let mut info = SiloInfo::new(config.silo_id, endpoint.clone());
+        info.virtual_nodes = config.virtual_nodes;
+        info.actor_types = guard.actor_types.clone();
+        info.actors = actors;
+        if let Some(storage) = self.storage {
+            info.storage = Some(storage().await?);
+        }
+        let described = info.clone();
+        info.zone = config.zone;
+        info.labels = config.labels;
+        info.transports = config.transport.transport;
+        let http = serve_http(&router, config.http.as_ref()).await?;
+        router.inbox().start(&tokio::runtime::Handle::current());
+        join(&router, Role::Member(info)).await?;
+        if let Err(error) = same_storage::check_storage(&described, &router.membership().view()) {
+            let _ = router.membership().announce(SiloStatus::ShuttingDown).await;
+            let _ = router.membership().stop().await;
+            return Err(error);
+        }
+        guard.disarm();
+        tracing::info!(target: SILO, silo = %router.engine().local(), %endpoint, "started");
+        let caller = Caller(router);
+        self.before_requests.into_iter().for_each(|work| work(&caller));
+        Ok(Silo { caller, endpoint, http })
+    }
+}
+
+/// Aborts a partly started silo or client if a later step of the start fails.
+pub(super) struct StartGuard {
+    router: Arc<Router>,
+    actor_types: Option<Vec<String>>,
+    armed: bool,
+}
+
+impl StartGuard {
+    pub(super) fn disarm(mut self) {
+        self.armed = false;
+    }
+}
+
+impl Drop for StartGuard {
+    fn drop(&mut self) {
+        if self.armed {
+            self.router.abort();
+        }
+    }
+}
+
+pub(super) fn assemble(
+    config: &SiloConfig,
+    handlers: Handlers,
+    network: Option<LoopbackNetwork>,
+) -> Result<(Arc<Router>, StartGuard)> {
+    let carrier: Arc<dyn Carrier> = match network {
+        Some(network) => Arc::new(network.carrier(&config.transport)),
+        None => Arc::new(Networks::new(&config.silo_id, &config.transport)?),
+    };
+    let timing = MembershipConfig { transports: config.transport.transport, ..config.timing.clone() };
+    let membership = Membership::new(config.membership_url()?, timing)?;
+    let membership = Arc::new(membership.with_prober(carrier.clone()));
+    let engine = Engine::new(config.silo_id.clone(), config.transport.clone(), carrier);
+    let actor_types = handlers.actor_types();
+    let capacity = HandlerCapacity { requests: config.inbox_capacity, bytes: config.inbox_bytes };
+    let actors = handlers.actors.clone();
+    let parts = PartsTable::new(config.silo_id.clone());
+    let mut handlers = handlers;
+    handlers.by_type.insert(answers_in_parts::TYPE.to_owned(), Arc::new(PartsHandler(parts.clone())));
+    handlers.internal.push(answers_in_parts::TYPE.to_owned());
+    let inbox = Inbox::new(handlers, capacity, parts, engine.metrics());
+    let placements = Placements::new(config.placement.clone(), config.zone.clone());
+    let router = Router::new(engine, membership, placements, inbox, actor_types.clone(), actors);
+    Ok((router.clone(), StartGuard { router, actor_types, armed: true }))
+}
+
+/// Starts the HTTP server, if there is one. Returns its address.
+pub(super) async fn serve_http(router: &Arc<Router>, at: Option<&Endpoint>) -> Result<Option<Endpoint>> {
+    let Some(at) = at else { return Ok(None) };
+    let server = HttpServer::bind(at).await?;
+    let endpoint = server.endpoint().clone();
+    router.engine().spawn(server.run(Arc::downgrade(router)));
+    Ok(Some(endpoint))
+}
+
+pub(super) async fn join(router: &Arc<Router>, role: Role) -> Result<()> {
+    let engine = router.engine();
+    router.membership().start(role).await?;
+    router.set_view(router.membership().view());
+    engine.spawn(router.clone().follow_views());
+    engine.spawn(router.clone().follow_health());
+    engine.spawn(router.clone().follow_lease());
+    if engine.is_running() {
+        Ok(())
+    } else {
+        Err(Error::new(ErrorKind::NotRunning, "stopped while it started"))
+    }
+}

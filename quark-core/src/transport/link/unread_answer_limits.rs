@@ -1,0 +1,79 @@
+//! Limits for a peer that reads its answers too slowly. As the backlog grows, its requests are refused or no longer
+//! read, then replies are replaced with errors, and finally the link is closed.
+
+use std::sync::atomic::Ordering;
+use std::task::Context;
+
+use super::{Link, LinkState};
+use crate::types::envelope::Envelope;
+use crate::types::envelope_pool::PooledEnvelope;
+use crate::types::error::{Delivered, Error, ErrorKind};
+
+/// The limit of unread answers; above the number of pending calls of any real peer. Lower in tests.
+const MAX_UNREAD_ANSWERS: usize = if cfg!(any(test, quark_fuzzing)) { 1 << 10 } else { 1 << 20 };
+
+/// A generous estimate of the size of an unread answer, in bytes.
+const ANSWER_BYTES: usize = 1_024;
+
+/// Memory of a message in addition to its content, in bytes.
+const MESSAGE_BYTES: usize = 512;
+
+/// Approximate memory of a waiting message. Includes the texts, whose length the peer chooses.
+pub(super) fn memory_bytes(message: &Envelope) -> usize {
+    let texts = [
+        &message.message_id,
+        &message.actor_id,
+        &message.actor_type,
+        &message.method_name,
+        &message.correlation_id,
+        &message.error_message,
+    ];
+    MESSAGE_BYTES + message.payload_len() + texts.iter().map(|text| text.len()).sum::<usize>()
+}
+
+impl Link {
+    /// Sets `overloaded` if too many answer bytes wait.
+    pub(super) fn update_overload(&self, state: &LinkState) {
+        if state.answer_bytes > self.answer_capacity {
+            self.overloaded.store(true, Ordering::Release);
+        }
+    }
+
+    /// Returns `true` if the peer reads its answers so slowly that new requests are refused.
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.overloaded.load(Ordering::Acquire)
+    }
+
+    /// Returns `true` if the reader must pause, because a plain peer has too many unread answers. The reader is
+    /// woken when the peer has read some. There is no pause for announced peers: two silos that both stopped
+    /// reading would deadlock.
+    pub(crate) fn pauses_reading(&self, cx: &Context<'_>) -> bool {
+        if self.is_announced() || !self.is_overloaded() {
+            return false;
+        }
+        self.reader_waker.register(cx.waker());
+        self.is_overloaded()
+    }
+
+    /// Replaces a reply with `OVERLOADED` if more than twice `answer_capacity` is unread.
+    #[inline]
+    pub(super) fn shed_reply(&self, state: &LinkState, response: &mut PooledEnvelope) {
+        if state.answer_bytes > self.answer_capacity.saturating_mul(2)
+            && !response.response_payload.is_empty()
+        {
+            let message =
+                format!("the caller reads its answers too slowly: {} bytes wait", state.answer_bytes);
+            let error = Error::new(ErrorKind::Overloaded, message).with_delivered(Delivered::Yes);
+            response.respond(Err(error.with_retryable(false)));
+        }
+    }
+
+    /// Returns `true` if the peer keeps sending without reading any answers, refusals included. Such a link
+    /// is closed.
+    pub(crate) fn exceeds_unread_limit(&self) -> bool {
+        let replies = self.answer_capacity.saturating_mul(2).saturating_add(self.max_payload);
+        let most = replies.saturating_add(MAX_UNREAD_ANSWERS * ANSWER_BYTES);
+        let state = self.lock();
+        state.answers.len() > MAX_UNREAD_ANSWERS || state.answer_bytes > most
+    }
+}

@@ -1,0 +1,80 @@
+//! Cancels the request of a caller that gave up: withdraws it if it is unsent, and notifies the peer.
+
+use std::sync::Arc;
+
+use super::{CancelOutcome, Outbox, OutboxPosition, OutboxState, QueuedRequest, SizeClass};
+use crate::transport::call_table::{Route, Ticket};
+use crate::transport::control_messages;
+use crate::transport::outbox_capacity::actor_hash;
+use crate::transport::pending_calls::PendingCalls;
+
+impl Outbox {
+    /// Handles a caller that gave up: removes its request if no link has taken it, else tells the peer to
+    /// cancel it.
+    pub(crate) fn cancel(
+        self: &Arc<Self>,
+        position: OutboxPosition,
+        message_id: &str,
+        calls: &PendingCalls,
+    ) -> CancelOutcome {
+        if position == OutboxPosition::RETURNED {
+            return CancelOutcome::Unsent;
+        }
+        let mut state = self.lock();
+        let withdrawn = state.withdraw(position);
+        if withdrawn.is_some() {
+            // Another call may have ended meanwhile, and wait for this lock to withdraw its request. It does not learn
+            // the new position and finds nothing at the old one. So its request is sent, and its caller is told that it
+            // may have been delivered.
+            state.close_gaps(|ticket, position| {
+                calls.reroute(ticket, Some(Route { outbox: self.clone(), position }));
+            });
+        }
+        let link = state.link.clone();
+        drop(state);
+        if let Some(link) = link.filter(|link| link.is_announced()) {
+            // Sent in both cases: the peer may hold parts of a withdrawn request.
+            link.send_control(control_messages::message(control_messages::CANCEL, message_id));
+        }
+        match withdrawn {
+            Some(request) => {
+                self.give_back(request.cost);
+                CancelOutcome::Unsent
+            }
+            None => CancelOutcome::Sent,
+        }
+    }
+}
+
+impl OutboxState {
+    fn withdraw(&mut self, position: OutboxPosition) -> Option<QueuedRequest> {
+        match position.size {
+            SizeClass::Small => self.small.withdraw(position.number),
+            SizeClass::Large => {
+                let request = self.large.withdraw(position.number)?;
+                self.remove_large(actor_hash(&request.envelope));
+                Some(request)
+            }
+        }
+    }
+
+    fn close_gaps(&mut self, mut moved: impl FnMut(Ticket, OutboxPosition)) {
+        let mut moved_to = |size, request: &QueuedRequest, number| {
+            if let Some(ticket) = request.ticket {
+                moved(ticket, OutboxPosition { size, number });
+            }
+        };
+        if let Some(old) =
+            self.small.close_gaps(|request, number| moved_to(SizeClass::Small, request, number))
+        {
+            // Large requests refer to small ones by number. After renumbering they wait for all small
+            // requests, which is at least as strict.
+            let next = self.small.next_number();
+            self.large
+                .iter_mut()
+                .filter(|request| request.after_small > old.start)
+                .for_each(|request| request.after_small = next);
+        }
+        self.large.close_gaps(|request, number| moved_to(SizeClass::Large, request, number));
+    }
+}

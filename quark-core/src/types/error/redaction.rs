@@ -1,0 +1,29 @@
+//! Values quoted in error messages: long ones are truncated, and secrets are redacted.
+
+use std::fmt;
+
+/// Formats a value with `Debug`, cut to a length that fits into a message. Returns only `…` if the value may hold a
+/// secret, because programs pass the value of one argument as another by mistake.
+pub(crate) fn shortened(value: &impl fmt::Debug) -> String {
+    const LIMIT: usize = 120;
+    let mut text = format!("{value:?}");
+    if holds_secret(&text) {
+        return "…".to_owned();
+    }
+    if text.len() > LIMIT {
+        let mut end = LIMIT;
+        while !text.is_char_boundary(end) {
+            end -= 1;
+        }
+        text.truncate(end);
+        text.push('…');
+    }
+    text
+}
+
+/// Detects private keys, certificates, and Redis URLs with a password other than `***`.
+fn holds_secret(text: &str) -> bool {
+    let login = text.rsplit_once('@').is_some_and(|(login, _)| !login.ends_with(":***"));
+    let option = text.split("password=").skip(1).any(|password| !password.starts_with("***"));
+    text.contains("-----BEGIN ") || (text.contains("redis") && text.contains(":/") && (login || option))
+}
