@@ -13,37 +13,39 @@ use crate::requests::answers_in_parts::{ALIVE, ALIVE_INTERVAL, CLOSE, NEXT, TYPE
 use crate::requests::inherited_context::RequestContext;
 use crate::types::error::{Error, ErrorKind, Result, not_running};
 use crate::types::names::SiloId;
-use crate::types::parts_messages::{Ask, End, Opened, Parts, WANTS_PARTS, decode, encode};
+use crate::types::parts_messages::{
+    PartBatch, StreamEnd, StreamOpened, StreamRequest, WANTS_PARTS, decode, encode,
+};
 
 /// Request timeout. A poll that times out is repeated.
-const REPEAT: Duration = Duration::from_secs(20);
+const POLL_TIMEOUT: Duration = Duration::from_secs(20);
 /// The stream fails once polls have kept failing for this long.
-const PATIENCE: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_WINDOW: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The parts of a streamed reply, in order, each once. A slow reader applies backpressure to the handler. Dropping the
 /// stream cancels it.
 pub struct PartStream {
     caller: Caller,
-    state: State,
+    state: StreamState,
     ready: VecDeque<Bytes>,
     /// The number of received parts.
     count: u64,
-    question: Option<Question>,
+    poll: Option<PendingPoll>,
     failing_since: Option<Instant>,
-    takes_whole: bool,
+    accepts_plain_reply: bool,
 }
 
-enum State {
+enum StreamState {
     /// The call was not sent.
     New(Option<Box<Message>>),
-    Open(Source),
+    Open(RemoteStream),
     /// The reply that followed the last part, or the error.
     Ended(Result<Bytes>),
 }
 
 /// Handle to the stream on the sending silo. Dropping it closes the stream there.
-struct Source {
+struct RemoteStream {
     caller: Caller,
     silo: SiloId,
     id: u64,
@@ -52,35 +54,35 @@ struct Source {
 }
 
 /// A request in flight. Dropping it cancels the call.
-struct Question {
+struct PendingPoll {
     answer: oneshot::Receiver<Result<Bytes>>,
     call: CallHandle,
     /// The caller, if this is the call for the first part.
     opens: Option<Caller>,
 }
 
-impl Drop for Question {
+impl Drop for PendingPoll {
     fn drop(&mut self) {
         self.call.cancel();
         self.answer.close();
         if let (Some(caller), Ok(Ok(unread))) = (&self.opens, self.answer.try_recv())
-            && let Some(opened) = Opened::of_payload(&unread)
+            && let Some(opened) = StreamOpened::of_payload(&unread)
         {
-            drop(Source::new(caller, &opened));
+            drop(RemoteStream::new(caller, &opened));
         }
     }
 }
 
-impl Question {
-    fn ask(call: Call, opens: Option<Caller>) -> Self {
-        let (tell, answer) = oneshot::channel();
-        Self { call: call.with(|ended| drop(tell.send(ended))), answer, opens }
+impl PendingPoll {
+    fn send(call: Call, opens: Option<Caller>) -> Self {
+        let (sender, answer) = oneshot::channel();
+        Self { call: call.with(|ended| drop(sender.send(ended))), answer, opens }
     }
 }
 
-impl Source {
+impl RemoteStream {
     /// Creates the handle from the first reply and starts keep-alives; `None` if the stream has already ended.
-    fn new(caller: &Caller, opened: &Opened) -> Result<Option<Self>> {
+    fn new(caller: &Caller, opened: &StreamOpened) -> Result<Option<Self>> {
         if opened.id == 0 {
             return Ok(None);
         }
@@ -97,7 +99,7 @@ impl Source {
     }
 }
 
-impl Drop for Source {
+impl Drop for RemoteStream {
     fn drop(&mut self) {
         outside_handler(|| drop(call(&self.caller, &self.silo, self.id, CLOSE, 0).with(drop)));
     }
@@ -110,7 +112,10 @@ fn outside_handler<T>(work: impl FnOnce() -> T) -> T {
 
 /// Creates a request to the sending silo.
 fn call(caller: &Caller, silo: &SiloId, id: u64, method: &'static str, from: u64) -> Call {
-    caller.call((TYPE, "0"), method, encode(&Ask { id, from })).to_silo(silo.clone()).timeout(REPEAT)
+    caller
+        .call((TYPE, "0"), method, encode(&StreamRequest { id, from }))
+        .to_silo(silo.clone())
+        .timeout(POLL_TIMEOUT)
 }
 
 impl PartStream {
@@ -119,19 +124,19 @@ impl PartStream {
         message.envelope.encoding = format!("{}{WANTS_PARTS}", message.envelope.encoding).into();
         Self {
             caller,
-            state: State::New(Some(Box::new(message))),
+            state: StreamState::New(Some(Box::new(message))),
             ready: VecDeque::new(),
             count: 0,
-            question: None,
+            poll: None,
             failing_since: None,
-            takes_whole: false,
+            accepts_plain_reply: false,
         }
     }
 
     /// Accepts a plain reply from a silo without streaming support. The stream is then empty; see [`reply`](Self::reply).
     #[must_use]
     pub fn or_whole(mut self) -> Self {
-        self.takes_whole = true;
+        self.accepts_plain_reply = true;
         self
     }
 
@@ -140,12 +145,12 @@ impl PartStream {
     /// # Errors
     /// Those of the call that are known at once: `INVALID_ARGUMENT`, `NOT_RUNNING` and others. Later ones come with the first part.
     pub fn begin(mut self) -> Result<Self> {
-        self.ask();
-        if let Some(question) = &mut self.question
-            && let Ok(answer) = question.answer.try_recv()
+        self.request_parts();
+        if let Some(poll) = &mut self.poll
+            && let Ok(answer) = poll.answer.try_recv()
         {
-            self.question = None;
-            self.take(answer)?;
+            self.poll = None;
+            self.handle_response(answer)?;
         }
         Ok(self)
     }
@@ -178,7 +183,7 @@ impl PartStream {
     #[must_use]
     pub fn reply(&self) -> Option<&Bytes> {
         match &self.state {
-            State::Ended(Ok(reply)) => Some(reply),
+            StreamState::Ended(Ok(reply)) => Some(reply),
             _ => None,
         }
     }
@@ -192,49 +197,49 @@ impl PartStream {
     /// Waits until there are parts, or the end.
     async fn fill(&mut self) -> Result<()> {
         while self.ready.is_empty() {
-            if let State::Ended(end) = &self.state {
+            if let StreamState::Ended(end) = &self.state {
                 return end.as_ref().map(drop).map_err(Clone::clone);
             }
-            self.ask();
-            let Some(question) = &mut self.question else { return Err(not_running()) };
-            let answer = (&mut question.answer).await.unwrap_or_else(|_| Err(not_running()));
-            self.question = None;
-            if let Err(error) = self.take(answer) {
-                self.state = State::Ended(Err(error));
+            self.request_parts();
+            let Some(poll) = &mut self.poll else { return Err(not_running()) };
+            let answer = (&mut poll.answer).await.unwrap_or_else(|_| Err(not_running()));
+            self.poll = None;
+            if let Err(error) = self.handle_response(answer) {
+                self.state = StreamState::Ended(Err(error));
             } else if self.failing_since.is_some() {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
         // Prefetches the next parts while the program reads these.
-        self.ask();
+        self.request_parts();
         Ok(())
     }
 
     /// Requests the first or the next parts, unless a request is in flight.
-    fn ask(&mut self) {
-        if self.question.is_some() {
+    fn request_parts(&mut self) {
+        if self.poll.is_some() {
             return;
         }
         let call = match &mut self.state {
-            State::New(message) => message.take().map(|message| self.caller.call_message(*message)),
-            State::Open(source) => {
-                let question = call(&self.caller, &source.silo, source.id, NEXT, self.count);
-                self.question = Some(outside_handler(|| Question::ask(question, None)));
+            StreamState::New(message) => message.take().map(|message| self.caller.call_message(*message)),
+            StreamState::Open(source) => {
+                let poll = call(&self.caller, &source.silo, source.id, NEXT, self.count);
+                self.poll = Some(outside_handler(|| PendingPoll::send(poll, None)));
                 return;
             }
-            State::Ended(_) => None,
+            StreamState::Ended(_) => None,
         };
-        self.question = call.map(|call| Question::ask(call, Some(self.caller.clone())));
+        self.poll = call.map(|call| PendingPoll::send(call, Some(self.caller.clone())));
     }
 
     /// # Errors
     /// The error that ends the stream.
-    fn take(&mut self, answer: Result<Bytes>) -> Result<()> {
-        if let State::New(_) = self.state {
+    fn handle_response(&mut self, answer: Result<Bytes>) -> Result<()> {
+        if let StreamState::New(_) = self.state {
             let answer = answer?;
-            let opened = Opened::of_payload(&answer);
-            if opened.is_none() && self.takes_whole {
-                self.state = State::Ended(Ok(answer));
+            let opened = StreamOpened::of_payload(&answer);
+            if opened.is_none() && self.accepts_plain_reply {
+                self.state = StreamState::Ended(Ok(answer));
                 return Ok(());
             }
             let opened = opened.ok_or_else(|| {
@@ -242,8 +247,8 @@ impl PartStream {
                     "the answer came in one piece: its silo runs a version of Quark that knows no parts";
                 Error::new(ErrorKind::Protocol, message)
             })?;
-            if let Some(source) = Source::new(&self.caller, &opened)? {
-                self.state = State::Open(source);
+            if let Some(source) = RemoteStream::new(&self.caller, &opened)? {
+                self.state = StreamState::Open(source);
             }
             return self.receive(opened.next.unwrap_or_default());
         }
@@ -255,7 +260,7 @@ impl PartStream {
             Err(error) => error,
         };
         // Transient errors. After a forwarded call, the sending silo may not be in the view yet.
-        let may_pass = [
+        let transient = [
             ErrorKind::Timeout,
             ErrorKind::ConnectionLost,
             ErrorKind::Unreachable,
@@ -267,17 +272,17 @@ impl PartStream {
         if error.kind() == ErrorKind::Timeout {
             self.failing_since = None;
         }
-        if may_pass.contains(&error.kind()) && since.elapsed() < PATIENCE {
+        if transient.contains(&error.kind()) && since.elapsed() < RETRY_WINDOW {
             return Ok(());
         }
-        End::from(Err(error)).into_result(self.count).map(drop)
+        StreamEnd::from(Err(error)).into_result(self.count).map(drop)
     }
 
-    fn receive(&mut self, next: Parts) -> Result<()> {
+    fn receive(&mut self, next: PartBatch) -> Result<()> {
         self.count += next.parts.len() as u64;
         self.ready.extend(next.parts);
         if let Some(end) = next.end {
-            self.state = State::Ended(Ok(end.into_result(self.count)?));
+            self.state = StreamState::Ended(Ok(end.into_result(self.count)?));
         }
         Ok(())
     }

@@ -22,7 +22,7 @@ thread_local! {
     pub(super) static POOL: RefCell<Option<Weak<dyn BlockingPool>>> = const { RefCell::new(None) };
 }
 
-fn pool_here() -> Option<Arc<dyn BlockingPool>> {
+fn current_pool() -> Option<Arc<dyn BlockingPool>> {
     POOL.with_borrow(|pool| pool.as_ref().and_then(Weak::upgrade))
 }
 
@@ -30,7 +30,7 @@ fn pool_here() -> Option<Arc<dyn BlockingPool>> {
 /// `wait` needs may be queued for the same pool. The number of blocked workers is not limited here, because a long wait
 /// may consist of many short ones.
 pub(super) fn run_blocking<R>(wait: impl FnOnce() -> R) -> R {
-    let pool = pool_here();
+    let pool = current_pool();
     match &pool {
         Some(pool) => pool.enter_blocking(),
         // This may be the thread of an event loop that has just driven the runtime.
@@ -49,7 +49,7 @@ pub(super) fn run_blocking<R>(wait: impl FnOnce() -> R) -> R {
 /// # Errors
 /// `REENTRANT`.
 pub(super) fn check_depth() -> Result<()> {
-    if pool_here().is_some_and(|pool| pool.blocked() >= MAX_BLOCKED) {
+    if current_pool().is_some_and(|pool| pool.blocked() >= MAX_BLOCKED) {
         return Err(Error::new(
             ErrorKind::Reentrant,
             format!(

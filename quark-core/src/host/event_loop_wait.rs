@@ -220,9 +220,9 @@ impl<T: Send + 'static> LoopWait<T> {
 }
 
 fn is_readable(descriptor: &OwnedFd) -> bool {
-    let mut asked = [PollFd::new(descriptor.as_fd(), PollFlags::POLLIN)];
+    let mut poll_fds = [PollFd::new(descriptor.as_fd(), PollFlags::POLLIN)];
     // The loop will run into any error itself.
-    !matches!(nix::poll::poll(&mut asked, PollTimeout::ZERO), Ok(0))
+    !matches!(nix::poll::poll(&mut poll_fds, PollTimeout::ZERO), Ok(0))
 }
 
 /// Wakes a loop that may drive now.
@@ -288,22 +288,22 @@ mod tests {
 
         /// Waits and takes up to three items.
         fn round(&self) -> Round {
-            let looks_at = |limit: Duration| {
+            let poll_for = |limit: Duration| {
                 // SAFETY: the descriptor belongs to the mailbox, which outlives this.
                 let mailbox = unsafe { BorrowedFd::borrow_raw(self.wait.mailbox.descriptor()) };
-                let asked = |fd| PollFd::new(fd, PollFlags::POLLIN);
-                let mut asked = [asked(mailbox), asked(self.own.as_fd())];
+                let poll_fd = |fd| PollFd::new(fd, PollFlags::POLLIN);
+                let mut poll_fds = [poll_fd(mailbox), poll_fd(self.own.as_fd())];
                 let limit = PollTimeout::try_from(limit).unwrap();
                 assert!(
-                    nix::poll::poll(&mut asked, limit).unwrap() > 0 || limit == PollTimeout::ZERO,
+                    nix::poll::poll(&mut poll_fds, limit).unwrap() > 0 || limit == PollTimeout::ZERO,
                     "no event within {LIMIT:?}"
                 );
-                asked.map(|asked| asked.any().unwrap())
+                poll_fds.map(|fd| fd.any().unwrap())
             };
             let [mailbox, own] = match self.wait.wait(None, |drive| drive()) {
-                WaitOutcome::NotDriven => looks_at(LIMIT),
+                WaitOutcome::NotDriven => poll_for(LIMIT),
                 WaitOutcome::Ready { mailbox, descriptors } => {
-                    [mailbox, descriptors && looks_at(Duration::ZERO)[1]]
+                    [mailbox, descriptors && poll_for(Duration::ZERO)[1]]
                 }
             };
             Round { items: if mailbox { self.wait.mailbox.take_at_most(3) } else { Vec::new() }, own }

@@ -29,7 +29,7 @@ impl Inspector {
     }
 
     /// Sets the router. It cannot be passed to `new`, because handlers are created before the router.
-    pub(crate) fn inspect(&self, router: &Arc<Router>) {
+    pub(crate) fn set_router(&self, router: &Arc<Router>) {
         let _ = self.router.set(Arc::downgrade(router));
     }
 

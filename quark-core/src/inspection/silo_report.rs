@@ -134,7 +134,7 @@ impl SiloReport {
                 Some(code) => *method.failed.entry(code.to_owned()).or_default() += count,
             }
         });
-        let busy_actors = metrics.hot_actors.look(MAX_ACTORS, Instant::now());
+        let busy_actors = metrics.hot_actors.busiest(MAX_ACTORS, Instant::now());
         let busy_actors = busy_actors.into_iter().map(|((actor_type, actor_id), rate, busy)| BusyActor {
             actor_type: actor_type.into(),
             actor_id: actor_id.into(),

@@ -21,13 +21,13 @@ const OTHER: &str = "_OTHER";
 
 /// Counts the durations of operations. An operation gets histograms of its own when it succeeds for the first time.
 pub struct Durations {
-    named: Box<[OnceLock<Box<Operation>>]>,
+    named: Box<[OnceLock<Box<OperationHistograms>>]>,
     count: AtomicUsize,
     others: Outcomes,
 }
 
-struct Operation {
-    names: Names,
+struct OperationHistograms {
+    names: OperationName,
     outcomes: Outcomes,
 }
 
@@ -55,11 +55,11 @@ impl Outcomes {
 }
 
 /// Two names of an operation: the type and the method, for example.
-pub(crate) type Names = (Text, Text);
+pub(crate) type OperationName = (Text, Text);
 
 /// The histogram slot of a running operation. Small, because each request has one.
 #[derive(Clone, Copy)]
-pub(crate) enum Place {
+pub(crate) enum HistogramSlot {
     /// The slot of an operation with histograms of its own.
     Known(u8),
     /// An operation that gets a slot when it succeeds. Its names have to be kept until then.
@@ -79,27 +79,27 @@ impl Default for Durations {
 
 impl Durations {
     /// Looks up an operation that begins.
-    pub(crate) fn place(&self, first: &Text, second: &Text) -> Place {
+    pub(crate) fn slot_for(&self, first: &Text, second: &Text) -> HistogramSlot {
         match self.find(first, second) {
-            Ok(slot) => Place::Known(slot),
-            Err(()) if first.len() + second.len() > MAX_NAME => Place::Other,
-            Err(()) if self.count.load(Ordering::Relaxed) < MAX_NAMED => Place::New,
-            Err(()) => Place::Other,
+            Ok(slot) => HistogramSlot::Known(slot),
+            Err(()) if first.len() + second.len() > MAX_NAME => HistogramSlot::Other,
+            Err(()) if self.count.load(Ordering::Relaxed) < MAX_NAMED => HistogramSlot::New,
+            Err(()) => HistogramSlot::Other,
         }
     }
 
     /// Records the end of an operation. `names` are those of a new one.
     pub(crate) fn end(
         &self,
-        place: Place,
-        names: Option<&Names>,
+        slot: HistogramSlot,
+        names: Option<&OperationName>,
         error: Option<ErrorKind>,
         duration: Duration,
     ) {
-        let slot = match place {
-            Place::Known(slot) => Some(slot),
-            Place::New if error.is_none() => names.and_then(|names| self.add(names)),
-            Place::New | Place::Other => None,
+        let slot = match slot {
+            HistogramSlot::Known(slot) => Some(slot),
+            HistogramSlot::New if error.is_none() => names.and_then(|names| self.add(names)),
+            HistogramSlot::New | HistogramSlot::Other => None,
         };
         self.outcomes(slot).record(error, duration);
     }
@@ -110,8 +110,8 @@ impl Durations {
     }
 
     /// Returns the names of an operation with histograms of its own.
-    pub(crate) fn names(&self, place: Place) -> Option<&Names> {
-        let Place::Known(slot) = place else { return None };
+    pub(crate) fn names(&self, slot: HistogramSlot) -> Option<&OperationName> {
+        let HistogramSlot::Known(slot) = slot else { return None };
         self.named[usize::from(slot)].get().map(|operation| &operation.names)
     }
 
@@ -144,13 +144,13 @@ impl Durations {
         });
     }
 
-    /// Calls `see` with each histogram. The names are `None` for all operations without histograms of their own.
-    pub(crate) fn each(&self, mut see: impl FnMut(Option<(&str, &str)>, Option<ErrorKind>, &Histogram)) {
+    /// Calls `visit` with each histogram. The names are `None` for all operations without histograms of their own.
+    pub(crate) fn each(&self, mut visit: impl FnMut(Option<(&str, &str)>, Option<ErrorKind>, &Histogram)) {
         for operation in self.named.iter().filter_map(OnceLock::get) {
             let names = (operation.names.0.as_str(), operation.names.1.as_str());
-            operation.outcomes.each().for_each(|(error, histogram)| see(Some(names), error, histogram));
+            operation.outcomes.each().for_each(|(error, histogram)| visit(Some(names), error, histogram));
         }
-        self.others.each().for_each(|(error, histogram)| see(None, error, histogram));
+        self.others.each().for_each(|(error, histogram)| visit(None, error, histogram));
     }
 
     /// Returns the slots to search for an operation, in order.
@@ -176,22 +176,22 @@ impl Durations {
 
     /// Gives an operation a slot. Returns `None` if too many have one.
     #[cold]
-    fn add(&self, names: &Names) -> Option<u8> {
+    fn add(&self, names: &OperationName) -> Option<u8> {
         for slot in Self::slots(&names.0, &names.1) {
-            let place = &self.named[usize::from(slot)];
-            if place.get().is_none() {
+            let cell = &self.named[usize::from(slot)];
+            if cell.get().is_none() {
                 if self.count.fetch_add(1, Ordering::Relaxed) >= MAX_NAMED {
                     self.count.fetch_sub(1, Ordering::Relaxed);
                     return None;
                 }
-                let operation = Operation { names: names.clone(), outcomes: Outcomes::default() };
-                if place.set(Box::new(operation)).is_ok() {
+                let operation = OperationHistograms { names: names.clone(), outcomes: Outcomes::default() };
+                if cell.set(Box::new(operation)).is_ok() {
                     return Some(slot);
                 }
                 self.count.fetch_sub(1, Ordering::Relaxed);
             }
             // Another thread may have added the same operation.
-            if place.get().is_some_and(|operation| operation.names == *names) {
+            if cell.get().is_some_and(|operation| operation.names == *names) {
                 return Some(slot);
             }
         }
@@ -204,28 +204,28 @@ pub(crate) struct Stopwatch {
     durations: Arc<Durations>,
     began: Instant,
     /// `None` at the end.
-    place: Option<Place>,
-    names: Option<Box<Names>>,
+    slot: Option<HistogramSlot>,
+    names: Option<Box<OperationName>>,
 }
 
 impl Stopwatch {
     pub(crate) fn begin(durations: &Arc<Durations>, first: &Text, second: &Text, now: Instant) -> Self {
-        let place = durations.place(first, second);
-        let is_new = matches!(place, Place::New);
+        let slot = durations.slot_for(first, second);
+        let is_new = matches!(slot, HistogramSlot::New);
         let names = is_new.then(|| Box::new((first.clone(), second.clone())));
-        Self { place: Some(place), names, began: now, durations: durations.clone() }
+        Self { slot: Some(slot), names, began: now, durations: durations.clone() }
     }
 
     pub(crate) fn end(&mut self, error: Option<ErrorKind>, now: Instant) {
-        if let Some(place) = self.place.take() {
-            self.durations.end(place, self.names.as_deref(), error, now - self.began);
+        if let Some(slot) = self.slot.take() {
+            self.durations.end(slot, self.names.as_deref(), error, now - self.began);
         }
     }
 }
 
 impl Drop for Stopwatch {
     fn drop(&mut self) {
-        if self.place.is_some() {
+        if self.slot.is_some() {
             self.end(Some(ErrorKind::Cancelled), Instant::now());
         }
     }
@@ -250,9 +250,9 @@ mod tests {
     }
 
     fn run(durations: &Durations, method: &str, error: Option<ErrorKind>) {
-        let names: Names = ("Cart".into(), method.into());
-        let place = durations.place(&names.0, &names.1);
-        durations.end(place, Some(&names), error, Duration::from_millis(1));
+        let names: OperationName = ("Cart".into(), method.into());
+        let slot = durations.slot_for(&names.0, &names.1);
+        durations.end(slot, Some(&names), error, Duration::from_millis(1));
     }
 
     #[test]

@@ -8,7 +8,7 @@ mod histogram;
 mod prometheus;
 
 pub use self::durations::Durations;
-pub(crate) use self::durations::{Names, Place, Stopwatch};
+pub(crate) use self::durations::{HistogramSlot, OperationName, Stopwatch};
 pub use self::histogram::{BOUNDS, Histogram};
 pub use self::prometheus::{CONTENT_TYPE, to_text};
 
@@ -113,12 +113,12 @@ impl MetricSet {
     }
 
     fn add(&mut self, instrument: Instrument, attributes: Attributes, value: Value) {
-        let place = self.0.iter().position(|metric| metric.instrument.name == instrument.name);
-        let place = place.unwrap_or_else(|| {
+        let index = self.0.iter().position(|metric| metric.instrument.name == instrument.name);
+        let index = index.unwrap_or_else(|| {
             self.0.push(Metric { instrument, points: Vec::new() });
             self.0.len() - 1
         });
-        let points = &mut self.0[place].points;
+        let points = &mut self.0[index].points;
         match points.iter_mut().find(|point| point.attributes == attributes) {
             Some(point) => point.value.add(value),
             None => points.push(Point { attributes, value }),

@@ -91,16 +91,16 @@ mod tests {
 
     #[test]
     fn signals_are_blocked_except_while_the_programs_code_runs() {
-        let (tell, told) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         let signals = SignalMask::of_current_thread();
         let is_blocked = || SigSet::thread_get_mask().unwrap().contains(Signal::SIGTERM);
         start_for_program("test", move || {
             let before = is_blocked();
             let meanwhile = signals.run(is_blocked);
-            tell.send([before, meanwhile, is_blocked()]).unwrap();
+            sender.send([before, meanwhile, is_blocked()]).unwrap();
         })
         .unwrap();
-        assert_eq!(told.recv().unwrap(), [true, false, true]);
+        assert_eq!(receiver.recv().unwrap(), [true, false, true]);
         assert!(!is_blocked(), "the mask of the starting thread is unchanged");
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::metrics::{Histogram, Names, Place};
+use crate::metrics::{Histogram, HistogramSlot, OperationName};
 use crate::requests::handler_limits::{HandlerCapacity, HandlerLoad, LoadShare, Overload};
 use crate::telemetry::SiloMetrics;
 use crate::telemetry::hot_actors::ActorName;
@@ -59,15 +59,15 @@ pub(crate) struct Admission {
     arrived: Instant,
     has_started: bool,
     /// `None` for Quark's own requests, and at the end.
-    method: Option<Place>,
+    method: Option<HistogramSlot>,
     /// Few requests have any.
-    details: Option<Box<Details>>,
+    details: Option<Box<AdmissionDetails>>,
 }
 
 #[derive(Default)]
-struct Details {
+struct AdmissionDetails {
     /// The actor type and the method, if they are new.
-    names: Option<Names>,
+    names: Option<OperationName>,
     /// The actor, while the busiest actors are being tracked.
     actor: Option<ActorName>,
     started: Option<Instant>,
@@ -86,8 +86,8 @@ impl Admission {
         let share = activity.load.add(request.payload.len(), capacity)?;
         let metrics = &activity.metrics;
         let is_measured = !request.method_name.starts_with(INTERNAL_PREFIX);
-        let method = is_measured.then(|| metrics.served.place(&request.actor_type, &request.method_name));
-        let names = matches!(method, Some(Place::New))
+        let method = is_measured.then(|| metrics.served.slot_for(&request.actor_type, &request.method_name));
+        let names = matches!(method, Some(HistogramSlot::New))
             .then(|| (request.actor_type.clone(), request.method_name.clone()));
         let actor = (is_measured && metrics.hot_actors.is_counting())
             .then(|| (request.actor_type.clone(), request.actor_id.clone()));
@@ -97,7 +97,8 @@ impl Admission {
             arrived: now,
             has_started: false,
             method,
-            details: has_details.then(|| Box::new(Details { names, actor, ..Details::default() })),
+            details: has_details
+                .then(|| Box::new(AdmissionDetails { names, actor, ..AdmissionDetails::default() })),
             activity: activity.clone(),
         })
     }
@@ -154,7 +155,7 @@ impl Admission {
         let (now, metrics) = (Instant::now(), &self.activity.metrics);
         let names = self.details.as_ref().and_then(|details| details.names.as_ref());
         metrics.served.end(method, names, error, self.since_arrival(now));
-        if let Some(Details { actor: Some(actor), started, .. }) = self.details.as_deref() {
+        if let Some(AdmissionDetails { actor: Some(actor), started, .. }) = self.details.as_deref() {
             let busy = started.map(|started| now.saturating_duration_since(started)).unwrap_or_default();
             metrics.hot_actors.record(actor.clone(), busy, now);
         }

@@ -14,13 +14,13 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::requests::handler::{BoxFuture, Handler};
-use crate::requests::outgoing_parts::{Next, OutgoingParts};
+use crate::requests::outgoing_parts::{OutgoingParts, PollOutcome};
 use crate::requests::request::Request;
 use crate::requests::responder::{ReplyRoute, ReplySink};
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, ErrorKind, Result};
 use crate::types::names::SiloId;
-use crate::types::parts_messages::{Ask, Opened, Parts, decode, encode};
+use crate::types::parts_messages::{PartBatch, StreamOpened, StreamRequest, decode, encode};
 
 /// The actor type of the requests below. The actor id is not used.
 pub(crate) const TYPE: &str = "quark.parts";
@@ -33,7 +33,7 @@ pub(crate) const CLOSE: &str = "quark.close";
 /// The keep-alive interval.
 pub(crate) const ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// A caller that is silent for this long counts as gone.
-const GONE: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The answers in parts of one silo.
 pub(crate) struct PartsTable {
@@ -95,7 +95,7 @@ impl PartsTable {
 
     /// Closes the streams whose callers are gone.
     fn sweep(&self) {
-        let gone: Vec<_> = self.open().values().filter(|answer| answer.lock().is_silent()).cloned().collect();
+        let gone: Vec<_> = self.open().values().filter(|answer| answer.lock().is_idle()).cloned().collect();
         gone.iter().for_each(|answer| answer.close());
     }
 
@@ -111,8 +111,8 @@ pub(crate) struct PartsHandler(pub(crate) Arc<PartsTable>);
 
 impl Handler for PartsHandler {
     fn handle(&self, mut request: Request) {
-        let asked = decode::<Ask>(request.payload().clone()).unwrap_or_default();
-        let answer = self.0.open().get(&asked.id).cloned();
+        let decoded = decode::<StreamRequest>(request.payload().clone()).unwrap_or_default();
+        let answer = self.0.open().get(&decoded.id).cloned();
         match (answer, request.method_name()) {
             (None, _) => {
                 let message = "the answer has ended, or its caller was not heard from for a minute";
@@ -122,9 +122,9 @@ impl Handler for PartsHandler {
                 answer.close();
                 let _ = request.reply(Bytes::new());
             }
-            (Some(answer), NEXT) => answer.ask(request, asked.from),
+            (Some(answer), NEXT) => answer.handle_poll(request, decoded.from),
             (Some(answer), _) => {
-                answer.lock().heard = Some(Instant::now());
+                answer.lock().last_seen = Some(Instant::now());
                 let _ = request.reply(Bytes::new());
             }
         }
@@ -136,7 +136,7 @@ impl Handler for PartsHandler {
             while let Some(table) = table.upgrade() {
                 table.sweep();
                 drop(table);
-                tokio::time::sleep(GONE / 6).await;
+                tokio::time::sleep(IDLE_TIMEOUT / 6).await;
             }
         });
     }
@@ -187,15 +187,15 @@ struct AnswerState {
     /// The stream was closed by the caller or by the silo's stop.
     is_closed: bool,
     /// The pending poll.
-    question: Option<(Request, u64)>,
+    pending_poll: Option<(Request, u64)>,
     /// The time of the caller's last request.
-    heard: Option<Instant>,
+    last_seen: Option<Instant>,
     on_closed: Vec<Box<dyn FnOnce() + Send>>,
 }
 
 impl AnswerState {
-    fn is_silent(&self) -> bool {
-        self.heard.is_some_and(|heard| heard.elapsed() > GONE)
+    fn is_idle(&self) -> bool {
+        self.last_seen.is_some_and(|last_seen| last_seen.elapsed() > IDLE_TIMEOUT)
     }
 }
 
@@ -229,16 +229,18 @@ impl AnswerInParts {
             return Err(closed());
         }
         if let Some(mut first) = state.first.take() {
-            state.heard = Some(Instant::now());
+            state.last_seen = Some(Instant::now());
             let next = self.next(&mut state, 0);
             drop(state);
             self.table.add(self);
-            first.respond(Ok(Opened { id: self.id, silo: self.table.silo.to_string(), next }.to_payload()));
+            first.respond(Ok(
+                StreamOpened { id: self.id, silo: self.table.silo.to_string(), next }.to_payload()
+            ));
             self.route.answer(first);
             return Ok(true);
         }
         let has_room = state.parts.has_room();
-        self.answer_question(state);
+        self.answer_poll(state);
         Ok(has_room)
     }
 
@@ -263,39 +265,39 @@ impl AnswerInParts {
     }
 
     /// Returns the parts from a number on; `None` if there is nothing yet.
-    fn next(&self, state: &mut AnswerState, from: u64) -> Option<Parts> {
+    fn next(&self, state: &mut AnswerState, from: u64) -> Option<PartBatch> {
         match state.parts.next(from, self.max_payload()) {
-            Next::Parts(parts) => Some(Parts { parts, end: None }),
-            Next::End(end) => Some(Parts { parts: Vec::new(), end: Some(end.into()) }),
-            Next::Later => None,
-            Next::Unknown => {
+            PollOutcome::Parts(parts) => Some(PartBatch { parts, end: None }),
+            PollOutcome::End(end) => Some(PartBatch { parts: Vec::new(), end: Some(end.into()) }),
+            PollOutcome::Later => None,
+            PollOutcome::Unknown => {
                 let error = Error::new(ErrorKind::Protocol, format!("there is no part {from} any more"));
-                Some(Parts { parts: Vec::new(), end: Some(Err(error).into()) })
+                Some(PartBatch { parts: Vec::new(), end: Some(Err(error).into()) })
             }
         }
     }
 
-    fn ask(&self, request: Request, from: u64) {
+    fn handle_poll(&self, request: Request, from: u64) {
         let mut state = self.lock();
-        state.heard = Some(Instant::now());
-        let before = state.question.replace((request, from));
-        self.answer_question(state);
+        state.last_seen = Some(Instant::now());
+        let before = state.pending_poll.replace((request, from));
+        self.answer_poll(state);
         self.changed.send_replace(());
         // The caller retries an unanswered poll. The two may arrive in any order, so each is answered.
         if let Some((mut before, _)) = before {
-            let _ = before.reply(encode(&Parts::default()));
+            let _ = before.reply(encode(&PartBatch::default()));
         }
     }
 
     /// Answers the pending poll, if there is anything to send.
-    fn answer_question(&self, mut state: MutexGuard<'_, AnswerState>) {
-        let Some((mut request, from)) = state.question.take() else { return };
+    fn answer_poll(&self, mut state: MutexGuard<'_, AnswerState>) {
+        let Some((mut request, from)) = state.pending_poll.take() else { return };
         match self.next(&mut state, from) {
             Some(next) => {
                 drop(state);
                 let _ = request.reply(encode(&next));
             }
-            None => state.question = Some((request, from)),
+            None => state.pending_poll = Some((request, from)),
         }
     }
 
@@ -305,7 +307,7 @@ impl AnswerInParts {
         let mut state = self.lock();
         state.is_closed = true;
         state.parts.end(Err(Error::new(ErrorKind::ConnectionLost, message)));
-        self.answer_question(state);
+        self.answer_poll(state);
         self.changed.send_replace(());
     }
 
@@ -314,11 +316,11 @@ impl AnswerInParts {
         self.table.remove(self.id);
         let mut state = self.lock();
         state.is_closed = true;
-        let (question, then) = (state.question.take(), std::mem::take(&mut state.on_closed));
+        let (pending_poll, then) = (state.pending_poll.take(), std::mem::take(&mut state.on_closed));
         drop(state);
         self.changed.send_replace(());
         then.into_iter().for_each(|then| then());
-        drop(question);
+        drop(pending_poll);
     }
 }
 
@@ -345,13 +347,13 @@ impl ReplySink for AnswerInParts {
             self.changed.send_replace(());
             if !response.is_error {
                 let end = Ok(std::mem::take(&mut response.response_payload));
-                let next = Some(Parts { parts: Vec::new(), end: Some(end.into()) });
-                response.response_payload = Opened { next, ..Opened::default() }.to_payload();
+                let next = Some(PartBatch { parts: Vec::new(), end: Some(end.into()) });
+                response.response_payload = StreamOpened { next, ..StreamOpened::default() }.to_payload();
             }
             return self.route.answer(response);
         }
         state.parts.end(response.take_result());
-        self.answer_question(state);
+        self.answer_poll(state);
     }
 
     fn takes_returns(&self) -> bool {

@@ -13,7 +13,7 @@ use crate::types::error::Result;
 const WINDOW_BYTES: usize = 256 << 10;
 const WINDOW_PARTS: usize = 1024;
 /// The maximum encoding overhead of a part, in bytes.
-const PART_HEAD: usize = 8;
+const PART_OVERHEAD: usize = 8;
 
 #[derive(Default)]
 pub(crate) struct OutgoingParts {
@@ -27,7 +27,7 @@ pub(crate) struct OutgoingParts {
 
 /// The result of a poll for parts.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Next {
+pub(crate) enum PollOutcome {
     Parts(Vec<Bytes>),
     End(Result<Bytes>),
     /// Nothing yet.
@@ -62,9 +62,9 @@ impl OutgoingParts {
     }
 
     /// Drops the parts before `from` and returns the next ones, up to `limit` bytes. The first may exceed the limit.
-    pub(crate) fn next(&mut self, from: u64, limit: usize) -> Next {
+    pub(crate) fn next(&mut self, from: u64, limit: usize) -> PollOutcome {
         if from < self.first || from > self.count() {
-            return Next::Unknown;
+            return PollOutcome::Unknown;
         }
         for confirmed in self.parts.drain(..(from - self.first) as usize) {
             self.bytes -= confirmed.len();
@@ -73,14 +73,14 @@ impl OutgoingParts {
         let mut bytes = 0;
         let fits = |part: &&Bytes| {
             let is_first = bytes == 0;
-            bytes += part.len() + PART_HEAD;
+            bytes += part.len() + PART_OVERHEAD;
             is_first || bytes <= limit.min(WINDOW_BYTES)
         };
         let parts: Vec<Bytes> = self.parts.iter().take_while(fits).cloned().collect();
         match (parts.is_empty(), &self.end) {
-            (false, _) => Next::Parts(parts),
-            (true, Some(end)) => Next::End(end.clone()),
-            (true, None) => Next::Later,
+            (false, _) => PollOutcome::Parts(parts),
+            (true, Some(end)) => PollOutcome::End(end.clone()),
+            (true, None) => PollOutcome::Later,
         }
     }
 }
@@ -100,12 +100,12 @@ mod tests {
         let waiting = parts.count();
         assert!(waiting * 1000 >= 256 << 10 && waiting * 1000 < (256 << 10) + 1000);
         assert!(
-            matches!(parts.next(0, usize::MAX), Next::Parts(_)) && !parts.has_room(),
+            matches!(parts.next(0, usize::MAX), PollOutcome::Parts(_)) && !parts.has_room(),
             "asked for, but not confirmed"
         );
-        assert!(matches!(parts.next(1, usize::MAX), Next::Parts(_)) && parts.has_room());
-        assert_eq!(parts.next(0, usize::MAX), Next::Unknown);
-        assert_eq!(parts.next(waiting + 1, usize::MAX), Next::Unknown);
+        assert!(matches!(parts.next(1, usize::MAX), PollOutcome::Parts(_)) && parts.has_room());
+        assert_eq!(parts.next(0, usize::MAX), PollOutcome::Unknown);
+        assert_eq!(parts.next(waiting + 1, usize::MAX), PollOutcome::Unknown);
     }
 
     proptest! {
@@ -131,10 +131,10 @@ mod tests {
                     },
                     _ => match parts.next(got.len() as u64, 120_000) {
                         _ if is_lost => {}
-                        Next::Parts(some) => got.extend(some),
-                        Next::End(end) => ended = end == Ok(Bytes::from_static(b"end")),
-                        Next::Later => {}
-                        Next::Unknown => panic!("the reader is asked for what it has"),
+                        PollOutcome::Parts(some) => got.extend(some),
+                        PollOutcome::End(end) => ended = end == Ok(Bytes::from_static(b"end")),
+                        PollOutcome::Later => {}
+                        PollOutcome::Unknown => panic!("the reader is asked for what it has"),
                     },
                 }
                 (sent.clone(), got.clone(), ended)

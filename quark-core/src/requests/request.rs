@@ -246,10 +246,10 @@ impl Request {
         if let Some(answer) = self.0.reply_route.sink.clone().in_parts() {
             return answer.closed().await;
         }
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         self.0.watched.store(true, Ordering::Relaxed);
         let then = move || {
-            let _ = tell.send(());
+            let _ = sender.send(());
         };
         self.0.reply_route.sink.on_abandoned(
             self.0.reply_route.token,
@@ -258,7 +258,7 @@ impl Request {
         );
         // An error means that another owner of the response has answered; either way, the wait is over.
         tokio::select! {
-            _ = told => {}
+            _ = receiver => {}
             () = tokio::time::sleep_until(self.0.deadline) => {}
         }
     }

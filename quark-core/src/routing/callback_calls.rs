@@ -100,8 +100,8 @@ impl Router {
             let (routes, now) = (self.routes.load(), Instant::now());
             let mut remote = SmallVec::<[_; MAX_SEND_BATCH]>::new();
             for (key, envelope, timeout) in calls.by_ref().take(MAX_SEND_BATCH) {
-                let told = Recipient::Shared(SharedCompletion::new(endings.clone(), key)).into();
-                match self.resolve(&routes, now, envelope, timeout, told) {
+                let completion = Recipient::Shared(SharedCompletion::new(endings.clone(), key)).into();
+                match self.resolve(&routes, now, envelope, timeout, completion) {
                     None => {}
                     Some((Destination::Local, dispatch)) => drop(self.deliver_locally(dispatch, now)),
                     Some((Destination::Remote(peer), dispatch)) => remote.push((peer, dispatch)),
@@ -164,27 +164,27 @@ impl Router {
 
     /// The slow path of [`call_with`](Self::call_with): a task waits for room in the outbox.
     fn queue_call(self: &Arc<Self>, peer: Arc<Peer>, dispatch: Dispatch) -> CallProgress {
-        let Some(place) = self.engine.waiter_permit() else {
+        let Some(permit) = self.engine.waiter_permit() else {
             dispatch.fail(Error::new(ErrorKind::Overloaded, "too many calls wait for room to be sent"));
             return CallProgress::Ended;
         };
         let waiting = Arc::new(QueuedCall::default());
-        let (engine, told) = (self.engine.clone(), waiting.clone());
+        let (engine, queued) = (self.engine.clone(), waiting.clone());
         let mut unsent = UnsentCall(Some(dispatch));
         // The task is polled once before this returns, so that the call is in the queue before later calls.
         self.engine.spawn_eagerly(async move {
-            let _place = place;
-            let room = tokio::select! {
+            let _permit = permit;
+            let reservation = tokio::select! {
                 biased;
-                () = told.cancelled.notified() => None,
-                room = engine.reserve(&peer, unsent.0.as_ref().expect("not taken yet")) => Some(room),
+                () = queued.cancelled.notified() => None,
+                reservation = engine.reserve(&peer, unsent.0.as_ref().expect("not taken yet")) => Some(reservation),
             };
             let dispatch = unsent.take();
-            let mut state = told.lock();
-            match (room, *state) {
-                (Some(Ok(room)), QueuedCallState::Queued) => {
+            let mut state = queued.lock();
+            match (reservation, *state) {
+                (Some(Ok(reservation)), QueuedCallState::Queued) => {
                     *state = engine
-                        .send_reserved(&peer, dispatch, room)
+                        .send_reserved(&peer, dispatch, reservation)
                         .map_or(QueuedCallState::Ended, QueuedCallState::Sent);
                 }
                 (Some(Err(error)), QueuedCallState::Queued) => {

@@ -53,14 +53,14 @@ impl Router {
         let view = &routes.view;
         let owner = view.owner(actor_type, actor_id);
         let ours = owner.map_or(!routes.is_joining, |owner| owner == self.engine.local());
-        let passed_on = request.envelope().hop_count > 0;
+        let is_forwarded = request.envelope().hop_count > 0;
         // A request forwarded by the owner in this view is accepted, because that silo is leaving or has a later view.
-        let handed_over = passed_on && owner == request.forwarder();
-        if ours || handed_over || (passed_on && self.leaving.load(Ordering::Acquire)) {
+        let handed_over = is_forwarded && owner == request.forwarder();
+        if ours || handed_over || (is_forwarded && self.leaving.load(Ordering::Acquire)) {
             return self.admit_with(handlers, request, now);
         }
         match owner.and_then(|owner| routes.peer(&self.engine, owner.as_str())) {
-            Some(owner) if !passed_on => self.forward(request, owner),
+            Some(owner) if !is_forwarded => self.forward(request, owner),
             _ => {
                 let refusal = self.not_owner(&request, view);
                 request.give_back_with(refusal);
@@ -163,12 +163,12 @@ impl RequestReceiver for Router {
         }
     }
 
-    fn sends_again(&self) -> bool {
+    fn can_resend(&self) -> bool {
         true
     }
 
     /// Forwards a request whose caller cannot send it again. One-way requests may move several times.
-    fn pass_on(&self, mut request: Request) {
+    fn forward_returned(&self, mut request: Request) {
         if let Some(admission) = request.take_admission() {
             admission.undo();
         }

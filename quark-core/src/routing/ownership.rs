@@ -111,7 +111,7 @@ impl OwnershipWatch {
     /// handled. Only one task may wait at a time.
     pub async fn ready(&self) {
         self.0.state().is_being_handled = false;
-        while !self.0.state().has_news() {
+        while !self.0.state().has_changes() {
             self.0.changes.notified().await;
         }
     }
@@ -185,9 +185,9 @@ impl WatchInner {
         };
         let mut state = self.state();
         state.update(ring, local, serving_state);
-        let has_news = state.has_news();
+        let has_changes = state.has_changes();
         drop(state);
-        if has_news {
+        if has_changes {
             self.changes.notify_one();
         }
     }
@@ -216,7 +216,7 @@ impl WatchState {
         self.owned = owned;
     }
 
-    fn has_news(&self) -> bool {
+    fn has_changes(&self) -> bool {
         self.is_over || !self.lost.is_empty() || self.owned != self.reported
     }
 

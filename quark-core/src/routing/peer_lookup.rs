@@ -25,7 +25,7 @@ impl Routes {
 
     /// Returns the peer for a silo of the view.
     pub(super) fn peer(&self, engine: &Engine, id: &str) -> Option<&Arc<Peer>> {
-        let (place, info) = self.view.find(id)?;
-        Some(self.peers[place].get_or_init(|| engine.peer_of(info)))
+        let (index, info) = self.view.find(id)?;
+        Some(self.peers[index].get_or_init(|| engine.peer_of(info)))
     }
 }

@@ -122,16 +122,16 @@ impl Placements {
         local: &'a SiloId,
     ) -> Result<Cow<'a, SiloId>> {
         let owner = || view.owner(actor_type, actor_id);
-        let choices = || view.candidates(actor_type);
+        let candidates = || view.candidates(actor_type);
         let chosen = match self.by_type.get(actor_type) {
             None => owner(),
-            Some((placement, turn)) => match placement {
+            Some((placement, counter)) => match placement {
                 Placement::ConsistentHash => owner(),
-                Placement::Random => pick(choices().all(), || fastrand::usize(..)),
-                Placement::PreferLocal if choices().contains(local) => Some(local),
+                Placement::Random => pick(candidates().all(), || fastrand::usize(..)),
+                Placement::PreferLocal if candidates().contains(local) => Some(local),
                 Placement::PreferLocal => owner(),
                 Placement::StatelessWorker => {
-                    pick(choices().near(self.zone.as_deref()), || turn.fetch_add(1, Ordering::Relaxed))
+                    pick(candidates().near(self.zone.as_deref()), || counter.fetch_add(1, Ordering::Relaxed))
                 }
                 Placement::Custom(_) if view.ring(actor_type).is_empty() => None,
                 Placement::Custom(policy) => {

@@ -53,7 +53,7 @@ pub(super) enum Destination<'a> {
 enum CallStart<'a> {
     Sent(Option<Ticket>),
     /// The outbox is full. Boxed, because this future is several times as large as the rest of a call.
-    WaitsForRoom(BoxFuture<'a, Result<Option<Ticket>>>),
+    WaitsForCapacity(BoxFuture<'a, Result<Option<Ticket>>>),
 }
 
 impl Router {
@@ -221,7 +221,7 @@ impl Router {
         let (sender, receiver) = oneshot::channel();
         let ticket = match self.begin_call(envelope, timeout, Recipient::Future(sender))? {
             CallStart::Sent(ticket) => ticket,
-            CallStart::WaitsForRoom(sending) => sending.await?,
+            CallStart::WaitsForCapacity(sending) => sending.await?,
         };
         match ticket {
             Some(ticket) => PendingCall::new(self.engine.calls(), ticket, receiver).await,
@@ -256,7 +256,7 @@ impl Router {
             Ok(ticket) => Ok(CallStart::Sent(ticket)),
             Err(dispatch) => {
                 let peer = peer.clone();
-                Ok(CallStart::WaitsForRoom(Box::pin(async move {
+                Ok(CallStart::WaitsForCapacity(Box::pin(async move {
                     self.engine.reserve_and_send(&peer, dispatch).await.map_err(Dispatch::refuse)
                 })))
             }

@@ -228,8 +228,8 @@ impl Router {
         let serves = self.membership.may_serve() && !self.leaving.load(Ordering::Acquire);
         let view = self.view();
         let share = |ring: &HashRing| {
-            let place = ring.silos().position(|silo| silo == self.engine.local());
-            place.filter(|_| serves).and_then(|place| ring.shares().get(place).copied()).unwrap_or(0.0)
+            let index = ring.silos().position(|silo| silo == self.engine.local());
+            index.filter(|_| serves).and_then(|index| ring.shares().get(index).copied()).unwrap_or(0.0)
         };
         match &self.declared_types {
             None => vec![(OTHER.to_owned(), share(view.general_ring()))],

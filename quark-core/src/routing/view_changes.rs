@@ -19,13 +19,13 @@ impl Router {
         let before = self.routes.swap(Arc::new(Routes::new(view.clone(), self.engine.local())));
         for event in view.events_since(&before.view) {
             if before.view.version() > 0 {
-                self.note(&event);
+                self.record_event(&event);
             }
             match event {
                 MembershipEvent::Joined(info) | MembershipEvent::Updated(info) => {
                     self.engine.update_peer(&info);
                     if info.status == SiloStatus::ShuttingDown {
-                        self.engine.empty_outbox(info.silo_id.as_str());
+                        self.engine.reroute_outbox(info.silo_id.as_str());
                     }
                 }
                 MembershipEvent::Left(info) => self.engine.remove_peer(info.silo_id.as_str()),
@@ -35,7 +35,7 @@ impl Router {
         self.followed.send_replace(view.version());
     }
 
-    fn note(&self, event: &MembershipEvent) {
+    fn record_event(&self, event: &MembershipEvent) {
         let events = &self.engine.metrics().events;
         match event {
             MembershipEvent::Left(info) if info.status != SiloStatus::ShuttingDown => {

@@ -33,9 +33,9 @@ async fn leave(router: Arc<Router>, drain: Duration) {
     router.set_leaving();
     tracing::info!(target: SILO, silo = %id, "leaving");
     // Announced first, so that other silos send new requests to the new owners.
-    let told =
+    let announced =
         tokio::time::timeout_at(deadline, router.membership().announce(SiloStatus::ShuttingDown)).await;
-    if let Ok(Err(error)) = told {
+    if let Ok(Err(error)) = announced {
         tracing::warn!(target: SILO, silo = %id, %error, "could not announce the leave");
     }
     // Others ask this silo for actors until it has none, so the links must stay open for requests.

@@ -49,7 +49,7 @@ impl SiloBuilder {
         handlers.by_type.insert(inspection::TYPE.to_owned(), inspector.clone());
         handlers.internal.push(inspection::TYPE.to_owned());
         let (router, guard) = assemble(&config, handlers, self.network)?;
-        inspector.inspect(&router);
+        inspector.set_router(&router);
         let engine = router.engine().clone();
         engine.metrics().set_tracer(self.tracer);
         let receiver: Arc<dyn RequestReceiver> = router.clone();

@@ -9,7 +9,7 @@ use crate::types::error::Error;
 /// The number of events that are kept.
 const MAX_EVENTS: usize = 256;
 /// The time within which equal events are counted as one.
-const MERGED: Duration = Duration::from_secs(10);
+const MERGE_WINDOW: Duration = Duration::from_secs(10);
 /// The longest text, in characters.
 const MAX_TEXT: usize = 300;
 
@@ -29,7 +29,7 @@ pub(crate) struct Event {
 impl Event {
     /// Returns true if a repeat of this event is still merged into it.
     fn is_recent(&self, now: SystemTime) -> bool {
-        now.duration_since(self.time).unwrap_or_default() < MERGED
+        now.duration_since(self.time).unwrap_or_default() < MERGE_WINDOW
     }
 }
 

@@ -15,7 +15,7 @@ pub(crate) type ActorName = (Text, Text);
 /// The length of a window. Reports cover the last complete one and the current one.
 const WINDOW: Duration = Duration::from_secs(5);
 /// Tracking stops this long after the last poll.
-const UNWATCHED: Duration = Duration::from_secs(15);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The most actors that are counted in one window.
 const MAX_ACTORS: usize = 10_000;
 
@@ -27,16 +27,16 @@ pub(crate) struct HotActors {
 
 struct Windows {
     /// The time of the last poll.
-    looked: Instant,
+    last_poll: Instant,
     began: Instant,
-    running: HashMap<ActorName, ActorUse>,
+    running: HashMap<ActorName, ActorLoad>,
     /// The window before, with its duration.
-    before: (Arc<HashMap<ActorName, ActorUse>>, Duration),
+    before: (Arc<HashMap<ActorName, ActorLoad>>, Duration),
 }
 
 /// The load of one actor.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct ActorUse {
+pub(crate) struct ActorLoad {
     pub(crate) requests: u64,
     /// The time during which its requests ran.
     pub(crate) busy: Duration,
@@ -62,7 +62,7 @@ impl HotActors {
     pub(crate) fn record(&self, actor: ActorName, busy: Duration, now: Instant) {
         let mut windows = self.windows.lock().expect("no panic while locked");
         let Some(current) = &mut *windows else { return };
-        if now.saturating_duration_since(current.looked) > UNWATCHED {
+        if now.saturating_duration_since(current.last_poll) > IDLE_TIMEOUT {
             *windows = None;
             self.is_counting.store(false, Ordering::Relaxed);
             return;
@@ -80,16 +80,16 @@ impl HotActors {
 
     /// Returns up to `most` actors by request count and as many by busy time, each with its load per second. Starts tracking
     /// if it is off.
-    pub(crate) fn look(&self, most: usize, now: Instant) -> Vec<(ActorName, f64, f64)> {
+    pub(crate) fn busiest(&self, most: usize, now: Instant) -> Vec<(ActorName, f64, f64)> {
         let mut windows = self.windows.lock().expect("no panic while locked");
         self.is_counting.store(true, Ordering::Relaxed);
         let current = windows.get_or_insert_with(|| Windows {
-            looked: now,
+            last_poll: now,
             began: now,
             running: HashMap::new(),
             before: (Arc::default(), Duration::ZERO),
         });
-        current.looked = now;
+        current.last_poll = now;
         current.advance(now);
         let (mut all, (before, lasted)) = (current.running.clone(), current.before.clone());
         let covered = (now.saturating_duration_since(current.began) + lasted).as_secs_f64().max(0.001);
@@ -107,7 +107,7 @@ impl HotActors {
         longest.sort_by_key(|(_, used)| std::cmp::Reverse(used.busy));
         // Adds the remaining actors with the most busy time.
         sorted.extend(longest.into_iter().take(most).filter(|(_, used)| !used.busy.is_zero()));
-        let per_second = |(actor, used): (ActorName, ActorUse)| {
+        let per_second = |(actor, used): (ActorName, ActorLoad)| {
             (actor, used.requests as f64 / covered, used.busy.as_secs_f64() / covered)
         };
         sorted.into_iter().map(per_second).collect()
@@ -123,21 +123,21 @@ mod tests {
     }
 
     #[test]
-    fn actors_are_counted_while_somebody_looks() {
+    fn actors_are_counted_while_an_observer_polls() {
         let (hot, began) = (HotActors::default(), Instant::now());
         let at = |seconds| began + Duration::from_secs(seconds);
         hot.record(cart("ann"), Duration::ZERO, began);
-        assert!(!hot.is_counting() && hot.look(5, began).is_empty() && hot.is_counting());
+        assert!(!hot.is_counting() && hot.busiest(5, began).is_empty() && hot.is_counting());
         for _ in 0..10 {
             hot.record(cart("ann"), Duration::from_millis(1), at(1));
         }
         hot.record(cart("bob"), Duration::from_secs(1), at(1));
         hot.record(cart("eve"), Duration::ZERO, at(1));
         let expected = [(cart("ann"), 5.0, 0.005), (cart("bob"), 0.5, 0.5)];
-        assert_eq!(hot.look(1, at(2)), expected);
+        assert_eq!(hot.busiest(1, at(2)), expected);
         // A report includes the previous window, so that it is not empty at the start of a new one.
-        assert_eq!(hot.look(1, at(5))[0], (cart("ann"), 2.0, 0.002));
-        assert!(hot.look(1, at(12)).is_empty());
+        assert_eq!(hot.busiest(1, at(5))[0], (cart("ann"), 2.0, 0.002));
+        assert!(hot.busiest(1, at(12)).is_empty());
         hot.record(cart("ann"), Duration::ZERO, at(40));
         assert!(!hot.is_counting());
     }

@@ -23,12 +23,12 @@ pub(crate) struct Abandoned {
 
 #[derive(Default)]
 struct AbandonedState {
-    requests: HashMap<String, Interest>,
+    requests: HashMap<String, RequestStatus>,
     /// Set when the link has closed. All requests then count as abandoned.
     link_closed: bool,
 }
 
-enum Interest {
+enum RequestStatus {
     Abandoned,
     Watched(Vec<OnAbandoned>),
 }
@@ -44,21 +44,21 @@ impl Abandoned {
             return false;
         }
         let state = self.lock();
-        state.link_closed || matches!(state.requests.get(message_id), Some(Interest::Abandoned))
+        state.link_closed || matches!(state.requests.get(message_id), Some(RequestStatus::Abandoned))
     }
 
     /// Calls `then` when the caller of this request gives up, or now if it has.
     pub(crate) fn watch(&self, message_id: &str, then: OnAbandoned) {
         let mut state = self.lock();
         if !state.link_closed {
-            let watched = || Interest::Watched(Vec::new());
+            let watched = || RequestStatus::Watched(Vec::new());
             match state.requests.entry(message_id.to_owned()).or_insert_with(watched) {
-                Interest::Watched(watchers) => {
+                RequestStatus::Watched(watchers) => {
                     watchers.push(then);
                     self.count.store(state.requests.len(), Ordering::Release);
                     return;
                 }
-                Interest::Abandoned => {}
+                RequestStatus::Abandoned => {}
             }
         }
         drop(state);
@@ -69,9 +69,9 @@ impl Abandoned {
     pub(crate) fn abandon(&self, message_id: &str) {
         let mut state = self.lock();
         if state.requests.len() >= MAX_REMEMBERED {
-            state.requests.retain(|_, interest| matches!(interest, Interest::Watched(_)));
+            state.requests.retain(|_, interest| matches!(interest, RequestStatus::Watched(_)));
         }
-        let before = state.requests.insert(message_id.to_owned(), Interest::Abandoned);
+        let before = state.requests.insert(message_id.to_owned(), RequestStatus::Abandoned);
         self.count.store(state.requests.len(), Ordering::Release);
         drop(state);
         notify_watchers(before);
@@ -103,8 +103,8 @@ impl Abandoned {
     }
 }
 
-fn notify_watchers(interest: Option<Interest>) {
-    if let Some(Interest::Watched(watchers)) = interest {
+fn notify_watchers(interest: Option<RequestStatus>) {
+    if let Some(RequestStatus::Watched(watchers)) = interest {
         watchers.into_iter().for_each(|then| then());
     }
 }
@@ -115,12 +115,12 @@ mod tests {
     use std::sync::Arc;
 
     fn counter() -> (Arc<AtomicUsize>, OnAbandoned) {
-        let told = Arc::new(AtomicUsize::new(0));
-        let count = told.clone();
+        let calls = Arc::new(AtomicUsize::new(0));
+        let count = calls.clone();
         let then = move || {
             count.fetch_add(1, Ordering::Relaxed);
         };
-        (told, Box::new(then))
+        (calls, Box::new(then))
     }
 
     #[test]
@@ -139,11 +139,11 @@ mod tests {
     #[test]
     fn an_answer_drops_the_watchers_without_calling_them() {
         let abandoned = Abandoned::default();
-        let (told, then) = counter();
+        let (calls, then) = counter();
         abandoned.watch("1", then);
         abandoned.answered("1");
         abandoned.abandon_all();
-        assert_eq!((told.load(Ordering::Relaxed), Arc::strong_count(&told)), (0, 1));
+        assert_eq!((calls.load(Ordering::Relaxed), Arc::strong_count(&calls)), (0, 1));
         assert!(abandoned.contains("2"), "the link is closed");
     }
 

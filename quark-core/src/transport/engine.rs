@@ -60,7 +60,7 @@ pub(crate) struct Engine {
     /// Requests that other silos have returned, until they are sent again.
     returned: Mutex<Vec<QueuedRequest>>,
     /// Counts the tasks that wait for capacity to send a request.
-    waiting_for_room: PermitCounter,
+    capacity_waiters: PermitCounter,
     /// Numbers our own links.
     epochs: Arc<EpochCounter>,
     /// The latest epochs of the peers that send to us.
@@ -90,7 +90,7 @@ impl Engine {
             metrics: Arc::default(),
             unsent_log: LogThrottle::default(),
             returned: Mutex::default(),
-            waiting_for_room: Arc::default(),
+            capacity_waiters: Arc::default(),
             epochs: EpochCounter::new(),
             sender_epochs: SenderEpochs::default(),
             leaving: AtomicBool::new(false),
@@ -222,8 +222,8 @@ impl Engine {
         }
     }
 
-    pub(crate) fn pass_on(&self, request: Request) {
-        self.with_receiver(|receiver| receiver.pass_on(request));
+    pub(crate) fn forward_returned(&self, request: Request) {
+        self.with_receiver(|receiver| receiver.forward_returned(request));
     }
 
     pub(crate) fn link_lost(&self, peer: &SiloId) {
@@ -258,7 +258,7 @@ impl Engine {
             takes_returns: self
                 .receiver()
                 .and_then(Weak::upgrade)
-                .is_some_and(|receiver| receiver.sends_again()),
+                .is_some_and(|receiver| receiver.can_resend()),
         }
     }
 }

@@ -442,7 +442,7 @@ impl ReplySink for Link {
             return self.answer(token, envelope);
         }
         match self.engine.upgrade() {
-            Some(engine) => engine.pass_on(request),
+            Some(engine) => engine.forward_returned(request),
             None => request.refuse(error),
         }
     }

@@ -279,7 +279,7 @@ impl Outbox {
         }
         let small = first..state.small.first_number();
         drop(state);
-        self.small.give_back(freed_units);
+        self.small.release(freed_units);
         SentRanges { small, ..SentRanges::default() }
     }
 
@@ -290,12 +290,12 @@ impl Outbox {
         large.iter().for_each(|request| state.remove_large(actor_hash(&request.envelope)));
         let requests: Vec<_> = state.small.drain().chain(large).collect();
         drop(state);
-        requests.iter().for_each(|request| self.give_back(request.cost));
+        requests.iter().for_each(|request| self.release(request.cost));
         requests
     }
 
-    pub(crate) fn give_back(&self, cost: Cost) {
-        self.quota(cost.size).give_back(cost.units);
+    pub(crate) fn release(&self, cost: Cost) {
+        self.quota(cost.size).release(cost.units);
     }
 
     pub(crate) fn has_link(&self) -> bool {

@@ -35,7 +35,7 @@ impl Quota {
         self.waiting.load(Ordering::Acquire) > 0
     }
 
-    pub(crate) fn give_back(&self, units: u32) {
+    pub(crate) fn release(&self, units: u32) {
         self.permits.add_permits(units as usize);
     }
 

@@ -60,9 +60,9 @@ impl PartWindow {
 
     /// Records the acknowledgement of the oldest part and adjusts the window.
     pub(super) fn part_seen(&mut self, now: Instant) {
-        let Some((bytes, left)) = self.in_flight.pop_front() else { return };
+        let Some((bytes, sent_at)) = self.in_flight.pop_front() else { return };
         self.bytes -= bytes;
-        self.limit = match now.duration_since(left) > SLOW_ACK {
+        self.limit = match now.duration_since(sent_at) > SLOW_ACK {
             true => (self.limit + PART_BYTES).min(MAX_IN_FLIGHT),
             false => (self.limit - PART_BYTES).max(MIN_IN_FLIGHT),
         };

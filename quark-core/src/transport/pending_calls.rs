@@ -266,11 +266,11 @@ impl FreedPermits<'_> {
     fn add(&mut self) {
         self.count += 1;
         if self.permits.available_permits() < AMPLE_PERMITS {
-            self.give_back();
+            self.release();
         }
     }
 
-    pub(crate) fn give_back(&mut self) {
+    pub(crate) fn release(&mut self) {
         if self.count > 0 {
             self.permits.add_permits(std::mem::take(&mut self.count));
         }
@@ -279,7 +279,7 @@ impl FreedPermits<'_> {
 
 impl Drop for FreedPermits<'_> {
     fn drop(&mut self) {
-        self.give_back();
+        self.release();
     }
 }
 
@@ -304,7 +304,7 @@ impl ReplySink for PendingCalls {
         {
             let refusal = Error::new(ErrorKind::NotOwner, response.error_message.as_str());
             response.take_back();
-            return engine.send_again(Ticket::from_bits(token), response, refusal);
+            return engine.resend_returned(Ticket::from_bits(token), response, refusal);
         }
         let call = self.lock().table.remove(Ticket::from_bits(token));
         self.end(call, Ok(response));
@@ -320,11 +320,11 @@ impl ReplySink for PendingCalls {
 
     fn give_back(self: Arc<Self>, request: Request, error: Error) {
         match self.engine.upgrade() {
-            Some(engine) if request.is_one_way() => engine.pass_on(request),
+            Some(engine) if request.is_one_way() => engine.forward_returned(request),
             Some(engine) => {
                 let (token, mut envelope) = request.into_returned(&error);
                 envelope.take_back();
-                engine.send_again(Ticket::from_bits(token), envelope, error);
+                engine.resend_returned(Ticket::from_bits(token), envelope, error);
             }
             None => request.refuse(error),
         }

@@ -109,7 +109,7 @@ impl LinkReader<'_> {
         self.is_outdated = latest.as_ref().is_some_and(|(latest, own)| **latest > *own);
         let end = self.read_batch(incoming, cx);
         self.deliver();
-        self.freed_permits.give_back();
+        self.freed_permits.release();
         let received = std::mem::take(&mut self.received_bytes) as u64;
         self.engine.metrics().traffic.received.fetch_add(received, Ordering::Relaxed);
         drop(latest);
@@ -217,7 +217,7 @@ impl LinkReader<'_> {
                 .with_view_version(response.view_version);
             response.take_back();
             match self.engine.calls().returned(self.link.peer(), &response.message_id) {
-                Some(ticket) => self.engine.send_again(ticket, response, refusal),
+                Some(ticket) => self.engine.resend_returned(ticket, response, refusal),
                 None => drop(self.engine.counters().late_responses.fetch_add(1, Ordering::Relaxed)),
             }
             return Ok(());

@@ -14,7 +14,7 @@ pub(crate) trait RequestReceiver: Send + Sync {
     /// Called when `peer` leaves and accepts no more requests.
     fn peer_leaves(&self, _peer: &SiloId) {}
     /// Returns true if this receiver can resend a request that another silo gave back unhandled.
-    fn sends_again(&self) -> bool {
+    fn can_resend(&self) -> bool {
         false
     }
     /// Resends requests that reached no handler, because their silo is leaving, is gone or has given them
@@ -22,7 +22,7 @@ pub(crate) trait RequestReceiver: Send + Sync {
     fn resend(&self, requests: Vec<QueuedRequest>);
     /// Takes a request that this silo's handler gave back and that its sender cannot send again. By default it is
     /// refused.
-    fn pass_on(&self, request: Request) {
+    fn forward_returned(&self, request: Request) {
         request.refuse(Error::new(ErrorKind::NotOwner, "the actor is elsewhere"));
     }
 }

@@ -53,17 +53,17 @@ impl Origins {
     /// `UNAUTHENTICATED` with the claimed origin.
     pub(crate) fn check(&self, request: &Envelope) -> Result<()> {
         let Envelope { origin, hop_count, .. } = request;
-        let passed_on = *hop_count > 0;
+        let is_forwarded = *hop_count > 0;
         let is_allowed = match self {
             Self::Any => true,
-            Self::Silo(id) => passed_on || origin.is_empty() || origin == id.as_str(),
-            Self::Client(id) => !passed_on && (origin.is_empty() || origin == id.as_str()),
-            Self::Unnamed => !passed_on && origin.is_empty(),
+            Self::Silo(id) => is_forwarded || origin.is_empty() || origin == id.as_str(),
+            Self::Client(id) => !is_forwarded && (origin.is_empty() || origin == id.as_str()),
+            Self::Unnamed => !is_forwarded && origin.is_empty(),
         };
         if is_allowed {
             return Ok(());
         }
-        let what = if passed_on { "a request passed on" } else { "a request" };
+        let what = if is_forwarded { "a request passed on" } else { "a request" };
         let origin: String = origin.chars().take(64).collect();
         let message = format!("{what} with the origin {origin:?} came from one who may not speak for it");
         Err(Error::new(ErrorKind::Unauthenticated, message))

@@ -8,7 +8,7 @@ use crate::types::error::{Error, ErrorKind, Result};
 /// Added to the encoding of a call whose caller reads parts. Silos of older versions ignore it and answer in one piece.
 pub(crate) const WANTS_PARTS: &str = ";parts";
 /// The beginning of a reply that opens an answer in parts.
-const MARK: &[u8] = b"\0quark.parts.1\0";
+const OPENED_PREFIX: &[u8] = b"\0quark.parts.1\0";
 
 /// Encodes a message.
 pub(crate) fn encode(message: &impl Message) -> Bytes {
@@ -23,7 +23,7 @@ pub(crate) fn decode<M: Message + Default>(payload: Bytes) -> Result<M> {
 
 /// The first reply.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Opened {
+pub(crate) struct StreamOpened {
     /// The stream id; 0 if the stream has already ended.
     #[prost(fixed64, tag = "1")]
     pub id: u64,
@@ -31,31 +31,34 @@ pub(crate) struct Opened {
     #[prost(string, tag = "2")]
     pub silo: String,
     #[prost(message, optional, tag = "3")]
-    pub next: Option<Parts>,
+    pub next: Option<PartBatch>,
 }
 
-impl Opened {
+impl StreamOpened {
     pub(crate) fn to_payload(&self) -> Bytes {
-        [MARK, &self.encode_to_vec()].concat().into()
+        [OPENED_PREFIX, &self.encode_to_vec()].concat().into()
     }
 
     /// Reads a reply; `None` if its silo or handler does not know answers in parts.
     pub(crate) fn of_payload(payload: &Bytes) -> Option<Self> {
-        payload.starts_with(MARK).then(|| Self::decode(payload.slice(MARK.len()..)).ok()).flatten()
+        payload
+            .starts_with(OPENED_PREFIX)
+            .then(|| Self::decode(payload.slice(OPENED_PREFIX.len()..)).ok())
+            .flatten()
     }
 }
 
 /// The next parts or, without any, the end.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Parts {
+pub(crate) struct PartBatch {
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub parts: Vec<Bytes>,
     #[prost(message, optional, tag = "2")]
-    pub end: Option<End>,
+    pub end: Option<StreamEnd>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct End {
+pub(crate) struct StreamEnd {
     /// The reply, or the data of the error.
     #[prost(bytes = "bytes", tag = "1")]
     pub payload: Bytes,
@@ -66,7 +69,7 @@ pub(crate) struct End {
     pub message: String,
 }
 
-impl From<Result<Bytes>> for End {
+impl From<Result<Bytes>> for StreamEnd {
     fn from(result: Result<Bytes>) -> Self {
         match result {
             Ok(payload) => Self { payload, ..Self::default() },
@@ -79,7 +82,7 @@ impl From<Result<Bytes>> for End {
     }
 }
 
-impl End {
+impl StreamEnd {
     /// Returns the reply, or the error annotated with the number of received parts.
     pub(crate) fn into_result(self, count: u64) -> Result<Bytes> {
         match self.error {
@@ -99,7 +102,7 @@ impl End {
 
 /// A caller's request about a stream: poll, keep-alive or close.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Ask {
+pub(crate) struct StreamRequest {
     #[prost(fixed64, tag = "1")]
     pub id: u64,
     /// The sequence number of the first part that the caller has not received.

@@ -28,10 +28,10 @@ impl WakeupBuffer {
     /// Adds a wake-up. Without a watchdog, returns it instead, and the caller must deliver it at once.
     pub(super) fn push(&self, target: Arc<dyn Wake>) -> Option<Arc<dyn Wake>> {
         let Some(watchdog) = watchdog() else { return Some(target) };
-        let mut kept = self.lock();
-        kept.push(target);
-        let first = kept.len() == 1;
-        drop(kept);
+        let mut buffer = self.lock();
+        buffer.push(target);
+        let first = buffer.len() == 1;
+        drop(buffer);
         if first {
             watchdog.alert();
         }
@@ -49,7 +49,7 @@ pub(super) fn current_thread_buffer() -> Arc<WakeupBuffer> {
         static BUFFER: RefCell<Option<(ProcessGeneration, Arc<WakeupBuffer>)>> = const { RefCell::new(None) };
     }
     BUFFER.with_borrow_mut(|own| match own {
-        Some((origin, kept)) if *origin == ProcessGeneration::current() => kept.clone(),
+        Some((origin, buffer)) if *origin == ProcessGeneration::current() => buffer.clone(),
         _ => own.insert((ProcessGeneration::current(), new_buffer())).1.clone(),
     })
 }
@@ -63,9 +63,9 @@ fn buffers() -> MutexGuard<'static, Vec<Weak<WakeupBuffer>>> {
 
 /// Creates a buffer that the watchdog checks.
 pub(super) fn new_buffer() -> Arc<WakeupBuffer> {
-    let kept = Arc::new(WakeupBuffer::default());
-    buffers().push(Arc::downgrade(&kept));
-    kept
+    let buffer = Arc::new(WakeupBuffer::default());
+    buffers().push(Arc::downgrade(&buffer));
+    buffer
 }
 
 /// Lets the watchdog deliver a wake-up at its next check. Returns false if there is no watchdog.

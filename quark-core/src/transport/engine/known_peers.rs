@@ -44,7 +44,7 @@ impl Engine {
     }
 
     /// Sends the requests that are queued for a leaving silo to other silos, where possible.
-    pub(crate) fn empty_outbox(&self, id: &str) {
+    pub(crate) fn reroute_outbox(&self, id: &str) {
         if let Some(peer) = self.peer(id) {
             let requests = peer.outbox.drain();
             self.with_receiver(|receiver| receiver.resend(requests));

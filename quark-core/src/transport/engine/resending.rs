@@ -26,7 +26,7 @@ impl Engine {
             let route = Route { outbox: peer.outbox.clone(), position };
             if !self.calls.reroute(ticket, Some(route)) {
                 drop(outbox);
-                peer.outbox.give_back(request.cost);
+                peer.outbox.release(request.cost);
                 return;
             }
         }

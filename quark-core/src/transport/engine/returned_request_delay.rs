@@ -17,7 +17,7 @@ const RESEND_PAUSE: Duration = Duration::from_millis(50);
 impl Engine {
     /// Resends a returned request after a pause that lets the view update. Such requests keep their order. If the deadline is
     /// near, the caller gets `refusal`.
-    pub(crate) fn send_again(&self, ticket: Ticket, envelope: PooledEnvelope, refusal: Error) {
+    pub(crate) fn resend_returned(&self, ticket: Ticket, envelope: PooledEnvelope, refusal: Error) {
         let Some(deadline) = self.calls.take_back(ticket) else { return };
         if deadline < Instant::now() + 2 * RESEND_PAUSE {
             self.calls.fail(ticket, refusal);

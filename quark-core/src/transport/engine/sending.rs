@@ -170,7 +170,7 @@ impl Engine {
                 Ok((front_permit, outbox_permit, call_permit)) => {
                     Ok(Reservation { outbox_permit, call_permit, _front_permit: front_permit, waiter })
                 }
-                Err(_) => Err(no_room_error(peer)),
+                Err(_) => Err(no_capacity_error(peer)),
             }
         }
     }
@@ -237,7 +237,7 @@ impl Engine {
     /// Fails a call that could not be added to the pending table and releases its capacity.
     fn refuse_call(&self, peer: &Peer, cost: Cost, error: Error, completion: Completion) {
         self.calls.permits().add_permits(1);
-        peer.outbox.give_back(cost);
+        peer.outbox.release(cost);
         completion.complete(Err(error));
     }
 
@@ -264,7 +264,7 @@ impl Engine {
 
     /// A permit to wait for capacity in a separate task; limited to `max_pending`.
     pub(crate) fn waiter_permit(&self) -> Option<Permit> {
-        Permit::take(&self.waiting_for_room, 1, self.config.max_pending)
+        Permit::take(&self.capacity_waiters, 1, self.config.max_pending)
     }
 
     fn request_link(&self, peer: &Arc<Peer>) {
@@ -276,7 +276,7 @@ impl Engine {
 }
 
 /// The error for a call that was not queued before its deadline.
-fn no_room_error(peer: &Peer) -> Error {
+fn no_capacity_error(peer: &Peer) -> Error {
     if peer.outbox.has_link() {
         Error::new(
             ErrorKind::Overloaded,

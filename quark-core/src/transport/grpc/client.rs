@@ -21,7 +21,7 @@ use super::headers_and_status::{PROTOCOL, append_sources, error_from_status, rea
 use super::keep_alive::PingTimer;
 use super::oversized_messages::LimitedBody;
 use super::tcp_socket::{self, GrpcSocket};
-use super::{FRAME_BYTES, PATH, Settings};
+use super::{FRAME_BYTES, GrpcSettings, PATH};
 use crate::transport::carrier::{Hello, Inbound, Incoming};
 use crate::transport::link::Outgoing;
 use crate::types::endpoint::Endpoint;
@@ -30,7 +30,7 @@ use crate::types::error::{Error, ErrorKind, Result};
 
 /// Connects to `to` and opens the stream.
 pub(super) async fn dial(
-    settings: Settings,
+    settings: GrpcSettings,
     to: Endpoint,
     hello: Hello,
     outgoing: Outgoing,
@@ -45,7 +45,7 @@ pub(super) async fn dial(
 /// Opens the stream on a connection. If that fails, `explain` may replace the error with a more precise one.
 pub(super) async fn open<T>(
     grpc: tonic::client::Grpc<T>,
-    settings: &Settings,
+    settings: &GrpcSettings,
     to: Endpoint,
     hello: &Hello,
     outgoing: Outgoing,
@@ -128,7 +128,7 @@ pub(super) struct Channel {
 /// # Errors
 /// `UNREACHABLE`.
 pub(super) async fn start_http2(
-    settings: &Settings,
+    settings: &GrpcSettings,
     to: &Endpoint,
     socket: GrpcSocket,
 ) -> Result<tonic::client::Grpc<Channel>> {

@@ -20,14 +20,14 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep};
 use tonic::transport::server::Connected;
 
-use super::Settings;
+use super::GrpcSettings;
 use super::flood_detector::FloodDetector;
 use crate::telemetry::{LINK, LogThrottle};
 
 /// The pause after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-impl Settings {
+impl GrpcSettings {
     /// The flow-control window of a stream, in bytes. h2 closes a connection if the unread small frames need
     /// more memory than half of the connection's window. A stream window of a sixteenth stays below that,
     /// even when full of the smallest messages.
@@ -43,7 +43,7 @@ pub(super) trait Handshake: Send + Sync + 'static {
     /// The verified identity of the peer, available to requests as [`RemotePeer`].
     type PeerIdentity: Clone + Send + Sync + 'static;
 
-    /// Runs in a separate task, aborted after [`Limits::handshake`]. An error closes the connection.
+    /// Runs in a separate task, aborted after [`ConnectionLimits::handshake`]. An error closes the connection.
     fn handshake(
         &self,
         socket: TcpStream,
@@ -53,7 +53,7 @@ pub(super) trait Handshake: Send + Sync + 'static {
 /// A stream of the accepted connections whose handshake succeeded.
 pub(super) fn connections<P: Handshake>(
     listener: TcpListener,
-    limits: Limits,
+    limits: ConnectionLimits,
     handshake: P,
 ) -> impl Stream<Item = Result<GuardedConnection<P>, Infallible>> {
     let acceptor = Acceptor {
@@ -71,7 +71,7 @@ pub(super) fn connections<P: Handshake>(
 
 struct Acceptor<P: Handshake> {
     socket: ListeningSocket,
-    limits: Limits,
+    limits: ConnectionLimits,
     limiter: Arc<ConnectionLimiter>,
     handshake: Arc<P>,
     handshakes: JoinSet<Option<GuardedConnection<P>>>,
@@ -244,7 +244,7 @@ impl<P: Handshake> AsyncWrite for GuardedConnection<P> {
 
 /// Limits for incoming connections.
 #[derive(Clone, Copy)]
-pub(super) struct Limits {
+pub(super) struct ConnectionLimits {
     /// The most connections in total.
     pub(super) total: usize,
     /// The most connections from one IPv4 address or one IPv6 /64 network.
@@ -253,11 +253,11 @@ pub(super) struct Limits {
     pub(super) handshake: Duration,
 }
 
-/// Counts connections and enforces [`Limits`].
+/// Counts connections and enforces [`ConnectionLimits`].
 #[derive(Default)]
 pub(super) struct ConnectionLimiter {
     counts: Mutex<ConnectionCounts>,
-    log_interval: LogThrottle,
+    log_throttle: LogThrottle,
 }
 
 #[derive(Default)]
@@ -274,7 +274,7 @@ impl ConnectionLimiter {
     pub(super) fn admit(
         self: &Arc<Self>,
         address: IpAddr,
-        limits: &Limits,
+        limits: &ConnectionLimits,
     ) -> Result<ConnectionPermit, &'static str> {
         let address = counted_address(address);
         let mut counts = self.counts.lock().expect("no panic while locked");
@@ -293,7 +293,7 @@ impl ConnectionLimiter {
     /// Logs that a connection was closed because of its peer. Rate-limited, so that an attacker cannot fill
     /// the log.
     pub(super) fn log_closed(&self, address: SocketAddr, reason: impl Display) {
-        match self.log_interval.allow() {
+        match self.log_throttle.allow() {
             Some(others) => {
                 tracing::warn!(target: LINK, %address, %reason, others, "closed a connection");
             }
@@ -340,7 +340,8 @@ impl Drop for ConnectionPermit {
 mod tests {
     use super::*;
 
-    const LIMITS: Limits = Limits { total: 3, per_address: 2, handshake: Duration::from_secs(1) };
+    const LIMITS: ConnectionLimits =
+        ConnectionLimits { total: 3, per_address: 2, handshake: Duration::from_secs(1) };
 
     /// Completes once the peer has sent a byte.
     struct ReadOneByte;
@@ -364,7 +365,7 @@ mod tests {
 
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let limits = Limits { handshake: Duration::from_millis(300), ..LIMITS };
+        let limits = ConnectionLimits { handshake: Duration::from_millis(300), ..LIMITS };
         let mut connections = Box::pin(connections(listener, limits, ReadOneByte));
         let mut slow = TcpStream::connect(address).await.unwrap();
         let mut quick = TcpStream::connect(address).await.unwrap();

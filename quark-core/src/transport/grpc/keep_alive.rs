@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use socket2::TcpKeepalive;
 use tokio::net::TcpStream;
 
-use super::Settings;
+use super::GrpcSettings;
 
 /// The timer that hyper uses for pings. It does not fire until the peer has sent its hello.
 pub(super) struct PingTimer(pub(super) Arc<AtomicBool>);
@@ -56,7 +56,7 @@ impl Future for PingSleep {
 }
 
 /// Enables TCP keep-alive, which detects a dead host for peers that cannot be pinged. Failures are ignored.
-pub(super) fn set_keepalive(stream: &TcpStream, settings: &Settings) {
+pub(super) fn set_keepalive(stream: &TcpStream, settings: &GrpcSettings) {
     let socket = socket2::SockRef::from(stream);
     // The option takes whole seconds and rejects 0.
     let interval = settings.probe_interval.max(Duration::from_secs(1));

@@ -51,7 +51,7 @@ const ENVELOPE_SLACK: usize = 64 * 1024;
 
 /// The carrier over gRPC and HTTP/2.
 pub(crate) struct GrpcCarrier {
-    settings: Settings,
+    settings: GrpcSettings,
     cluster: String,
     server: Mutex<Option<GrpcServerHandle>>,
 }
@@ -63,7 +63,7 @@ struct GrpcServerHandle {
 
 /// Settings for both dialled and accepted connections, also used by HTTP/3.
 #[derive(Clone)]
-struct Settings {
+struct GrpcSettings {
     /// The largest message, in bytes.
     max_message: usize,
     /// The largest header list, in bytes.
@@ -80,10 +80,10 @@ struct Settings {
     tls: Option<Arc<Credentials>>,
     allow_plaintext: bool,
     /// Limits for incoming connections.
-    limits: connection_limits::Limits,
+    limits: connection_limits::ConnectionLimits,
 }
 
-impl Settings {
+impl GrpcSettings {
     /// # Errors
     /// `INVALID_ARGUMENT` if the certificates cannot be used.
     fn new(local: &SiloId, config: &TransportConfig) -> Result<Self> {
@@ -104,7 +104,7 @@ impl Settings {
             probe_timeout: config.probe_timeout,
             tls: tls.transpose()?,
             allow_plaintext: config.allow_plaintext,
-            limits: connection_limits::Limits {
+            limits: connection_limits::ConnectionLimits {
                 total: config.max_connections,
                 per_address: config.max_connections_per_address,
                 handshake: config.handshake_timeout,
@@ -114,7 +114,7 @@ impl Settings {
 }
 
 impl GrpcCarrier {
-    fn new(settings: Settings, config: &TransportConfig) -> Self {
+    fn new(settings: GrpcSettings, config: &TransportConfig) -> Self {
         Self { settings, cluster: config.cluster.clone(), server: Mutex::default() }
     }
 }
@@ -124,7 +124,7 @@ impl GrpcCarrier {
 /// # Errors
 /// `INVALID_ARGUMENT` if the certificates cannot be used.
 pub(super) fn carriers(local: &SiloId, config: &TransportConfig) -> Result<Carriers> {
-    let settings = Settings::new(local, config)?;
+    let settings = GrpcSettings::new(local, config)?;
     let http3: Option<Box<dyn Carrier>> = match config.transport.has_http3() {
         #[cfg(feature = "http3")]
         true => Some(Box::new(http3::Http3Carrier::new(settings.clone(), config)?)),

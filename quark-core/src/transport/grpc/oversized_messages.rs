@@ -38,9 +38,10 @@ impl<B> LimitedBody<B> {
     fn next_piece(&mut self) -> Option<Bytes> {
         while !self.chunk.is_empty() {
             if let Some((length, left)) = &mut self.oversized {
-                let came = self.chunk.split_to(self.chunk.len().min(*left));
-                *left -= came.len();
-                self.buffered.extend_from_slice(&came[..came.len().min(KEPT_BYTES - self.buffered.len())]);
+                let received = self.chunk.split_to(self.chunk.len().min(*left));
+                *left -= received.len();
+                self.buffered
+                    .extend_from_slice(&received[..received.len().min(KEPT_BYTES - self.buffered.len())]);
                 if *left == 0 {
                     let replacement = replacement(&self.buffered, *length);
                     self.buffered.clear();

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
-use super::Settings;
+use super::GrpcSettings;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, ErrorKind, Result};
 
@@ -11,7 +11,7 @@ const HINT: &str = "set tls, or allow_plaintext to accept that";
 
 /// # Errors
 /// `UNAUTHENTICATED`.
-pub(super) fn check_dial(settings: &Settings, addresses: &[SocketAddr]) -> Result<()> {
+pub(super) fn check_dial(settings: &GrpcSettings, addresses: &[SocketAddr]) -> Result<()> {
     if needs_no_permission(settings) || addresses.iter().all(is_loopback) {
         return Ok(());
     }
@@ -21,7 +21,11 @@ pub(super) fn check_dial(settings: &Settings, addresses: &[SocketAddr]) -> Resul
 
 /// # Errors
 /// `INVALID_ARGUMENT`.
-pub(super) fn check_listen(settings: &Settings, at: &Endpoint, bound: io::Result<SocketAddr>) -> Result<()> {
+pub(super) fn check_listen(
+    settings: &GrpcSettings,
+    at: &Endpoint,
+    bound: io::Result<SocketAddr>,
+) -> Result<()> {
     if needs_no_permission(settings) || bound.is_ok_and(|address| is_loopback(&address)) {
         return Ok(());
     }
@@ -29,7 +33,7 @@ pub(super) fn check_listen(settings: &Settings, at: &Endpoint, bound: io::Result
     Err(Error::invalid("listen", at, &problem))
 }
 
-fn needs_no_permission(settings: &Settings) -> bool {
+fn needs_no_permission(settings: &GrpcSettings) -> bool {
     settings.tls.is_some() || settings.allow_plaintext
 }
 

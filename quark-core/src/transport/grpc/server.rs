@@ -21,7 +21,7 @@ use super::envelope_codec::EnvelopeCodec;
 use super::headers_and_status::{PROTOCOL, read_hello, status_from_error, write_hello};
 use super::oversized_messages::LimitedBody;
 use super::tcp_socket::GrpcSocket;
-use super::{FRAME_BYTES, PATH, Settings, health_check};
+use super::{FRAME_BYTES, GrpcSettings, PATH, health_check};
 use crate::telemetry::{LINK, LogThrottle};
 use crate::tls::{Credentials, Proof};
 use crate::transport::carrier::{Accept, Inbound};
@@ -52,7 +52,7 @@ pub(super) async fn bind(at: &Endpoint) -> Result<(Endpoint, TcpListener)> {
 
 /// Serves until the signal, then waits for open streams.
 pub(super) async fn serve(
-    settings: Settings,
+    settings: GrpcSettings,
     listener: TcpListener,
     accept: Arc<dyn Accept>,
     signal: tokio::sync::oneshot::Receiver<()>,
@@ -98,7 +98,7 @@ impl Handshake for TlsHandshake {
 
 #[derive(Clone)]
 struct QuarkService {
-    settings: Settings,
+    settings: GrpcSettings,
     accept: Arc<dyn Accept>,
     refusals: Arc<LogThrottle>,
 }
@@ -125,7 +125,7 @@ impl tower_service::Service<http::Request<Body>> for QuarkService {
 
 /// Answers a request of a peer with this proof. Calls `on_valid_request` if its path is known.
 pub(super) async fn answer(
-    settings: &Settings,
+    settings: &GrpcSettings,
     accept: Arc<dyn Accept>,
     proof: &Proof,
     request: http::Request<Body>,

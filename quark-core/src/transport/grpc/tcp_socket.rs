@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use super::keep_alive::set_keepalive;
-use super::{Settings, plaintext_permission};
+use super::{GrpcSettings, plaintext_permission};
 use crate::tls::{self, HandshakeError, TlsStream};
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, ErrorKind};
@@ -77,7 +77,7 @@ pub(super) enum ConnectError {
 
 /// Connects to a silo. With TLS, verifies its identity.
 pub(super) async fn open(
-    settings: &Settings,
+    settings: &GrpcSettings,
     to: &Endpoint,
     silo: &SiloId,
 ) -> Result<GrpcSocket, ConnectError> {

@@ -38,7 +38,7 @@ impl Outbox {
         }
         match withdrawn {
             Some(request) => {
-                self.give_back(request.cost);
+                self.release(request.cost);
                 CancelOutcome::Unsent
             }
             None => CancelOutcome::Sent,

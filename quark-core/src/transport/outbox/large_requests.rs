@@ -60,7 +60,7 @@ impl Outbox {
         let Some(checked) = link.check_message_size(&request.envelope) else { return Piece::Nothing };
         let Some(mut request) = state.pop_large() else { return Piece::Nothing };
         drop(state);
-        self.large.give_back(request.cost.units);
+        self.large.release(request.cost.units);
         if let Err(error) = checked {
             return Piece::Refused(request, error);
         }

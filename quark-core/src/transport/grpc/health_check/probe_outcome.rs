@@ -15,11 +15,11 @@ use crate::tls::HandshakeError;
 use crate::transport::grpc::client::{BoxError, start_http2};
 use crate::transport::grpc::headers_and_status::read_hello;
 use crate::transport::grpc::tcp_socket::ConnectError;
-use crate::transport::grpc::{Settings, tcp_socket};
+use crate::transport::grpc::{GrpcSettings, tcp_socket};
 
 /// Probes a silo: connects to its endpoint, calls `Check` and compares the hello.
 pub(in crate::transport::grpc) async fn probe(
-    settings: Settings,
+    settings: GrpcSettings,
     silo: SiloInfo,
     cluster: String,
     limit: Duration,
@@ -28,7 +28,7 @@ pub(in crate::transport::grpc) async fn probe(
     tokio::time::timeout(limit, probe).await.unwrap_or(Probe::Silent)
 }
 
-async fn probe_without_limit(settings: &Settings, silo: &SiloInfo, cluster: &str) -> Probe {
+async fn probe_without_limit(settings: &GrpcSettings, silo: &SiloInfo, cluster: &str) -> Probe {
     let to = &silo.endpoint;
     let socket = match tcp_socket::open(settings, to, &silo.silo_id).await {
         Ok(socket) => socket,

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use self::client::Http3Client;
-use super::Settings;
+use super::GrpcSettings;
 use super::tcp_socket::ConnectError;
 use crate::silo_info::SiloInfo;
 use crate::silo_info::probe_result::{Probe, Prober};
@@ -51,7 +51,7 @@ pub(crate) struct Http3Carrier {
 /// Settings for both dialled and accepted connections.
 #[derive(Clone)]
 struct QuicSettings {
-    settings: Settings,
+    settings: GrpcSettings,
     cluster: String,
     credentials: Arc<Credentials>,
     transport: Arc<quinn::TransportConfig>,
@@ -66,7 +66,7 @@ struct Http3ServerHandle {
 impl Http3Carrier {
     /// # Errors
     /// `INVALID_ARGUMENT` without certificates.
-    pub(super) fn new(settings: Settings, config: &TransportConfig) -> Result<Self> {
+    pub(super) fn new(settings: GrpcSettings, config: &TransportConfig) -> Result<Self> {
         let credentials = settings.tls.clone().ok_or_else(|| {
             Error::invalid(
                 "transport",
@@ -81,7 +81,7 @@ impl Http3Carrier {
 }
 
 /// The QUIC settings of both sides.
-fn transport(settings: &Settings) -> quinn::TransportConfig {
+fn transport(settings: &GrpcSettings) -> quinn::TransportConfig {
     let mut transport = quinn::TransportConfig::default();
     // A connection is closed after this much silence. Keep-alives must be sent more often than that, even if
     // `probe_interval` is longer.
