@@ -19,7 +19,7 @@ use crate::metrics::Durations;
 use crate::types::error::ErrorKind;
 use crate::types::health::Health;
 
-/// Measurements of a silo or client. [`Router::metrics`](crate::routing::router::Router) reads it.
+/// Measurements of a silo or client. `Router::collect_metrics` reads them.
 #[derive(Default)]
 pub(crate) struct SiloMetrics {
     /// The requests that arrive here, by actor type and method.
@@ -29,13 +29,13 @@ pub(crate) struct SiloMetrics {
     pub(crate) hot_actors: HotActors,
     pub(crate) events: EventLog,
     pub(crate) traffic: Traffic,
-    /// Records spans, if the program wants any.
+    /// Records spans, if the program has set a tracer.
     pub(crate) tracer: OnceLock<Arc<dyn Tracer>>,
     /// Links that broke, by the position of the error in [`ErrorKind::ALL`].
     link_errors: [AtomicU64; ErrorKind::ALL.len()],
 }
 
-/// Payload bytes of the messages from and to others. In cache lines of their own, because they change with each batch.
+/// Payload bytes received and sent. Aligned to avoid false sharing, because the counters change with each batch.
 #[derive(Default)]
 #[repr(align(128))]
 pub(crate) struct Traffic {

@@ -143,7 +143,8 @@ impl PartStream {
     /// Sends the call now.
     ///
     /// # Errors
-    /// Those of the call that are known at once: `INVALID_ARGUMENT`, `NOT_RUNNING` and others. Later ones come with the first part.
+    /// Errors that are known immediately: `INVALID_ARGUMENT`, `NOT_RUNNING` and others. Later ones come with the first
+    /// part.
     pub fn begin(mut self) -> Result<Self> {
         self.request_parts();
         if let Some(poll) = &mut self.poll

@@ -4,7 +4,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Time after which a batch ends, so that the wake-ups for its replies are delivered. Each batch costs several system calls.
+/// Default time after which a batch ends, so that the wake-ups for its replies are delivered. Each batch costs several
+/// system calls.
 pub(super) const LONGEST_BATCH: Duration = Duration::from_micros(60);
 
 /// Decides which items of a queue are taken together: the first, and the following ones that belong with it.

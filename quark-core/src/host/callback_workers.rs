@@ -43,7 +43,8 @@ impl Default for WorkerHooks {
 }
 
 /// A pool of worker threads with a queue. The queue has no limit of its own: the inbox limits the number of requests,
-/// the table of pending calls that of replies. After a drop, the workers finish the queued items and end.
+/// and the table of pending calls limits the number of replies. After a drop, the workers finish the queued items and
+/// end.
 pub struct Workers<T: Send + 'static>(Arc<WorkerPool<T>>);
 
 /// Handles a group of items, given the current time. Must leave the vector empty.
@@ -107,7 +108,7 @@ impl<T> PoolState<T> {
         }
     }
 
-    /// Returns true if items wait that are not left to a lead worker.
+    /// Returns true if items are queued and no lead worker is responsible for them.
     fn needs_worker(&self) -> bool {
         !self.queue.is_empty() && (self.closed || !self.lead.is_taken())
     }
@@ -400,7 +401,7 @@ impl<T: Send + 'static> WorkerPool<T> {
     }
 
     /// Delivers the wake-ups of the last batch while more items are queued, and lets the runtime run its ready tasks if
-    /// that has not happened for long.
+    /// that has not happened recently.
     fn drive_briefly(&self, between: &mut BetweenDrives) {
         let is_long = between.last_drive.elapsed() > self.hooks.longest_batch * 6 / 5;
         let guard = super::runtime::driver()

@@ -1,13 +1,13 @@
-//! Decides when a host thread should leave driving to other threads. A thread that runs long callbacks between drives keeps
-//! the runtime waiting, so after several of them it pauses driving.
+//! Decides when a host thread should leave driving to other threads. A thread that runs long callbacks between drives
+//! keeps the runtime waiting, so after several of them it pauses driving. An absence is the time between two drives.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-/// Batches longer than this count as long absences from driving.
+/// A worker's batch counts as a long absence above this duration.
 pub(super) const MAX_WORKER_ABSENCE: Duration = Duration::from_micros(400);
 
-/// Absences from driving longer than this count as long, because the watchdog then lets the I/O thread take over.
+/// An event loop's absence counts as long above this duration, because the watchdog then lets the I/O thread take over.
 pub(super) const MAX_LOOP_ABSENCE: Duration = Duration::from_millis(1);
 
 /// Number of short absences that offset a long one. A third long absence that is not offset starts a pause.

@@ -21,8 +21,8 @@ const BY_POLLING: u8 = 1;
 /// The loop drives the runtime and is woken through `waker`.
 const BY_WAKER: u8 = 2;
 
-/// A queue with a descriptor for polling. It has no limit of its own: the inbox limits the number of requests, the
-/// table of pending calls that of replies.
+/// A queue with a descriptor for polling. It has no limit of its own: the inbox limits the number of requests, and the
+/// table of pending calls limits the number of replies.
 pub struct Mailbox<T> {
     items: Mutex<VecDeque<T>>,
     /// True if the loop has been woken, or is about to be.
@@ -138,7 +138,7 @@ impl<T: Send + 'static> Mailbox<T> {
         std::mem::take(&mut *items).into()
     }
 
-    /// Takes all items, in order. The descriptor is quiet until the next push.
+    /// Takes all items, in order. The descriptor is not readable until the next push.
     pub fn take(&self) -> Vec<T> {
         // Cleared before taking the items: one that arrives in between causes at worst a superfluous wake-up.
         if self.signalled.swap(false, Ordering::Acquire) {

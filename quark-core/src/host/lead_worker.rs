@@ -6,7 +6,8 @@
 /// Callbacks are short if a batch has time for this many.
 pub(super) const SHORT_PER_BATCH: u32 = 4;
 
-/// Batches without a lead after a callback has blocked. Each one that blocks a lead worker stops the whole queue for a moment.
+/// Batches without a lead after a callback has blocked. A callback that blocks the lead worker briefly stalls the whole
+/// queue.
 const SUSPENDED_BATCHES: u64 = 256;
 
 #[derive(Default)]

@@ -106,7 +106,7 @@ pub fn set_turn(request: &mut crate::Request, number: u64) {
     request.set_turn(number);
 }
 
-/// Replaces the method, the payload and its encoding of a request that stands for another call.
+/// Replaces the method, payload and encoding of a request that wraps another call.
 pub fn redirect(
     request: &mut crate::Request,
     method: crate::Text,
@@ -116,10 +116,9 @@ pub fn redirect(
     request.redirect(method, payload, encoding);
 }
 
-/// Reads the members anew, so that the view has silos that joined a moment ago. The view stays as it is if
-/// that fails.
+/// Refreshes the membership, so that the view includes silos that have just joined. On failure the view is unchanged.
 pub async fn refresh_view(caller: &crate::Caller) {
-    // The health has the reason for a failure.
+    // Failures are reported through the health.
     let _ = caller.0.membership().refresh().await;
 }
 

@@ -10,9 +10,9 @@ use super::{Attributes, Histogram, Instrument, MetricSet};
 use crate::types::envelope::Text;
 use crate::types::error::ErrorKind;
 
-/// The most operations with histograms of their own. Names come from callers, who could invent any number.
+/// Maximum number of operations with histograms of their own. Names come from callers, who could invent any number.
 const MAX_NAMED: usize = 100;
-/// The longest names, in bytes.
+/// Maximum combined length of an operation's two names, in bytes.
 const MAX_NAME: usize = 256;
 /// More than [`MAX_NAMED`], so that searches are short.
 const SLOTS: usize = 128;
@@ -78,7 +78,7 @@ impl Default for Durations {
 }
 
 impl Durations {
-    /// Looks up an operation that begins.
+    /// Looks up the slot of an operation at its start.
     pub(crate) fn slot_for(&self, first: &Text, second: &Text) -> HistogramSlot {
         match self.find(first, second) {
             Ok(slot) => HistogramSlot::Known(slot),
@@ -88,7 +88,7 @@ impl Durations {
         }
     }
 
-    /// Records the end of an operation. `names` are those of a new one.
+    /// Records the end of an operation. `names` is needed only if the operation has no slot yet.
     pub(crate) fn end(
         &self,
         slot: HistogramSlot,
@@ -115,7 +115,7 @@ impl Durations {
         self.named[usize::from(slot)].get().map(|operation| &operation.names)
     }
 
-    /// Records an operation that took this long. Its names must not come from callers, because they are kept even if it
+    /// Records the duration of an operation. Its names must not come from callers, because they are kept even if it
     /// failed.
     pub fn record(&self, first: &str, second: &str, error: Option<ErrorKind>, duration: Duration) {
         let known = self.find(first, second).ok();
@@ -199,11 +199,11 @@ impl Durations {
     }
 }
 
-/// A running operation that records its end itself. If it is dropped before, it was cancelled.
+/// Times one operation. Dropping it before the end records the operation as cancelled.
 pub(crate) struct Stopwatch {
     durations: Arc<Durations>,
     began: Instant,
-    /// `None` at the end.
+    /// `None` once the duration is recorded.
     slot: Option<HistogramSlot>,
     names: Option<Box<OperationName>>,
 }

@@ -1,4 +1,4 @@
-//! Metrics: what silos and clients measure of themselves, and its text for Prometheus.
+//! Metrics of silos and clients, and their export in the Prometheus text format.
 //!
 //! Names, units and attributes follow OpenTelemetry. [`Caller::metrics`](crate::Caller::metrics) returns a snapshot,
 //! and nothing is kept between two snapshots.

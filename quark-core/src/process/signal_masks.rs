@@ -42,7 +42,7 @@ pub(super) fn blockable() -> SigSet {
 const MASK_CACHE_TIME: Duration = Duration::from_millis(100);
 
 /// The signal mask for running the program's code on Quark's threads: the current mask of the main thread or, if the
-/// system does not tell it, that of the thread that created this value.
+/// system does not expose it, that of the thread that created this value.
 #[derive(Clone, Copy)]
 pub struct SignalMask(SigSet);
 
@@ -91,7 +91,7 @@ impl SignalMask {
     }
 }
 
-/// Reads the mask from `/proc`. Returns nothing if that is not available, or while libc or Quark block signals for a
+/// Reads the mask from `/proc`. Returns `None` if that is not available, or while libc or Quark block signals for a
 /// moment to start a thread or a process.
 fn main_thread_mask() -> Option<SigSet> {
     /// Signals 32 and 33, which programs cannot block.

@@ -58,15 +58,15 @@ pub(crate) struct Admission {
     share: LoadShare,
     arrived: Instant,
     has_started: bool,
-    /// `None` for Quark's own requests, and at the end.
+    /// `None` for Quark's own requests, and once the duration is recorded.
     method: Option<HistogramSlot>,
-    /// Few requests have any.
+    /// Boxed, because few requests need these fields.
     details: Option<Box<AdmissionDetails>>,
 }
 
 #[derive(Default)]
 struct AdmissionDetails {
-    /// The actor type and the method, if they are new.
+    /// The actor type and the method, if they have no histogram yet.
     names: Option<OperationName>,
     /// The actor, while the busiest actors are being tracked.
     actor: Option<ActorName>,

@@ -32,7 +32,7 @@ pub(crate) const ALIVE: &str = "quark.alive";
 pub(crate) const CLOSE: &str = "quark.close";
 /// The keep-alive interval.
 pub(crate) const ALIVE_INTERVAL: Duration = Duration::from_secs(15);
-/// A caller that is silent for this long counts as gone.
+/// A stream is closed if its caller sends no request for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The answers in parts of one silo.
@@ -141,8 +141,8 @@ impl Handler for PartsHandler {
         });
     }
 
-    /// Waits until the answers have ended and were read. Interrupts those that take longer, in time for their callers to learn
-    /// of it.
+    /// Waits until all streams have ended and been read. Interrupts the remaining ones shortly before the deadline, so
+    /// that their callers still receive the error.
     fn hand_over(&self, deadline: Instant) -> BoxFuture<'static, ()> {
         let table = self.0.clone();
         Box::pin(async move {
@@ -175,7 +175,7 @@ pub(crate) struct AnswerInParts {
     /// The time until which the caller waits for the first part.
     deadline: Instant,
     state: Mutex<AnswerState>,
-    /// Notified when there is room, and when the caller is gone.
+    /// Notified when the send buffer has capacity, and when the caller is gone.
     changed: watch::Sender<()>,
 }
 
@@ -244,7 +244,7 @@ impl AnswerInParts {
         Ok(has_room)
     }
 
-    /// Completes when the caller reads no more, or does not wait for the first part any more.
+    /// Completes when the caller stops reading, or stops waiting for the first part.
     pub(crate) async fn closed(&self) {
         let mut changes = self.changed.subscribe();
         let closed = async {
@@ -264,7 +264,7 @@ impl AnswerInParts {
         }
     }
 
-    /// Returns the parts from a number on; `None` if there is nothing yet.
+    /// Returns the parts starting at sequence number `from`; `None` if there is nothing yet.
     fn next(&self, state: &mut AnswerState, from: u64) -> Option<PartBatch> {
         match state.parts.next(from, self.max_payload()) {
             PollOutcome::Parts(parts) => Some(PartBatch { parts, end: None }),
@@ -406,19 +406,19 @@ impl ReplySink for AnswerInParts {
 pub struct PartSender(pub(crate) Arc<AnswerInParts>);
 
 impl PartSender {
-    /// Sends a part without waiting. Returns false if the caller reads more slowly than the handler sends:
-    /// [`room`](Self::room) should then come before the next part.
+    /// Sends a part without waiting. Returns false if the caller reads more slowly than the handler sends: await
+    /// [`room`](Self::room) before sending the next part.
     ///
     /// # Errors
-    /// `CANCELLED` if the caller reads no more; `PAYLOAD_TOO_LARGE`; `INVALID_ARGUMENT` after the reply.
+    /// `CANCELLED` if the caller has stopped reading; `PAYLOAD_TOO_LARGE`; `INVALID_ARGUMENT` after the reply.
     pub fn push(&self, part: impl Into<Bytes>) -> Result<bool> {
         self.0.push(part.into())
     }
 
-    /// Waits until the caller has read enough of the parts before.
+    /// Waits until the caller has read enough of the earlier parts.
     ///
     /// # Errors
-    /// `CANCELLED` if the caller reads no more.
+    /// `CANCELLED` if the caller has stopped reading.
     pub async fn room(&self) -> Result<()> {
         let mut changes = self.0.changed.subscribe();
         loop {
@@ -446,7 +446,7 @@ impl PartSender {
         }
     }
 
-    /// Completes when the caller reads no more.
+    /// Completes when the caller has stopped reading.
     pub async fn closed(&self) {
         self.0.closed().await;
     }

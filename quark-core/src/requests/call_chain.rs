@@ -1,5 +1,5 @@
-//! The chain of turns: which actors wait for a reply while a request is handled. An envelope carries it as text, a line
-//! for each turn.
+//! The chain of turns: the actors that wait for a reply while a request is handled, used to detect deadlocks. An
+//! envelope carries it as text, a line for each turn.
 
 use std::fmt::{self, Write as _};
 

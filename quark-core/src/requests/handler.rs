@@ -23,7 +23,7 @@ pub trait Handler: Send + Sync + 'static {
         Box::pin(std::future::ready(()))
     }
 
-    /// Adds what the handler measures of its actors to a snapshot of the silo's metrics.
+    /// Adds the handler's actor metrics to a snapshot of the silo's metrics.
     fn collect_metrics(&self, _metrics: &mut MetricSet) {}
 
     /// Describes an actor and its requests for inspection, as a JSON object; `None` if it is not live.

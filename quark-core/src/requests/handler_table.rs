@@ -59,7 +59,7 @@ impl HandlerTable {
         self.by_type.values().chain(&self.catch_all)
     }
 
-    /// The handlers with their actor types; `None` for the one of all other types.
+    /// The handlers with their actor types; `None` for the catch-all handler.
     pub(crate) fn named(&self) -> impl Iterator<Item = (Option<&str>, &HandlerEntry)> {
         let by_type = self.by_type.iter().map(|(name, entry)| (Some(name.as_str()), entry));
         by_type.chain(self.catch_all.iter().map(|entry| (None, entry)))

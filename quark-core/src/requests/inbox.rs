@@ -71,7 +71,7 @@ impl Inbox {
         self.handlers.load().as_ref().map_or(0, count)
     }
 
-    /// Describes an actor, as its handler does.
+    /// Returns the handler's description of an actor.
     pub(crate) fn describe_actor(&self, actor_type: &str, actor_id: &str) -> Option<String> {
         self.handlers.load().as_ref()?.of(actor_type)?.handler.describe_actor(actor_id)
     }

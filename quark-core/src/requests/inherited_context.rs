@@ -53,8 +53,8 @@ impl RequestContext {
         }
     }
 
-    /// The context of an actor's start or end, of a timer's turn, or of a turn that an interleaved method
-    /// takes. `request` is one that waits for the start.
+    /// The context of an actor's start or end, of a timer's turn, or of a turn that an interleaved method takes.
+    /// `request` is a request that waits for the actor to start.
     pub(crate) fn of_hook(request: Option<&Request>, turn: Turn) -> Self {
         let context = request.map(Self::of).unwrap_or_default();
         // Other callers may wait for the hook too, with later deadlines.

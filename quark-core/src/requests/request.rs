@@ -82,7 +82,7 @@ impl Request {
         self
     }
 
-    /// Lets the handler answer in parts, if the caller reads them. The deadline of the call is that of the first part.
+    /// Lets the handler answer in parts, if the caller reads them. The call's deadline applies only to the first part.
     pub(crate) fn accept_parts(&mut self, table: &Arc<PartsTable>) {
         let Some(encoding) = self.0.envelope.encoding.strip_suffix(WANTS_PARTS).filter(|_| self.0.awaited)
         else {
@@ -263,7 +263,7 @@ impl Request {
         }
     }
 
-    /// Replaces the method and the arguments, for a request that stands for another call.
+    /// Replaces the method and the arguments, for a request that wraps another call.
     pub(crate) fn redirect(&mut self, method: Text, payload: Bytes, encoding: Text) {
         (self.0.envelope.method_name, self.0.envelope.payload, self.0.envelope.encoding) =
             (method, payload, encoding);
@@ -349,9 +349,8 @@ impl Request {
     }
 
     /// Returns the request to the silo or client that made it, which sends it again to the actor's owner by its newest
-    /// view, until the deadline. A one-way request, and one from an older version of Quark, is passed on to
-    /// the owner instead. For handlers whose silo does not own the actor. The request must not have had any
-    /// effect.
+    /// view, until the deadline. A one-way request, and one from an older version of Quark, is forwarded to the owner
+    /// instead. For handlers whose silo does not own the actor. The request must not have had any effect.
     ///
     /// Has no effect in an async handler, whose result is always the answer. Use [`SiloBuilder::raw_handler`](crate::SiloBuilder::raw_handler).
     pub fn give_back(self) {

@@ -1,6 +1,6 @@
 //! The return path of a response: [`ReplySink`] takes it, and [`Responder`] is the right to send it, once.
 //!
-//! This file knows neither the transport nor the inbox.
+//! Independent of the transport and the inbox.
 
 use std::sync::Arc;
 
@@ -114,7 +114,7 @@ impl Responder {
             _ => None,
         };
         let result = refused.clone().map_or(result, Err);
-        // Before the answer, so that a caller who waits for it finds room for its next request.
+        // Released before the response is sent, so that there is capacity for the caller's next request.
         if let Some(admission) = admission {
             admission.end(result.as_ref().err());
         }

@@ -1,5 +1,5 @@
-//! Decides what happens to received requests: this silo handles them, forwards them to the actor's owner, or returns
-//! them.
+//! Routes received requests: this silo handles them, forwards them to the actor's owner, or returns them. The caller
+//! resends a returned request after the delay in `transport::engine::returned_request_delay`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -91,7 +91,7 @@ impl Router {
         }
     }
 
-    /// Forwards a request that a handler has got, or gives it back if the silo is not in the view.
+    /// Forwards a request that has already reached a handler, or gives it back if the silo is not in the view.
     pub(crate) fn forward_admitted(&self, mut request: Request, silo: &str) {
         let routes = self.routes.load();
         let Some(peer) = routes.peer(&self.engine, silo) else { return request.give_back() };
@@ -129,7 +129,7 @@ impl Router {
             Ok(None) => {}
             Ok(Some(sent)) => {
                 let _ = ticket.set(sent);
-                // The caller may have given up before the ticket was there.
+                // The caller may have given up before the ticket was set.
                 if abandoned.load(Ordering::SeqCst) {
                     self.engine.calls().cancel(sent);
                 }

@@ -155,7 +155,7 @@ impl Router {
         }
     }
 
-    /// Returns the destination of a call. Counts a call that has none.
+    /// Returns the destination of a call. A failure is recorded in the metrics.
     pub(super) fn choose<'a>(&self, routes: &'a Routes, envelope: &mut Envelope) -> Result<Destination<'a>> {
         let chosen = self.destination(routes, envelope);
         chosen.inspect_err(|error| {
@@ -164,7 +164,7 @@ impl Router {
         })
     }
 
-    /// Measures a call that leaves this process, unless it is one of Quark itself.
+    /// Measures a call that leaves this process, unless it is internal to Quark.
     pub(super) fn measure(&self, completion: &mut Completion, envelope: &Envelope, now: Instant) {
         if !envelope.method_name.starts_with(INTERNAL_PREFIX) {
             let called = &self.engine.metrics().called;

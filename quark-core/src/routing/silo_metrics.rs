@@ -89,12 +89,12 @@ const HEALTH: Instrument = instrument(
 const SHARE: Instrument =
     instrument("quark.ring.share", "1", InstrumentKind::Gauge, "Share of the ring that the silo owns.");
 
-/// The actor type of requests that the handler of all other types gets.
+/// The actor type reported for the catch-all handler.
 const OTHER: &str = "_OTHER";
 
 /// The requests and actors of a handler.
 pub(crate) struct HandlerState {
-    /// `_OTHER` for the handler of all types without their own.
+    /// `_OTHER` for the catch-all handler.
     pub(crate) actor_type: String,
     pub(crate) queued: usize,
     pub(crate) running: usize,

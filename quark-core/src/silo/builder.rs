@@ -183,16 +183,16 @@ impl SiloBuilder {
         self
     }
 
-    /// Sets the [`Handler`] that runs the actors of one type. Its requests follow the ring alone, which holds
-    /// only silos that run this type; requests sent to any silo are passed on to the owner.
+    /// Sets the [`Handler`] that runs the actors of one type. Its requests follow the ring alone, which holds only
+    /// silos that run this type; requests sent to any silo are forwarded to the owner.
     pub fn actors(mut self, actor_type: impl Into<String>, handler: Arc<dyn Handler>) -> Self {
         let actor_type = actor_type.into();
         self.handlers.actors.push(actor_type.clone());
         self.raw_handler(Some(actor_type), handler)
     }
 
-    /// Adds an actor type of Quark itself, which the silo does not declare. `add` calls [`actors`](Self::actors). Without
-    /// effect if the type has a handler already.
+    /// Adds an actor type of Quark itself, which the silo does not declare. `add` calls [`actors`](Self::actors). Has
+    /// no effect if the type has a handler already.
     pub fn internal_actors(self, actor_type: &str, add: impl FnOnce(Self) -> Self) -> Self {
         if self.handlers.by_type.contains_key(actor_type) {
             return self;

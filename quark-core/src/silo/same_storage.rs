@@ -1,4 +1,4 @@
-//! Refuses to start a silo whose actors have another store than those of other silos.
+//! Refuses to start a silo that uses a different store than other silos for the same actor type.
 
 use crate::membership::View;
 use crate::silo_info::SiloInfo;

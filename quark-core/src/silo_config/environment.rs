@@ -1,4 +1,4 @@
-//! Settings from environment variables, for programs that ask for them.
+//! Settings from environment variables, read only if the program opts in.
 
 use std::env;
 
@@ -11,11 +11,11 @@ use crate::types::names::SiloId;
 /// The value of a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Setting {
-    /// A text.
+    /// A string.
     Text(String),
-    /// A whole number.
+    /// An integer.
     Number(u64),
-    /// Yes or no.
+    /// A boolean.
     Flag(bool),
 }
 

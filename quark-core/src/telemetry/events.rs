@@ -79,7 +79,7 @@ impl EventLog {
         events.push_back(Event { time: now, kind, subject, text, count: 1 });
     }
 
-    /// Returns up to `most` events, the last one first, and all silos that disappeared.
+    /// Returns up to `most` events, newest first, and all silos that disappeared.
     pub(crate) fn last(&self, most: usize) -> Vec<Event> {
         let mut events: Vec<_> = self.0.lock().expect("no panic while locked").iter().cloned().collect();
         events.sort_by_key(|event| std::cmp::Reverse(event.time));

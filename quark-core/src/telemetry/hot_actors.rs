@@ -30,7 +30,7 @@ struct Windows {
     last_poll: Instant,
     began: Instant,
     running: HashMap<ActorName, ActorLoad>,
-    /// The window before, with its duration.
+    /// The previous window, with its duration.
     before: (Arc<HashMap<ActorName, ActorLoad>>, Duration),
 }
 

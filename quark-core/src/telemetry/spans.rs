@@ -22,8 +22,8 @@ pub struct SpanStart<'a> {
     pub actor_type: &'a str,
     /// The method.
     pub method: &'a str,
-    /// The W3C traceparent of the parent; empty if there is none. A client span may then belong to the library's current one:
-    /// it begins on the thread that makes the call.
+    /// The W3C traceparent of the parent; empty if there is none. A client span may then use the tracing library's
+    /// current span as its parent, because it begins on the thread that makes the call.
     pub traceparent: &'a str,
     /// The W3C tracestate that belongs to it.
     pub tracestate: &'a str,
@@ -49,7 +49,7 @@ pub trait Span: Send + Sync {
     fn end(self: Box<Self>, error: Option<&Error>);
 }
 
-/// Begins a span for a message, and makes it the parent of what follows.
+/// Begins a span for a message, and writes its trace context into the message.
 pub(crate) fn begin(tracer: &dyn Tracer, kind: SpanKind, message: &mut Envelope) -> Option<Box<dyn Span>> {
     let Envelope { actor_type, method_name: method, traceparent, tracestate, .. } = &*message;
     let span = tracer.begin(&SpanStart { kind, actor_type, method, traceparent, tracestate })?;

@@ -17,9 +17,9 @@ use crate::types::names::INTERNAL_PREFIX;
 /// Completes one call.
 pub(crate) struct Completion {
     recipient: Recipient,
-    /// `None` for calls to the own silo, which are measured as requests only, and for requests of others.
+    /// `None` for calls to the local silo, which are measured as requests only, and for forwarded requests.
     stopwatch: Option<Stopwatch>,
-    /// Boxed twice, because few calls have one.
+    /// Boxed twice to take only one word, because few calls have a span.
     span: Option<Box<Box<dyn Span>>>,
 }
 

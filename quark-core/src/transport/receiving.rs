@@ -211,7 +211,7 @@ impl LinkReader<'_> {
                 }
             }
         }
-        // Only the caller sends it again; a forwarder passes it back.
+        // Only the original caller resends a returned request; a forwarding silo relays it to that caller.
         if response.returned && response.hop_count == 0 {
             let refusal = Error::new(ErrorKind::NotOwner, response.error_message.as_str())
                 .with_view_version(response.view_version);

@@ -171,7 +171,7 @@ impl Transport {
         self.engine.remove_peer(silo_id);
     }
 
-    /// Sends a request and waits for the response envelope. A request to the own id goes directly to the own
+    /// Sends a request and waits for the response envelope. A request to this transport's id goes directly to its
     /// handler.
     ///
     /// A one-way request returns an empty response as soon as it is queued.

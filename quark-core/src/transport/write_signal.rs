@@ -1,8 +1,8 @@
 //! Decides when a link's writer polls for new messages.
 //!
-//! Producers request a wake-up, which an open batch (see [`wakeups`]) delays until its end. A writer that is
-//! polled for other reasons waits for that wake-up too. Otherwise it would take messages in twos and threes
-//! while more are being produced, each time at the cost of a write.
+//! Producers request a wake-up, which an open batch (see [`wakeups`]) delays until its end. A writer that is polled for
+//! other reasons waits for that wake-up too. Otherwise it would take messages a few at a time while more are being
+//! produced, each time at the cost of a write.
 
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use std::task::Context;

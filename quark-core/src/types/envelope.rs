@@ -262,7 +262,7 @@ impl Envelope {
     }
 }
 
-/// Cuts an error message to the 16 KiB that are sent at most.
+/// Truncates an error message to the wire limit of 16 KiB.
 fn truncated(message: &str) -> Text {
     const LIMIT: usize = 16 * 1024;
     message[..message.floor_char_boundary(LIMIT)].into()

@@ -93,7 +93,7 @@ impl std::str::FromStr for SiloId {
     }
 }
 
-/// Same as [`str::from_utf8`], which is slow for short texts. Each message has up to five.
+/// Same as [`str::from_utf8`], but faster for short ASCII strings, of which each message has several.
 ///
 /// # Errors
 /// The bytes are not UTF-8.

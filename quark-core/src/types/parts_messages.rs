@@ -16,7 +16,7 @@ pub(crate) fn encode(message: &impl Message) -> Bytes {
 }
 
 /// # Errors
-/// `PROTOCOL` if the payload is no such message.
+/// `PROTOCOL` if the payload cannot be decoded.
 pub(crate) fn decode<M: Message + Default>(payload: Bytes) -> Result<M> {
     M::decode(payload).map_err(|_| Error::new(ErrorKind::Protocol, "unreadable message about parts"))
 }
@@ -39,7 +39,7 @@ impl StreamOpened {
         [OPENED_PREFIX, &self.encode_to_vec()].concat().into()
     }
 
-    /// Reads a reply; `None` if its silo or handler does not know answers in parts.
+    /// Reads a reply; `None` if its silo or handler does not support answers in parts.
     pub(crate) fn of_payload(payload: &Bytes) -> Option<Self> {
         payload
             .starts_with(OPENED_PREFIX)

@@ -13,7 +13,7 @@ use crate::process::fork::{PerProcess, ProcessGeneration};
 
 /// Interval of the checks, and thus roughly the longest delay of a wake-up.
 const TICK: Duration = Duration::from_millis(1);
-/// Checks without result before the watchdog sleeps. Waking it costs foreign code more than these checks cost.
+/// Number of idle checks before the watchdog sleeps. Waking it costs foreign code more than these checks cost.
 const MAX_IDLE_TICKS: u32 = 100;
 
 /// Pending wake-ups of one thread.

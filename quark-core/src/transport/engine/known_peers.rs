@@ -1,4 +1,4 @@
-//! The remote silos that the engine knows, and the decision when to forget one.
+//! The engine's table of peers: adds remote silos on first use, and removes those that have left or are unused.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Checks the requests of callers.
+//! Validates outgoing requests (names, sizes, trace context) and computes their deadlines.
 
 use std::time::Duration;
 

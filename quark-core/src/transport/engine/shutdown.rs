@@ -32,7 +32,8 @@ impl Engine {
         self.links.lock().expect("no panic while locked").clone()
     }
 
-    /// Closes everything. Calls that are still pending fail with `NOT_RUNNING`.
+    /// Closes everything. Pending calls fail with `CONNECTION_LOST` if their request was sent, otherwise with
+    /// `NOT_RUNNING`.
     pub(crate) async fn stop(&self) {
         if self.stopped.swap(true, Ordering::AcqRel) {
             return;

@@ -1,4 +1,4 @@
-//! Keeps a link to a silo while one is needed.
+//! Dials a silo whenever a link is needed, and retries with backoff.
 
 use std::sync::Arc;
 
