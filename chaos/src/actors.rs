@@ -15,7 +15,7 @@ use quark_core::Caller;
 use tokio::task::JoinSet;
 
 use crate::Result;
-use crate::load::{Manner, Planned};
+use crate::load::{CallMode, Planned};
 use crate::node::Node;
 use crate::program::Arguments;
 use crate::record::{Record, now};
@@ -97,7 +97,7 @@ impl Settings {
             payload: format!(r#"["{id}", {takes}]"#).into(),
             size: id.len(),
             timeout: self.timeout,
-            manner: Manner::Method("append"),
+            mode: CallMode::Method("append"),
         }
     }
 }
@@ -158,7 +158,7 @@ pub(crate) async fn run(words: &[&str]) -> Result<()> {
     let given = Arguments::new(words)?;
     let node = match given.is_silo {
         true => start_silo(&given, &settings).await?,
-        false => Node::client(&given.around).await?,
+        false => Node::client(&given.node_config).await?,
     };
     let (actors, record) = (settings.actors, given.record.clone());
     let read = async |caller: &Caller| read_all(caller, actors, &record).await;
@@ -168,10 +168,10 @@ pub(crate) async fn run(words: &[&str]) -> Result<()> {
 async fn start_silo(given: &Arguments<'_>, settings: &Settings) -> Result<Node> {
     let mut options = Options::default();
     if settings.storage != Storage::None.name() {
-        options.store = Some(open(&settings.storage.parse()?, given.around.cluster)?);
+        options.store = Some(open(&settings.storage.parse()?, given.node_config.cluster)?);
     }
     let (record, silo) = (given.record.clone(), format!("{} {}", given.id, given.life));
-    let builder = Node::silo_builder(given.id, &given.around)?;
+    let builder = Node::silo_builder(given.id, &given.node_config)?;
     let builder = builder.actor_with(options, move |_| Ledger { record: record.clone(), silo: silo.clone() });
     Ok(Node::Silo(builder.start().await?))
 }

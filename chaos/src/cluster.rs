@@ -14,7 +14,7 @@ use crate::record::{Record, now};
 use crate::redis::Redis;
 use crate::rules::Interference;
 use crate::security::Security;
-use crate::site::{Meeting, Site};
+use crate::site::{MembershipKind, Site};
 
 /// Calls per second of each process.
 const SILO_RATE: u32 = 80;
@@ -82,7 +82,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts all processes.
     pub(crate) async fn start(
-        meeting: Meeting,
+        membership: MembershipKind,
         layout: &Layout,
         redis: &str,
         folder: &Path,
@@ -90,7 +90,7 @@ impl Cluster {
     ) -> Result<Self> {
         let security = Security::new(folder, transport)?;
         let Layout { silos, clients, programs, redis_data } = layout;
-        let site = Site::new(meeting, redis, redis_data.clone(), silos.len(), clients.len())?;
+        let site = Site::new(membership, redis, redis_data.clone(), silos.len(), clients.len())?;
         let process = |(number, id): (usize, &&str)| {
             let is_client = number >= silos.len();
             Arc::new(Mutex::new(Process::new(Description {
@@ -125,7 +125,7 @@ impl Cluster {
     }
 
     /// Injects a fault and undoes it. `held` are the affected silos.
-    pub(crate) async fn suffer(self: Rc<Self>, fault: Fault, mut held: Vec<Held>) {
+    pub(crate) async fn inject(self: Rc<Self>, fault: Fault, mut held: Vec<Held>) {
         let began = now();
         let names: Vec<String> = held.iter().map(|silo| silo.name()).collect();
         let shown = format!("{fault} {}", names.join(" "));
@@ -173,12 +173,14 @@ impl Cluster {
                 tokio::time::sleep(lasting).await;
             }
             Fault::CutPair { .. } => {
-                let _cuts =
-                    [held[0].place().deafen(held[1].place())?, held[1].place().deafen(held[0].place())?];
+                let _cuts = [
+                    held[0].place().drop_packets_from(held[1].place())?,
+                    held[1].place().drop_packets_from(held[0].place())?,
+                ];
                 tokio::time::sleep(lasting).await;
             }
             Fault::CutOneWay { .. } => {
-                let _cut = held[1].place().deafen(held[0].place())?;
+                let _cut = held[1].place().drop_packets_from(held[0].place())?;
                 tokio::time::sleep(lasting).await;
             }
             Fault::Slow { .. } => {

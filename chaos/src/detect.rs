@@ -11,7 +11,7 @@ mod figures;
 mod leave;
 mod losses;
 mod lost_row;
-mod talk;
+mod queries;
 mod watch;
 
 use std::fs;
@@ -19,21 +19,21 @@ use std::path::{Path, PathBuf};
 
 use crate::Result;
 use crate::process::fresh_folder;
-use crate::site::Meeting;
+use crate::site::MembershipKind;
 
 pub(crate) use calm::hog;
 use cluster::Cluster;
 pub(crate) use cluster::until;
 use figures::{Figure, table};
-pub(crate) use talk::Talk;
+pub(crate) use queries::QueryChannel;
 
 /// The parameters of a run.
-pub(crate) struct Order {
+pub(crate) struct RunConfig {
     pub(crate) redis: String,
     pub(crate) folder: PathBuf,
     /// The duration of the test without failures.
     pub(crate) minutes: u64,
-    pub(crate) meetings: Vec<Meeting>,
+    pub(crate) memberships: Vec<MembershipKind>,
     pub(crate) trials: Vec<Trial>,
 }
 
@@ -84,38 +84,38 @@ impl Trial {
         }
     }
 
-    fn is_possible(self, meeting: Meeting) -> bool {
-        self != Self::LostRow || meeting == Meeting::Redis
+    fn is_possible(self, membership: MembershipKind) -> bool {
+        self != Self::LostRow || membership == MembershipKind::Redis
     }
 }
 
-pub(crate) async fn run(order: &Order) -> Result<()> {
+pub(crate) async fn run(config: &RunConfig) -> Result<()> {
     let mut problems = Vec::new();
     let mut columns = Vec::new();
-    for meeting in &order.meetings {
+    for membership in &config.memberships {
         let mut figures = Vec::new();
-        for trial in order.trials.iter().filter(|trial| trial.is_possible(*meeting)) {
-            println!("== {}, membership by {}", trial.name(), meeting.name());
-            let (measured, ended) = measure(order, *trial, *meeting).await;
+        for trial in config.trials.iter().filter(|trial| trial.is_possible(*membership)) {
+            println!("== {}, membership by {}", trial.name(), membership.name());
+            let (measured, ended) = measure(config, *trial, *membership).await;
             figures.extend(measured);
             if let Err(error) = ended {
                 println!("  {error}");
-                problems.push(format!("{}, membership by {}: {error}", trial.name(), meeting.name()));
+                problems.push(format!("{}, membership by {}: {error}", trial.name(), membership.name()));
             }
         }
-        columns.push((meeting.name(), figures));
+        columns.push((membership.name(), figures));
     }
     println!("\n{}\n", table(&columns));
     println!("Times are least / median / most. Never: not within {} s.", watch::LIMIT.as_secs());
-    check_limits(&columns, &problems, &order.folder)
+    check_limits(&columns, &problems, &config.folder)
 }
 
 /// Returns the figures, and an error if the measurement did not finish.
-async fn measure(order: &Order, trial: Trial, meeting: Meeting) -> (Vec<Figure>, Result<()>) {
-    let folder = order.folder.join(meeting.name()).join(trial.name());
+async fn measure(config: &RunConfig, trial: Trial, membership: MembershipKind) -> (Vec<Figure>, Result<()>) {
+    let folder = config.folder.join(membership.name()).join(trial.name());
     let started = async {
         fresh_folder(&folder)?;
-        Cluster::start(meeting, &order.redis, &folder).await
+        Cluster::start(membership, &config.redis, &folder).await
     };
     let mut cluster = match started.await {
         Ok(cluster) => cluster,
@@ -128,7 +128,7 @@ async fn measure(order: &Order, trial: Trial, meeting: Meeting) -> (Vec<Figure>,
         Trial::CutOff => losses::cut_off(&mut cluster).await,
         Trial::Leave => leave::planned_leave(&mut cluster).await,
         Trial::LostRow => lost_row::lost_row(&mut cluster).await,
-        Trial::FalseEviction => calm::nobody_dies(&mut cluster, order.minutes).await,
+        Trial::FalseEviction => calm::false_evictions(&mut cluster, config.minutes).await,
     }
 }
 

@@ -22,7 +22,7 @@ use crate::process::fresh_folder;
 use crate::redis::Redis;
 use crate::report::{self, Outcome};
 use crate::rules;
-use crate::site::Meeting;
+use crate::site::MembershipKind;
 
 /// The number of silos that may be affected at the same time.
 const MOST_AT_ONCE: u32 = 2;
@@ -35,7 +35,7 @@ const LONG_TURN: Duration = Duration::from_millis(300);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The parameters of a run.
-pub(crate) struct Order {
+pub(crate) struct RunConfig {
     pub(crate) programs: Programs,
     /// The storage for actor state. `None` in runs with handlers.
     pub(crate) storage: Option<Storage>,
@@ -43,27 +43,27 @@ pub(crate) struct Order {
     pub(crate) folder: PathBuf,
     pub(crate) faults: usize,
     pub(crate) seed: u64,
-    pub(crate) meetings: Vec<Meeting>,
+    pub(crate) memberships: Vec<MembershipKind>,
     /// The network protocols to use, with TLS. `None` for HTTP/2 without TLS.
     pub(crate) transport: Option<String>,
 }
 
-pub(crate) async fn run(order: &Order) -> Result<()> {
-    let folder = order.folder.join(order.seed.to_string());
-    println!("seed {} (the same faults again: --seed {})", order.seed, order.seed);
+pub(crate) async fn run(config: &RunConfig) -> Result<()> {
+    let folder = config.folder.join(config.seed.to_string());
+    println!("seed {} (the same faults again: --seed {})", config.seed, config.seed);
     let mut outcomes = Vec::new();
-    for (number, meeting) in order.meetings.iter().enumerate() {
+    for (number, membership) in config.memberships.iter().enumerate() {
         // If the faults cannot be divided evenly, the first cluster gets one more.
-        let count = (order.faults + order.meetings.len() - 1 - number) / order.meetings.len();
-        let folder = folder.join(meeting.name());
+        let count = (config.faults + config.memberships.len() - 1 - number) / config.memberships.len();
+        let folder = folder.join(membership.name());
         fresh_folder(&folder)?;
-        let layout = order.layout(&folder);
-        let has_redis = *meeting == Meeting::Redis || layout.redis_data.is_some();
+        let layout = config.layout(&folder);
+        let has_redis = *membership == MembershipKind::Redis || layout.redis_data.is_some();
         // The two clusters of a run get different plans.
-        let seed = order.seed.wrapping_mul(2) + u64::from(*meeting == Meeting::Redis);
-        let planned = plan::plan(seed, count, order.leaves(count), layout.silos.len(), has_redis);
-        println!("== {count} faults, membership by {}", meeting.name());
-        outcomes.push(one_cluster(order, *meeting, &layout, &planned, &folder).await?);
+        let seed = config.seed.wrapping_mul(2) + u64::from(*membership == MembershipKind::Redis);
+        let planned = plan::plan(seed, count, config.leaves(count), layout.silos.len(), has_redis);
+        println!("== {count} faults, membership by {}", membership.name());
+        outcomes.push(one_cluster(config, *membership, &layout, &planned, &folder).await?);
     }
     let broken = report::print(&outcomes);
     if broken == 0 {
@@ -73,7 +73,7 @@ pub(crate) async fn run(order: &Order) -> Result<()> {
     Err(format!("{broken} rules broken; ledgers and logs are in {}", folder.display()).into())
 }
 
-impl Order {
+impl RunConfig {
     /// Returns the processes of a cluster. C programs have no actors.
     fn layout(&self, folder: &Path) -> Layout {
         let Some(storage) = self.storage else {
@@ -109,34 +109,34 @@ impl Order {
 }
 
 async fn one_cluster(
-    order: &Order,
-    meeting: Meeting,
+    config: &RunConfig,
+    membership: MembershipKind,
     layout: &Layout,
     planned: &[Planned],
     folder: &Path,
 ) -> Result<Outcome> {
-    let transport = order.transport.as_deref();
-    let cluster = Rc::new(Cluster::start(meeting, layout, &order.redis, folder, transport).await?);
+    let transport = config.transport.as_deref();
+    let cluster = Rc::new(Cluster::start(membership, layout, &config.redis, folder, transport).await?);
     tokio::time::sleep(CALM).await;
-    suffer_all(&cluster, planned).await;
+    inject_all(&cluster, planned).await;
     tokio::time::sleep(CALM).await;
     cluster.quiet().await;
-    if order.storage.is_some() {
+    if config.storage.is_some() {
         cluster.read_states().await;
     }
     let (interference, problems) = cluster.end().await;
     let ledger = read_ledgers(cluster.folder())?;
     let mut broken = rules::check(&ledger, &interference);
-    if order.storage.is_some() {
+    if config.storage.is_some() {
         broken.extend(rules::actors::check(&ledger, &interference));
     }
     let events = planned.iter().map(|planned| planned.fault.kind()).collect();
-    Ok(Outcome { title: format!("membership by {}", meeting.name()), ledger, events, broken, problems })
+    Ok(Outcome { title: format!("membership by {}", membership.name()), ledger, events, broken, problems })
 }
 
 /// Starts the faults in the order of the plan. Each fault waits until its silos have recovered from earlier
 /// ones and few enough other silos are affected.
-async fn suffer_all(cluster: &Rc<Cluster>, planned: &[Planned]) {
+async fn inject_all(cluster: &Rc<Cluster>, planned: &[Planned]) {
     let places = Arc::new(Semaphore::new(MOST_AT_ONCE as usize));
     let mut running = JoinSet::new();
     for Planned { after, fault } in planned {
@@ -148,9 +148,9 @@ async fn suffer_all(cluster: &Rc<Cluster>, planned: &[Planned]) {
         for silo in silos {
             held.push(cluster.silos[*silo].clone().lock_owned().await);
         }
-        let suffering = cluster.clone().suffer(*fault, held);
+        let injection = cluster.clone().inject(*fault, held);
         running.spawn_local(async move {
-            suffering.await;
+            injection.await;
             drop(permit);
         });
     }

@@ -42,11 +42,11 @@ pub(crate) struct Planned {
     /// The size that the reply must report.
     pub(crate) size: usize,
     pub(crate) timeout: Duration,
-    pub(crate) manner: Manner,
+    pub(crate) mode: CallMode,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Manner {
+pub(crate) enum CallMode {
     OneWay,
     Cancelled,
     Method(&'static str),
@@ -113,14 +113,14 @@ impl Load {
     }
 
     fn make(self: &Arc<Self>, actor: &str, id: String) {
-        let Planned { payload, size, timeout, manner } = (self.plan)(&id);
-        let kind = if manner == Manner::OneWay { "notify" } else { "call" };
+        let Planned { payload, size, timeout, mode } = (self.plan)(&id);
+        let kind = if mode == CallMode::OneWay { "notify" } else { "call" };
         let view = self.caller.view_version();
         self.record.write(&format!("begin {id} {kind} {} {size} {} {view}", timeout.as_millis(), now()));
         self.made.fetch_add(1, Ordering::AcqRel);
-        let method = if let Manner::Method(method) = manner { method } else { "echo" };
+        let method = if let CallMode::Method(method) = mode { method } else { "echo" };
         let load = self.clone();
-        if manner == Manner::OneWay {
+        if mode == CallMode::OneWay {
             let sent =
                 self.caller.notify((ACTOR_TYPE, actor), method, payload).timeout(timeout).into_future();
             tokio::spawn(async move { load.ended_with(&id, sent.await.map(|()| "-".to_owned())) });
@@ -132,7 +132,7 @@ impl Load {
             let text = result.map(|reply| String::from_utf8_lossy(&reply).trim_matches('"').to_owned());
             load.ended_with(&id, text);
         });
-        if manner == Manner::Cancelled {
+        if mode == CallMode::Cancelled {
             let midway = Duration::from_millis(fastrand::u64(0..50));
             tokio::spawn(async move {
                 tokio::time::sleep(midway).await;
@@ -156,23 +156,18 @@ impl Load {
 /// Plans a call to a handler.
 pub(crate) fn handler_call(id: &str) -> Planned {
     let mut size = 64;
-    let manner = match fastrand::u8(0..100) {
-        0..10 => Manner::OneWay,
-        10..15 => Manner::Cancelled,
-        15..17 => Manner::Method("fail"),
-        17..22 => Manner::Method("slow"),
+    let mode = match fastrand::u8(0..100) {
+        0..10 => CallMode::OneWay,
+        10..15 => CallMode::Cancelled,
+        15..17 => CallMode::Method("fail"),
+        17..22 => CallMode::Method("slow"),
         22..24 => {
             size = fastrand::usize(64 * 1024..=1024 * 1024);
-            Manner::Method("echo")
+            CallMode::Method("echo")
         }
-        _ => Manner::Method("echo"),
+        _ => CallMode::Method("echo"),
     };
     let mut payload = format!("{id} ").into_bytes();
     payload.resize(size.max(payload.len()), b'.');
-    Planned {
-        size: payload.len(),
-        payload,
-        timeout: Duration::from_millis(fastrand::u64(1000..=5000)),
-        manner,
-    }
+    Planned { size: payload.len(), payload, timeout: Duration::from_millis(fastrand::u64(1000..=5000)), mode }
 }

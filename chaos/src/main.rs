@@ -45,7 +45,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use actors::Storage;
 use cluster::Programs;
-use site::Meeting;
+use site::MembershipKind;
 
 /// Errors are printed and end the program.
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -78,20 +78,20 @@ fn main() -> ExitCode {
                 ref storage @ ..,
             ] => {
                 let storage = storage.first().map(|name| Storage::named(name)).transpose()?;
-                let order = faults::Order {
+                let config = faults::RunConfig {
                     programs: programs(c, python, script, storage.is_some())?,
                     storage,
                     redis: redis.to_owned(),
                     folder: folder.into(),
                     faults: faults.parse()?,
                     seed: seed.parse()?,
-                    meetings: meetings(membership)?,
+                    memberships: memberships(membership)?,
                     transport: (transport != "plain").then(|| transport.to_owned()),
                 };
-                until_interrupted(faults::run(&order)).await
+                until_interrupted(faults::run(&config)).await
             }
             ["restarts", c, python, script, redis, folder, silos, rounds, pause, storage] => {
-                let order = restarts::Order {
+                let config = restarts::RunConfig {
                     programs: programs(c, python, script, true)?,
                     redis: redis.to_owned(),
                     folder: folder.into(),
@@ -100,33 +100,33 @@ fn main() -> ExitCode {
                     longest_pause: Duration::from_millis(pause.parse()?),
                     storages: storage.split('+').map(Storage::named).collect::<Result<_>>()?,
                 };
-                until_interrupted(restarts::run(&order)).await
+                until_interrupted(restarts::run(&config)).await
             }
             ["soak", c, python, script, minutes] => {
                 until_interrupted(soak::run(&programs(c, python, script, false)?, minutes.parse()?)).await
             }
             ["mixed", redis, folder, earlier, seconds, membership, transport] => {
-                let order = mixed::Order {
+                let config = mixed::RunConfig {
                     earlier: earlier.to_owned(),
                     redis: redis.to_owned(),
                     folder: folder.into(),
                     lasting: Duration::from_secs(seconds.parse()?),
-                    meetings: meetings(membership)?,
+                    memberships: memberships(membership)?,
                     transport: (transport != "plain").then(|| transport.to_owned()),
                 };
-                until_interrupted(mixed::run(&order)).await
+                until_interrupted(mixed::run(&config)).await
             }
             ["observed", ..] => observed::run(&words[1..]).await,
             ["hog"] => detect::hog(),
             ["detect", redis, folder, minutes, membership, figure] => {
-                let order = detect::Order {
+                let config = detect::RunConfig {
                     redis: redis.to_owned(),
                     folder: folder.into(),
                     minutes: minutes.parse()?,
-                    meetings: meetings(membership)?,
+                    memberships: memberships(membership)?,
                     trials: detect::Trial::named(figure)?,
                 };
-                until_interrupted(detect::run(&order)).await
+                until_interrupted(detect::run(&config)).await
             }
             _ => Err("usage: quark-chaos silo|client … | actors STORAGE ACTORS LONG_TURN TIMEOUT silo|client … | \
                       faults C PYTHON SCRIPT REDIS FOLDER COUNT SEED redis|gossip|both \
@@ -150,11 +150,11 @@ fn main() -> ExitCode {
 
 /// Runs until the end or a signal. An interrupted run is dropped, which ends its processes and removes its
 /// namespaces.
-async fn until_interrupted(course: impl Future<Output = Result<()>>) -> Result<()> {
+async fn until_interrupted(work: impl Future<Output = Result<()>>) -> Result<()> {
     let mut terminated = signal(SignalKind::terminate())?;
     let tasks = tokio::task::LocalSet::new();
     tokio::select! {
-        result = tasks.run_until(course) => result,
+        result = tasks.run_until(work) => result,
         _ = tokio::signal::ctrl_c() => Err("interrupted".into()),
         _ = terminated.recv() => Err("terminated".into()),
     }
@@ -171,11 +171,11 @@ fn programs(c: &str, python: &str, script: &str, with_actors: bool) -> Result<Pr
     })
 }
 
-fn meetings(membership: &str) -> Result<Vec<Meeting>> {
+fn memberships(membership: &str) -> Result<Vec<MembershipKind>> {
     match membership {
-        "redis" => Ok(vec![Meeting::Redis]),
-        "gossip" => Ok(vec![Meeting::Gossip]),
-        "both" => Ok(vec![Meeting::Redis, Meeting::Gossip]),
+        "redis" => Ok(vec![MembershipKind::Redis]),
+        "gossip" => Ok(vec![MembershipKind::Gossip]),
+        "both" => Ok(vec![MembershipKind::Redis, MembershipKind::Gossip]),
         other => Err(format!("membership is redis, gossip or both, not {other:?}").into()),
     }
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use crate::Result;
-use crate::detect::{Talk, until};
+use crate::detect::{QueryChannel, until};
 use crate::faults::read_ledgers;
 use crate::ledger::{Begin, CallId, End, Ledger};
 use crate::node::ACTOR_TYPE;
@@ -15,7 +15,7 @@ use crate::record::now;
 use crate::report::{self, Outcome};
 use crate::rules::{self, Interference};
 use crate::security::Security;
-use crate::site::Meeting;
+use crate::site::MembershipKind;
 use crate::soak::free_endpoints;
 
 /// All silos. The last one joins and leaves repeatedly.
@@ -27,12 +27,12 @@ const RATE: u32 = 80;
 /// The time limit for both versions to see all silos.
 const AGREEMENT_LIMIT: Duration = Duration::from_secs(60);
 /// Calls with a shorter timeout, in milliseconds, may time out on a loaded machine.
-const AMPLE: u64 = 4_000;
+const MIN_RELIABLE_TIMEOUT_MS: u64 = 4_000;
 /// The number of actors whose owners are compared.
 const ACTORS: u32 = 200;
 
 /// The parameters of a run.
-pub(crate) struct Order {
+pub(crate) struct RunConfig {
     /// The path of this program in the earlier version.
     pub(crate) earlier: String,
     /// The URL of a Redis.
@@ -40,7 +40,7 @@ pub(crate) struct Order {
     pub(crate) folder: PathBuf,
     /// The duration for each cluster. Each completes at least one upgrade and rollback.
     pub(crate) lasting: Duration,
-    pub(crate) meetings: Vec<Meeting>,
+    pub(crate) memberships: Vec<MembershipKind>,
     /// The network protocols to use, with TLS. `None` for HTTP/2 without TLS.
     pub(crate) transport: Option<String>,
 }
@@ -62,26 +62,26 @@ impl Version {
     }
 }
 
-pub(crate) async fn run(order: &Order) -> Result<()> {
+pub(crate) async fn run(config: &RunConfig) -> Result<()> {
     let mut outcomes = Vec::new();
-    for meeting in &order.meetings {
-        println!("== membership by {}", meeting.name());
-        let folder = order.folder.join(meeting.name());
+    for membership in &config.memberships {
+        println!("== membership by {}", membership.name());
+        let folder = config.folder.join(membership.name());
         fresh_folder(&folder)?;
-        let mut cluster = Cluster::start(order, *meeting, folder).await?;
+        let mut cluster = Cluster::start(config, *membership, folder).await?;
         let began = Instant::now();
-        while cluster.steps.is_empty() || began.elapsed() < order.lasting {
-            if let Err(error) = cluster.there_and_back().await {
+        while cluster.steps.is_empty() || began.elapsed() < config.lasting {
+            if let Err(error) = cluster.upgrade_and_roll_back().await {
                 cluster.problems.push(error.to_string());
                 break;
             }
         }
-        outcomes.push(cluster.end(*meeting).await?);
+        outcomes.push(cluster.end(*membership).await?);
     }
     match report::print(&outcomes) {
         0 => Ok(()),
         broken => {
-            Err(format!("{broken} problems; ledgers and logs are in {}", order.folder.display()).into())
+            Err(format!("{broken} problems; ledgers and logs are in {}", config.folder.display()).into())
         }
     }
 }
@@ -90,12 +90,12 @@ pub(crate) async fn run(order: &Order) -> Result<()> {
 type Quieted = HashMap<String, u64>;
 
 struct Cluster<'a> {
-    order: &'a Order,
+    config: &'a RunConfig,
     silos: Vec<Process>,
     /// One of each version. They make calls all the time.
     clients: Vec<Process>,
     /// One of each version, queried for their views.
-    observers: Vec<(Process, Talk)>,
+    observers: Vec<(Process, QueryChannel)>,
     began: u64,
     /// The time and the description of each step.
     steps: Vec<(u64, String)>,
@@ -106,21 +106,21 @@ struct Cluster<'a> {
 }
 
 impl<'a> Cluster<'a> {
-    async fn start(order: &'a Order, meeting: Meeting, folder: PathBuf) -> Result<Self> {
-        let security = Security::new(&folder, order.transport.as_deref())?;
+    async fn start(config: &'a RunConfig, membership: MembershipKind, folder: PathBuf) -> Result<Self> {
+        let security = Security::new(&folder, config.transport.as_deref())?;
         let gossip = free_endpoints(SILOS.len())?;
         let describe = |id: String, version: Version, role: Option<&str>| {
             let place = SILOS.iter().position(|silo| *silo == id);
-            let url = match meeting {
-                Meeting::Redis => order.redis.clone(),
-                Meeting::Gossip => {
+            let url = match membership {
+                MembershipKind::Redis => config.redis.clone(),
+                MembershipKind::Gossip => {
                     let own = place.map_or("127.0.0.1:0", |place| gossip[place].as_str());
                     let seeds = gossip[..STEADY].iter().filter(|seed| *seed != own);
                     let seeds: Vec<String> = seeds.map(|seed| format!("seed={seed}")).collect();
                     format!("gossip://{own}?{}", seeds.join("&"))
                 }
             };
-            let program = [order.program(version)].into_iter().chain(role.map(str::to_owned));
+            let program = [config.program(version)].into_iter().chain(role.map(str::to_owned));
             Process::new(Description {
                 is_client: place.is_none(),
                 program: program.collect(),
@@ -134,7 +134,7 @@ impl<'a> Cluster<'a> {
             })
         };
         let mut cluster = Self {
-            order,
+            config,
             silos: SILOS.iter().map(|id| describe((*id).to_owned(), Version::Earlier, None)).collect(),
             clients: VERSIONS.map(|one| describe(format!("rust-{}", one.name()), one, None)).into(),
             observers: Vec::new(),
@@ -150,8 +150,8 @@ impl<'a> Cluster<'a> {
         for version in VERSIONS {
             let mut observer = describe(format!("observer-{}", version.name()), version, Some("observed"));
             observer.start().await?;
-            let talk = Talk::new(observer.take_pipes()?);
-            cluster.observers.push((observer, talk));
+            let channel = QueryChannel::new(observer.take_pipes()?);
+            cluster.observers.push((observer, channel));
         }
         cluster.agree().await?;
         Ok(cluster)
@@ -159,7 +159,7 @@ impl<'a> Cluster<'a> {
 
     /// A rolling update to the current version and back. Halfway through each, a silo of each version joins
     /// and leaves.
-    async fn there_and_back(&mut self) -> Result<()> {
+    async fn upgrade_and_roll_back(&mut self) -> Result<()> {
         for version in [Version::Today, Version::Earlier] {
             for silo in 0..STEADY {
                 self.leave(silo).await?;
@@ -177,7 +177,7 @@ impl<'a> Cluster<'a> {
 
     async fn join(&mut self, silo: usize, version: Version) -> Result<()> {
         self.step(format!("{} joins, {}", SILOS[silo], version.name()));
-        self.silos[silo].become_program(vec![self.order.program(version)]);
+        self.silos[silo].become_program(vec![self.config.program(version)]);
         self.silos[silo].start().await?;
         self.agree().await
     }
@@ -237,14 +237,14 @@ impl<'a> Cluster<'a> {
     /// Asks both versions.
     async fn ask(&self, question: &str) -> Result<Vec<String>> {
         let mut answers = Vec::new();
-        for (_, talk) in &self.observers {
-            answers.push(talk.ask(question.to_owned()).answer().await?.found);
+        for (_, channel) in &self.observers {
+            answers.push(channel.ask(question.to_owned()).answer().await?.found);
         }
         Ok(answers)
     }
 
     /// Drains all calls, shuts down all processes, and checks the ledgers.
-    async fn end(mut self, meeting: Meeting) -> Result<Outcome> {
+    async fn end(mut self, membership: MembershipKind) -> Result<Outcome> {
         let mut running: Vec<&mut Process> =
             self.silos[..STEADY].iter_mut().chain(&mut self.clients).collect();
         for process in &mut running {
@@ -258,7 +258,7 @@ impl<'a> Cluster<'a> {
         self.problems.extend(self.failed(&ledger));
         let broken = rules::check(&ledger, &Interference::default());
         Ok(Outcome {
-            title: format!("membership by {}", meeting.name()),
+            title: format!("membership by {}", membership.name()),
             ledger,
             events: self.steps.iter().map(|step| kind(&step.1)).collect(),
             broken,
@@ -293,7 +293,7 @@ fn unexpected<'a>(ledger: &'a Ledger, quieted: &Quieted) -> Vec<&'a End> {
         let quieted = quieted.get(ledger.names.text(end.call.caller));
         match ledger.names.text(end.outcome) {
             "ok" | "CANCELLED" | "HANDLER_FAILED" => true,
-            "TIMEOUT" if begin.is_some_and(|begin| begin.timeout < AMPLE) => true,
+            "TIMEOUT" if begin.is_some_and(|begin| begin.timeout < MIN_RELIABLE_TIMEOUT_MS) => true,
             _ => begin.zip(quieted).is_some_and(|(begin, quieted)| begin.at >= *quieted),
         }
     };
@@ -305,7 +305,7 @@ fn kind(step: &str) -> &'static str {
     if step.ends_with("leaves") { "leave" } else { "join" }
 }
 
-impl Order {
+impl RunConfig {
     fn program(&self, version: Version) -> String {
         match version {
             Version::Earlier => self.earlier.clone(),

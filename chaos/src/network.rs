@@ -116,7 +116,7 @@ impl Place {
     }
 
     /// Drops all packets from `other`, until the result is dropped.
-    pub(crate) fn deafen(&self, other: &Self) -> Result<Undo> {
+    pub(crate) fn drop_packets_from(&self, other: &Self) -> Result<Undo> {
         let rule = |verb| {
             let words =
                 ["netns", "exec", &self.namespace, "iptables", "-w", verb, "INPUT", "-s", &other.address];

@@ -22,7 +22,7 @@ pub(crate) enum Node {
 }
 
 /// The cluster settings of a program.
-pub(crate) struct Surroundings<'a> {
+pub(crate) struct NodeConfig<'a> {
     pub(crate) url: &'a str,
     pub(crate) cluster: &'a str,
     /// The host on which a silo listens.
@@ -33,22 +33,22 @@ impl Node {
     /// Starts a silo whose handler for [`ACTOR_TYPE`] is `handler`.
     pub(crate) async fn silo<F>(
         id: &str,
-        around: &Surroundings<'_>,
+        node_config: &NodeConfig<'_>,
         handler: impl Fn(Request) -> F + Send + Sync + 'static,
     ) -> Result<Self>
     where
         F: Future<Output = quark_core::Result<String>> + Send + 'static,
     {
-        let silo = Self::silo_builder(id, around)?.handler_for(ACTOR_TYPE, handler);
+        let silo = Self::silo_builder(id, node_config)?.handler_for(ACTOR_TYPE, handler);
         Ok(Self::Silo(silo.start().await?))
     }
 
     /// Returns a silo builder without handlers or actors.
-    pub(crate) fn silo_builder(id: &str, around: &Surroundings<'_>) -> Result<SiloBuilder> {
+    pub(crate) fn silo_builder(id: &str, node_config: &NodeConfig<'_>) -> Result<SiloBuilder> {
         let silo = Silo::builder(id)
-            .cluster(around.cluster)
-            .membership(around.url.parse()?)
-            .listen(format!("{}:0", around.host).parse()?)
+            .cluster(node_config.cluster)
+            .membership(node_config.url.parse()?)
+            .listen(format!("{}:0", node_config.host).parse()?)
             .allow_plaintext(true);
         Ok(match security::told()? {
             Some((transports, tls)) => silo.transport(transports).tls(tls),
@@ -56,9 +56,11 @@ impl Node {
         })
     }
 
-    pub(crate) async fn client(around: &Surroundings<'_>) -> Result<Self> {
-        let mut client =
-            Client::builder().cluster(around.cluster).membership(around.url.parse()?).allow_plaintext(true);
+    pub(crate) async fn client(node_config: &NodeConfig<'_>) -> Result<Self> {
+        let mut client = Client::builder()
+            .cluster(node_config.cluster)
+            .membership(node_config.url.parse()?)
+            .allow_plaintext(true);
         if let Some((transports, tls)) = security::told()? {
             client = client.transport(transports).tls(tls);
         }

@@ -20,7 +20,7 @@ use std::time::Duration;
 use quark_core::{Caller, MembershipEvent, Request, SiloStatus};
 
 use crate::Result;
-use crate::node::{Node, Surroundings, commands, log_to_stderr};
+use crate::node::{Node, NodeConfig, commands, log_to_stderr};
 use crate::record::now;
 
 pub(crate) async fn run(words: &[&str]) -> Result<()> {
@@ -28,12 +28,12 @@ pub(crate) async fn run(words: &[&str]) -> Result<()> {
         return Err("usage: quark-chaos observed silo|client ID LIFE MEMBERSHIP CLUSTER HOST".into());
     };
     log_to_stderr()?;
-    let around = Surroundings { url, cluster, host };
+    let node_config = NodeConfig { url, cluster, host };
     let node = if role == "silo" {
         let name = id.to_owned();
-        Node::silo(id, &around, move |_: Request| std::future::ready(Ok(name.clone()))).await?
+        Node::silo(id, &node_config, move |_: Request| std::future::ready(Ok(name.clone()))).await?
     } else {
-        Node::client(&around).await?
+        Node::client(&node_config).await?
     };
     let memory = Arc::new(Memory::default());
     tokio::spawn(memory.clone().follow_views(node.caller().clone()));

@@ -104,8 +104,12 @@ impl Process {
                 let _ = child.start_kill();
                 let status = child.wait().await?;
                 let said = other.map_or_else(|_| "nothing".to_owned(), |line| format!("{line:?}"));
-                Err(format!("{} did not start: it said {said}, {status}: {}", self.name(), self.last_words())
-                    .into())
+                Err(format!(
+                    "{} did not start: it said {said}, {status}: {}",
+                    self.name(),
+                    self.last_log_line()
+                )
+                .into())
             }
         }
     }
@@ -156,7 +160,7 @@ impl Process {
     }
 
     /// The last line of its log.
-    fn last_words(&self) -> String {
+    fn last_log_line(&self) -> String {
         let log = self.file("log").and_then(|log| fs::read_to_string(log).ok()).unwrap_or_default();
         log.lines().next_back().unwrap_or("(no log)").to_owned()
     }
@@ -210,7 +214,7 @@ impl Process {
         pipes.input.write_all(format!("{command}\n").as_bytes()).await?;
         match timeout(ANSWER_LIMIT, pipes.output.next_line()).await {
             Ok(Ok(Some(line))) => Ok(line),
-            Ok(_) => Err(format!("{name} ended after {command:?}: {}", self.last_words()).into()),
+            Ok(_) => Err(format!("{name} ended after {command:?}: {}", self.last_log_line()).into()),
             Err(_) => Err(format!("{name} did not answer {command:?} within {ANSWER_LIMIT:?}").into()),
         }
     }
@@ -225,7 +229,7 @@ impl Process {
         match status {
             Ok(Ok(status)) if status.success() => Ok(()),
             Ok(status) => {
-                Err(format!("{name} failed while leaving, {}: {}", status?, self.last_words()).into())
+                Err(format!("{name} failed while leaving, {}: {}", status?, self.last_log_line()).into())
             }
             Err(_) => {
                 child.kill().await?;

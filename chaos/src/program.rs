@@ -13,7 +13,7 @@ use quark_core::{Caller, Error, ErrorKind, Request};
 
 use crate::Result;
 use crate::load::{ACTORS, Load, Plan, handler_call};
-use crate::node::{Node, Surroundings, commands, log_to_stderr};
+use crate::node::{Node, NodeConfig, commands, log_to_stderr};
 use crate::record::{Record, now};
 
 /// The time limit for calls to end after the program has left. All should have ended before.
@@ -24,7 +24,7 @@ pub(crate) struct Arguments<'a> {
     pub(crate) is_silo: bool,
     pub(crate) id: &'a str,
     pub(crate) life: &'a str,
-    pub(crate) around: Surroundings<'a>,
+    pub(crate) node_config: NodeConfig<'a>,
     pub(crate) record: Arc<Record>,
     rate: f64,
 }
@@ -33,7 +33,7 @@ pub(crate) async fn run(words: &[&str]) -> Result<()> {
     let given = Arguments::new(words)?;
     let node = match given.is_silo {
         true => start_silo(&given).await?,
-        false => Node::client(&given.around).await?,
+        false => Node::client(&given.node_config).await?,
     };
     let nothing = async |_: &Caller| Err("handlers have no states".into());
     given.serve(node, ACTORS, Box::new(handler_call), nothing).await
@@ -49,7 +49,7 @@ impl<'a> Arguments<'a> {
             is_silo: role == "silo",
             id,
             life,
-            around: Surroundings { url, cluster, host },
+            node_config: NodeConfig { url, cluster, host },
             record: Arc::new(Record::open(ledger)?),
             rate: rate.parse()?,
         })
@@ -115,5 +115,5 @@ async fn start_silo(given: &Arguments<'_>) -> Result<Node> {
             Ok(reply)
         }
     };
-    Node::silo(given.id, &given.around, handler).await
+    Node::silo(given.id, &given.node_config, handler).await
 }

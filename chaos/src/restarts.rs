@@ -31,7 +31,7 @@ const MEMORY: &str = "/dev/shm";
 const LEAST_SILOS: usize = 3;
 
 /// The parameters of a run.
-pub(crate) struct Order {
+pub(crate) struct RunConfig {
     pub(crate) programs: Programs,
     /// The URL of a Redis.
     pub(crate) redis: String,
@@ -45,26 +45,31 @@ pub(crate) struct Order {
     pub(crate) storages: Vec<Storage>,
 }
 
-pub(crate) async fn run(order: &Order) -> Result<()> {
-    if order.silos < LEAST_SILOS {
+pub(crate) async fn run(config: &RunConfig) -> Result<()> {
+    if config.silos < LEAST_SILOS {
         return Err(format!("restarts need at least {LEAST_SILOS} silos").into());
     }
     let mut outcomes = Vec::new();
-    for storage in &order.storages {
-        let folder = order.folder.join(storage.name());
+    for storage in &config.storages {
+        let folder = config.folder.join(storage.name());
         fresh_folder(&folder)?;
-        println!("== {} rolling restarts of {} silos, storage {}", order.rounds, order.silos, storage.name());
-        let mut cluster = Cluster::start(order, *storage, &folder).await?;
-        let ended = cluster.restart_all(order.rounds).await;
-        outcomes.push(cluster.end(order, *storage, ended).await?);
+        println!(
+            "== {} rolling restarts of {} silos, storage {}",
+            config.rounds,
+            config.silos,
+            storage.name()
+        );
+        let mut cluster = Cluster::start(config, *storage, &folder).await?;
+        let ended = cluster.restart_all(config.rounds).await;
+        outcomes.push(cluster.end(config, *storage, ended).await?);
     }
     match report::print(&outcomes) {
         0 => {
-            let _ = fs::remove_dir_all(&order.folder);
+            let _ = fs::remove_dir_all(&config.folder);
             Ok(())
         }
         broken => {
-            Err(format!("{broken} rules broken; ledgers and logs are in {}", order.folder.display()).into())
+            Err(format!("{broken} rules broken; ledgers and logs are in {}", config.folder.display()).into())
         }
     }
 }
@@ -94,24 +99,24 @@ impl Drop for StatesFolder {
 }
 
 impl Cluster {
-    async fn start(order: &Order, storage: Storage, folder: &Path) -> Result<Self> {
+    async fn start(config: &RunConfig, storage: Storage, folder: &Path) -> Result<Self> {
         let name = format!("restarts-{}-{}", std::process::id(), storage.name());
         let states = StatesFolder::new(&name)?;
         let settings = Settings {
-            storage: storage.url(&states.0, &order.redis),
+            storage: storage.url(&states.0, &config.redis),
             actors: ACTORS,
             long_turn: LONG_TURN,
             timeout: TIMEOUT,
         };
-        let programs = order.programs.with(&settings.arguments());
-        let late_redis = delay_messages(&order.redis, LATE_BY).await?;
+        let programs = config.programs.with(&settings.arguments());
+        let late_redis = delay_messages(&config.redis, LATE_BY).await?;
         let describe = |id: &str, is_client: bool| {
             Process::new(Description {
                 id: id.to_owned(),
                 is_client,
                 program: programs.of(id),
                 place: None,
-                url: if id.ends_with("late") { late_redis.clone() } else { order.redis.clone() },
+                url: if id.ends_with("late") { late_redis.clone() } else { config.redis.clone() },
                 cluster: name.clone(),
                 folder: Some(folder.to_owned()),
                 security: Vec::new(),
@@ -120,7 +125,7 @@ impl Cluster {
         };
         let id = |number: usize| format!("{}-{}", ["rust", "python"][number % 2], number + 1);
         let mut cluster = Self {
-            silos: (0..order.silos).map(|number| describe(&id(number), false)).collect(),
+            silos: (0..config.silos).map(|number| describe(&id(number), false)).collect(),
             clients: CLIENTS.map(|id| describe(id, true)).into(),
             folder: folder.to_owned(),
             _states: states,
@@ -153,7 +158,7 @@ impl Cluster {
     }
 
     /// Drains all calls, reads the states, shuts down all processes and checks the ledgers.
-    async fn end(mut self, order: &Order, storage: Storage, ended: Result<()>) -> Result<Outcome> {
+    async fn end(mut self, config: &RunConfig, storage: Storage, ended: Result<()>) -> Result<Outcome> {
         let mut problems: Vec<String> = ended.err().map(|error| error.to_string()).into_iter().collect();
         let mut note = |result: Result<()>| problems.extend(result.err().map(|error| error.to_string()));
         for process in self.silos.iter_mut().chain(&mut self.clients) {
@@ -168,10 +173,10 @@ impl Cluster {
         let mut broken = rules::check(&ledger, &interference);
         broken.extend(rules::actors::check(&ledger, &interference));
         broken.extend(rules::actors::failures(&ledger));
-        let (late, longest) = rules::actors::pauses(&ledger, order.longest_pause.as_millis() as u64);
+        let (late, longest) = rules::actors::pauses(&ledger, config.longest_pause.as_millis() as u64);
         broken.extend(late);
         let title = format!("storage {}; longest pause {longest} ms", storage.name());
-        let events = vec!["restart"; order.rounds * order.silos];
+        let events = vec!["restart"; config.rounds * config.silos];
         Ok(Outcome { title, ledger, events, broken, problems })
     }
 }

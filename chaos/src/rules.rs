@@ -108,7 +108,7 @@ impl fmt::Display for Broken {
 
 /// All records of one call.
 #[derive(Default)]
-struct Story<'a> {
+struct CallHistory<'a> {
     begin: Option<&'a Begin>,
     end: Option<&'a End>,
     endings: u32,
@@ -117,29 +117,29 @@ struct Story<'a> {
 
 /// Returns the broken rules.
 pub(crate) fn check(ledger: &Ledger, interference: &Interference) -> Vec<Broken> {
-    let mut stories = HashMap::<CallId, Story<'_>>::with_capacity(ledger.begins.len());
+    let mut histories = HashMap::<CallId, CallHistory<'_>>::with_capacity(ledger.begins.len());
     for begin in &ledger.begins {
-        stories.entry(begin.call).or_default().begin = Some(begin);
+        histories.entry(begin.call).or_default().begin = Some(begin);
     }
     for end in &ledger.ends {
-        let story = stories.entry(end.call).or_default();
-        story.endings += 1;
-        story.end = story.end.or(Some(end));
+        let history = histories.entry(end.call).or_default();
+        history.endings += 1;
+        history.end = history.end.or(Some(end));
     }
     let mut checker = Checker { ledger, interference, broken: Vec::new() };
     for run in &ledger.runs {
-        stories.entry(run.call).or_default().runs += 1;
+        histories.entry(run.call).or_default().runs += 1;
         if run.actor != run.call.actor {
             let actor = ledger.names.text(run.actor);
             checker.report(Rule::RanForAnotherActor, run.call, actor.to_owned());
         }
     }
-    let mut calls: Vec<_> = stories.keys().copied().collect();
+    let mut calls: Vec<_> = histories.keys().copied().collect();
     calls.sort_unstable();
     for call in calls {
-        checker.check_call(call, &stories[&call]);
+        checker.check_call(call, &histories[&call]);
     }
-    checker.check_order(&stories);
+    checker.check_order(&histories);
     checker.broken
 }
 
@@ -154,19 +154,19 @@ impl Checker<'_> {
         self.broken.push(Broken::new(rule, self.ledger, call, detail));
     }
 
-    fn check_call(&mut self, call: CallId, story: &Story<'_>) {
-        let Some(begin) = story.begin else {
+    fn check_call(&mut self, call: CallId, history: &CallHistory<'_>) {
+        let Some(begin) = history.begin else {
             return self.report(Rule::NobodyMadeIt, call, self.runs_of(call));
         };
-        if story.runs > 1 {
+        if history.runs > 1 {
             self.report(Rule::RanTwice, call, self.runs_of(call));
         }
-        if story.endings > 1 {
-            self.report(Rule::EndedTwice, call, format!("{} endings", story.endings));
+        if history.endings > 1 {
+            self.report(Rule::EndedTwice, call, format!("{} endings", history.endings));
         }
         let caller = self.ledger.names.text(call.caller);
-        match story.end {
-            Some(end) => self.check_ending(begin, end, story.runs),
+        match history.end {
+            Some(end) => self.check_ending(begin, end, history.runs),
             None if self.interference.killed.contains(caller) => {}
             None => self.report(Rule::NeverEnded, call, format!("made at {}", begin.at)),
         }
@@ -209,11 +209,12 @@ impl Checker<'_> {
     /// the same life of a silo are compared, and only while ownership did not move: the silo must have been
     /// chosen by the view that the caller had when it made the call. Calls that waited and were then sent
     /// elsewhere, or were forwarded, have another view.
-    fn check_order(&mut self, stories: &HashMap<CallId, Story<'_>>) {
+    fn check_order(&mut self, histories: &HashMap<CallId, CallHistory<'_>>) {
         let mut latest = HashMap::<(Name, Name, Name, u64), u32>::new();
         for run in &self.ledger.runs {
             let CallId { caller, actor, number } = run.call;
-            let Some(Story { begin: Some(begin), end: Some(end), .. }) = stories.get(&run.call) else {
+            let Some(CallHistory { begin: Some(begin), end: Some(end), .. }) = histories.get(&run.call)
+            else {
                 continue;
             };
             if begin.view != run.view {
@@ -226,7 +227,8 @@ impl Checker<'_> {
             }
             let later = CallId { number: *latest, ..run.call };
             // A one-way request is sent when its result is recorded, not when it begins.
-            let made_before = stories[&later].begin.is_some_and(|later| !begin.one_way || end.at < later.at);
+            let made_before =
+                histories[&later].begin.is_some_and(|later| !begin.one_way || end.at < later.at);
             if made_before {
                 let on = self.ledger.names.text(run.on);
                 self.report(

@@ -13,12 +13,12 @@ const GOSSIP_PORT: u16 = 7946;
 
 /// The kind of membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Meeting {
+pub(crate) enum MembershipKind {
     Redis,
     Gossip,
 }
 
-impl Meeting {
+impl MembershipKind {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Redis => "redis",
@@ -29,7 +29,7 @@ impl Meeting {
 
 /// The namespaces and the Redis of one cluster. Must be dropped after the processes in them.
 pub(crate) struct Site {
-    meeting: Meeting,
+    membership: MembershipKind,
     /// The number of silos, which come first in `places`.
     silos: usize,
     redis: Option<Mutex<Redis>>,
@@ -41,17 +41,17 @@ impl Site {
     /// Creates the namespaces. Starts the redis-server at the path `redis` if membership uses Redis or a `data` folder
     /// is given.
     pub(crate) fn new(
-        meeting: Meeting,
+        membership: MembershipKind,
         redis: &str,
         data: Option<PathBuf>,
         silos: usize,
         clients: usize,
     ) -> Result<Self> {
         let network = Network::new()?;
-        let needs_redis = meeting == Meeting::Redis || data.is_some();
+        let needs_redis = membership == MembershipKind::Redis || data.is_some();
         let server = needs_redis.then(|| Redis::start(redis, network.hub(), data)).transpose()?;
         let places = (0..silos + clients).map(|_| network.add_place()).collect::<Result<_>>()?;
-        Ok(Self { meeting, silos, redis: server.map(Mutex::new), places, network })
+        Ok(Self { membership, silos, redis: server.map(Mutex::new), places, network })
     }
 
     /// The namespace and address of the process with this number.
@@ -61,9 +61,9 @@ impl Site {
 
     /// The membership URL of the process with this number.
     pub(crate) fn url(&self, number: usize) -> String {
-        match self.meeting {
-            Meeting::Redis => Redis::url(),
-            Meeting::Gossip => self.gossip_url(number),
+        match self.membership {
+            MembershipKind::Redis => Redis::url(),
+            MembershipKind::Gossip => self.gossip_url(number),
         }
     }
 

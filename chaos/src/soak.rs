@@ -20,7 +20,7 @@ const VICTIM: &str = "rust-victim";
 const RATE: u32 = 400;
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 /// The victim leaves on the minute and is killed on the half minute.
-const SAMPLES_BETWEEN_BLOWS: usize = 3;
+const SAMPLES_BETWEEN_FAULTS: usize = 3;
 
 pub(crate) async fn run(programs: &Programs, minutes: u64) -> Result<()> {
     let gossip = free_endpoints(STEADY_SILOS)?;
@@ -93,9 +93,9 @@ async fn sample_for(
         if began.elapsed() >= lasting {
             break;
         }
-        match number as usize % (2 * SAMPLES_BETWEEN_BLOWS) {
+        match number as usize % (2 * SAMPLES_BETWEEN_FAULTS) {
             0 => victim.leave().await?,
-            SAMPLES_BETWEEN_BLOWS => victim.kill().await?,
+            SAMPLES_BETWEEN_FAULTS => victim.kill().await?,
             _ => continue,
         }
         victim.start().await?;

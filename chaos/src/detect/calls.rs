@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
-use crate::detect::talk::Talk;
+use crate::detect::queries::QueryChannel;
 use crate::node::ACTOR_TYPE;
 use crate::record::now;
 
@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A program that calls these actors in turn.
 pub(crate) struct Caller {
-    pub(crate) talk: Talk,
+    pub(crate) channel: QueryChannel,
     pub(crate) actors: Vec<String>,
 }
 
@@ -38,12 +38,12 @@ pub(crate) enum Ending {
 
 /// The calls of a running measurement.
 pub(crate) struct Calls {
-    account: Rc<Account>,
+    log: Rc<CallLog>,
     callers: JoinSet<()>,
 }
 
 #[derive(Default)]
-struct Account {
+struct CallLog {
     stopped: Cell<bool>,
     ended: RefCell<Vec<Call>>,
 }
@@ -51,58 +51,58 @@ struct Account {
 impl Calls {
     /// Starts one call per caller at this interval, until [`end`](Self::end).
     pub(crate) fn begin(callers: Vec<Caller>, every: Duration) -> Self {
-        let account = Rc::new(Account::default());
+        let log = Rc::new(CallLog::default());
         let mut running = JoinSet::new();
         for (number, caller) in callers.into_iter().enumerate() {
-            running.spawn_local(keep_calling(account.clone(), number, caller, every));
+            running.spawn_local(keep_calling(log.clone(), number, caller, every));
         }
-        Self { account, callers: running }
+        Self { log, callers: running }
     }
 
     /// Returns for each caller the time of the first reply from a silo that satisfies `by`. Only calls made at
     /// `since` or later count.
     pub(crate) fn first_answers(&self, since: u64, by: impl Fn(&str) -> bool) -> Vec<Option<u64>> {
-        first_answers(&self.account.ended.borrow(), self.callers.len(), since, by)
+        first_answers(&self.log.ended.borrow(), self.callers.len(), since, by)
     }
 
     /// Returns for each caller the result of its last completed call.
     pub(crate) fn last_endings(&self) -> Vec<Option<Ending>> {
-        let ended = self.account.ended.borrow();
+        let ended = self.log.ended.borrow();
         let last = |caller| ended.iter().rfind(|call| call.caller == caller);
         (0..self.callers.len()).map(|caller| last(caller).map(|call| call.ending.clone())).collect()
     }
 
     /// Stops making calls, waits for all results and returns them.
     pub(crate) async fn end(mut self) -> Vec<Call> {
-        self.account.stopped.set(true);
+        self.log.stopped.set(true);
         while self.callers.join_next().await.is_some() {}
-        self.account.ended.take()
+        self.log.ended.take()
     }
 }
 
-async fn keep_calling(account: Rc<Account>, number: usize, caller: Caller, every: Duration) {
+async fn keep_calling(log: Rc<CallLog>, number: usize, caller: Caller, every: Duration) {
     let mut ticks = tokio::time::interval(every);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut under_way = JoinSet::new();
     for actor in caller.actors.iter().cycle() {
         ticks.tick().await;
-        if account.stopped.get() {
+        if log.stopped.get() {
             break;
         }
         while under_way.try_join_next().is_some() {}
-        under_way.spawn_local(call(account.clone(), number, caller.talk.clone(), actor.clone()));
+        under_way.spawn_local(call(log.clone(), number, caller.channel.clone(), actor.clone()));
     }
     while under_way.join_next().await.is_some() {}
 }
 
-async fn call(account: Rc<Account>, caller: usize, talk: Talk, actor: String) {
+async fn call(log: Rc<CallLog>, caller: usize, channel: QueryChannel, actor: String) {
     let made_at = now();
-    let asked = talk.ask(format!("call {ACTOR_TYPE} {actor} {}", TIMEOUT.as_millis()));
+    let asked = channel.ask(format!("call {ACTOR_TYPE} {actor} {}", TIMEOUT.as_millis()));
     let (ended_at, ending) = match asked.answer().await {
         Ok(answer) => (answer.at, Ending::read(&answer.found)),
         Err(error) => (now(), Ending::Failed(error.to_string())),
     };
-    account.ended.borrow_mut().push(Call { caller, made_at, ended_at, ending });
+    log.ended.borrow_mut().push(Call { caller, made_at, ended_at, ending });
 }
 
 impl Ending {

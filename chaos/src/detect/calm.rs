@@ -37,7 +37,7 @@ struct Spike {
 }
 
 /// The events of the test.
-struct Course {
+struct Timeline {
     minutes: u64,
     began: u64,
     spikes: Vec<Spike>,
@@ -47,18 +47,18 @@ struct Course {
     isolations: usize,
 }
 
-pub(crate) async fn nobody_dies(cluster: &mut Cluster, minutes: u64) -> (Vec<Figure>, Result<()>) {
-    let course = match disturb(cluster, minutes).await {
-        Ok(course) => course,
+pub(crate) async fn false_evictions(cluster: &mut Cluster, minutes: u64) -> (Vec<Figure>, Result<()>) {
+    let timeline = match disturb(cluster, minutes).await {
+        Ok(timeline) => timeline,
         Err(error) => return (Vec::new(), Err(error)),
     };
-    course.tell();
-    let measure = Measure::Count { happened: course.departures.len(), among: course.to_string() };
+    timeline.print();
+    let measure = Measure::Count { happened: timeline.departures.len(), among: timeline.to_string() };
     let fault = "none, but delays and load";
     (vec![Figure { fault, what: "living silos that left a view", measure }], Ok(()))
 }
 
-async fn disturb(cluster: &mut Cluster, minutes: u64) -> Result<Course> {
+async fn disturb(cluster: &mut Cluster, minutes: u64) -> Result<Timeline> {
     cluster.calm().await?;
     let calls = Calls::begin(callers_of_all(cluster.members())?, EVERY);
     let began = now();
@@ -69,13 +69,13 @@ async fn disturb(cluster: &mut Cluster, minutes: u64) -> Result<Course> {
     let departures = cluster.departures(began).await?;
     let isolations = cluster.ask_all("isolations").await?;
     let isolations = isolations.iter().map(|answer| answer.found.split_whitespace().count()).sum();
-    Ok(Course { minutes, began, spikes, hogged, calls: calls.end().await, departures, isolations })
+    Ok(Timeline { minutes, began, spikes, hogged, calls: calls.end().await, departures, isolations })
 }
 
-impl Course {
-    fn tell(&self) {
+impl Timeline {
+    fn print(&self) {
         for departure in &self.departures {
-            self.tell_of(departure);
+            self.print_departure(departure);
         }
         let longest = self.spikes.iter().map(Spike::lasted).max().unwrap_or_default();
         let failed: usize = failures(&self.calls).values().sum();
@@ -92,7 +92,7 @@ impl Course {
     }
 
     /// Prints a departure and the delays shortly before it.
-    fn tell_of(&self, Departure { observer, silo, at }: &Departure) {
+    fn print_departure(&self, Departure { observer, silo, at }: &Departure) {
         let related = |spike: &&Spike| spike.from <= *at && passed(spike.from, *at) < RELATED;
         let second = |at| shown(Some(passed(self.began, at)));
         let spikes = self.spikes.iter().filter(related);
@@ -101,7 +101,7 @@ impl Course {
     }
 }
 
-impl fmt::Display for Course {
+impl fmt::Display for Timeline {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let count = |kind| self.spikes.iter().filter(|spike| spike.kind == kind).count();
         let (stops, cuts, hogged) = (count(STOP), count(CUT), self.hogged.as_secs());

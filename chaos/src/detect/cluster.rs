@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use crate::Result;
 use crate::detect::calls::Caller;
-use crate::detect::talk::{Answer, Asked, Talk};
+use crate::detect::queries::{Answer, PendingQuery, QueryChannel};
 use crate::node::ACTOR_TYPE;
 use crate::process::{Description, Process};
-use crate::site::{Meeting, Site};
+use crate::site::{MembershipKind, Site};
 
 pub(crate) const SILOS: usize = 5;
 /// The cluster name, which is the prefix of its keys in Redis.
@@ -18,14 +18,14 @@ const ACTORS: usize = 60;
 /// The polling interval of [`until`].
 const STEP: Duration = Duration::from_millis(10);
 /// The heartbeat interval, the longest period of any membership timer.
-const RHYTHM: Duration = Duration::from_secs(10);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// The time limit for a cluster to converge before a fault.
 const CALM_LIMIT: Duration = Duration::from_secs(90);
 
 /// A silo or the client.
 pub(crate) struct Member {
     process: Process,
-    talk: Option<Talk>,
+    channel: Option<QueryChannel>,
 }
 
 impl Member {
@@ -34,12 +34,12 @@ impl Member {
     }
 
     /// The connection to the member's current process.
-    pub(crate) fn talk(&self) -> Result<&Talk> {
-        self.talk.as_ref().ok_or_else(|| format!("{} does not run", self.id()).into())
+    pub(crate) fn channel(&self) -> Result<&QueryChannel> {
+        self.channel.as_ref().ok_or_else(|| format!("{} does not run", self.id()).into())
     }
 
-    pub(crate) fn ask(&self, question: &str) -> Result<Asked> {
-        Ok(self.talk()?.ask(question.to_owned()))
+    pub(crate) fn ask(&self, question: &str) -> Result<PendingQuery> {
+        Ok(self.channel()?.ask(question.to_owned()))
     }
 
     pub(crate) fn signal(&self, signal: i32) -> Result<()> {
@@ -47,14 +47,14 @@ impl Member {
     }
 
     pub(crate) async fn kill(&mut self) -> Result<()> {
-        self.talk = None;
+        self.channel = None;
         self.process.kill().await
     }
 
     /// Tells the member to leave; [`left`](Self::left) waits for its process to exit.
     pub(crate) fn tell_to_leave(&mut self) -> Result<()> {
-        self.talk()?.leave();
-        self.talk = None;
+        self.channel()?.leave();
+        self.channel = None;
         Ok(())
     }
 
@@ -65,7 +65,7 @@ impl Member {
     pub(crate) async fn bring_back(&mut self) -> Result<()> {
         let id = self.id().to_owned();
         self.process.bring_back(|error| println!("  {id} does not come back yet: {error}")).await?;
-        self.talk = Some(Talk::new(self.process.take_pipes()?));
+        self.channel = Some(QueryChannel::new(self.process.take_pipes()?));
         Ok(())
     }
 }
@@ -79,8 +79,8 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) async fn start(meeting: Meeting, redis: &str, folder: &Path) -> Result<Self> {
-        let site = Site::new(meeting, redis, None, SILOS, 1)?;
+    pub(crate) async fn start(membership: MembershipKind, redis: &str, folder: &Path) -> Result<Self> {
+        let site = Site::new(membership, redis, None, SILOS, 1)?;
         let program = std::env::current_exe()?.to_str().ok_or("a path that is no UTF-8")?.to_owned();
         let mut members = Vec::new();
         for number in 0..=SILOS {
@@ -96,7 +96,7 @@ impl Cluster {
                 security: Vec::new(),
                 rate: None,
             });
-            let mut member = Member { process, talk: None };
+            let mut member = Member { process, channel: None };
             member.bring_back().await?;
             members.push(member);
         }
@@ -124,7 +124,7 @@ impl Cluster {
 
     /// Asks all members the same question.
     pub(crate) async fn ask_all(&self, question: &str) -> Result<Vec<Answer>> {
-        let asked: Vec<Asked> =
+        let asked: Vec<PendingQuery> =
             self.members.iter().map(|member| member.ask(question)).collect::<Result<_>>()?;
         let mut answers = Vec::new();
         for asked in asked {
@@ -197,7 +197,7 @@ pub(crate) async fn with_each<T>(
     for silo in 0..SILOS {
         let one = async {
             cluster.calm().await?;
-            tokio::time::sleep(RHYTHM.mul_f64(fastrand::f64())).await;
+            tokio::time::sleep(HEARTBEAT_INTERVAL.mul_f64(fastrand::f64())).await;
             what(cluster, silo).await
         };
         match one.await {
@@ -213,7 +213,7 @@ pub(crate) fn callers_of_all<'a>(members: impl IntoIterator<Item = &'a Member>) 
     let caller = |member: &Member| {
         let mut actors: Vec<String> = (0..ACTORS).map(|number| format!("a{number}")).collect();
         fastrand::shuffle(&mut actors);
-        Ok(Caller { talk: member.talk()?.clone(), actors })
+        Ok(Caller { channel: member.channel()?.clone(), actors })
     };
     members.into_iter().map(caller).collect()
 }

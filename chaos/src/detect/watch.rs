@@ -36,19 +36,19 @@ impl Watch {
         // Each member calls a different actor, so that not all of them move to the same new owner.
         let actors = cluster.actors_of(silo, SILOS).await?;
         let caller = |(member, actor): (&Member, String)| {
-            Ok(Caller { talk: member.talk()?.clone(), actors: vec![actor] })
+            Ok(Caller { channel: member.channel()?.clone(), actors: vec![actor] })
         };
         let callers = cluster.others(lost).zip(actors).map(caller).collect::<Result<_>>()?;
         let silo = cluster.members()[silo].id().to_owned();
         let watch = Self { silo, lost: lost.to_vec(), calls: Calls::begin(callers, EVERY) };
         match watch.answered_by_it(now()).await? {
             Answered { silos: Some(_), client: Some(_) } => Ok(watch),
-            _ => Err(watch.complaint(cluster).into()),
+            _ => Err(watch.describe_unanswered(cluster).into()),
         }
     }
 
     /// Lists the members whose last call was not answered by the silo, with the results of these calls.
-    fn complaint(&self, cluster: &Cluster) -> String {
+    fn describe_unanswered(&self, cluster: &Cluster) -> String {
         let last = self.calls.last_endings();
         let unanswered = cluster.others(&self.lost).zip(last).filter_map(|(member, ending)| match ending {
             Some(Ending::AnsweredBy(by)) if by == self.silo => None,

@@ -23,39 +23,39 @@ pub(crate) struct Answer {
 
 /// A connection to one process. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Talk(mpsc::UnboundedSender<Word>);
+pub(crate) struct QueryChannel(mpsc::UnboundedSender<Command>);
 
-enum Word {
-    Question(String, oneshot::Sender<Answer>),
+enum Command {
+    Query(String, oneshot::Sender<Answer>),
     Leave,
 }
 
 /// A query that has been sent.
-pub(crate) struct Asked(oneshot::Receiver<Answer>);
+pub(crate) struct PendingQuery(oneshot::Receiver<Answer>);
 
-impl Talk {
+impl QueryChannel {
     /// Must be called within a `LocalSet`, on which the connection runs until the program ends.
     pub(crate) fn new(pipes: Pipes) -> Self {
-        let (sender, words) = mpsc::unbounded_channel();
-        tokio::task::spawn_local(converse(pipes, words));
+        let (sender, commands) = mpsc::unbounded_channel();
+        tokio::task::spawn_local(run_channel(pipes, commands));
         Self(sender)
     }
 
     /// Sends a query immediately; the answer can be awaited later.
-    pub(crate) fn ask(&self, question: String) -> Asked {
+    pub(crate) fn ask(&self, question: String) -> PendingQuery {
         let (sender, answer) = oneshot::channel();
         // If the program has ended, `answer` returns the error.
-        let _ = self.0.send(Word::Question(question, sender));
-        Asked(answer)
+        let _ = self.0.send(Command::Query(question, sender));
+        PendingQuery(answer)
     }
 
     /// Closes the program's input, which tells it to leave.
     pub(crate) fn leave(&self) {
-        let _ = self.0.send(Word::Leave);
+        let _ = self.0.send(Command::Leave);
     }
 }
 
-impl Asked {
+impl PendingQuery {
     pub(crate) async fn answer(self) -> Result<Answer> {
         match timeout(LIMIT, self.0).await {
             Ok(Ok(answer)) => Ok(answer),
@@ -65,12 +65,12 @@ impl Asked {
     }
 }
 
-async fn converse(pipes: Pipes, mut words: mpsc::UnboundedReceiver<Word>) {
+async fn run_channel(pipes: Pipes, mut commands: mpsc::UnboundedReceiver<Command>) {
     let Pipes { input, mut output } = pipes;
     let mut input = Some(input);
     let mut waiting = HashMap::<u64, oneshot::Sender<Answer>>::new();
     for tag in 0_u64.. {
-        let word = tokio::select! {
+        let command = tokio::select! {
             line = output.next_line() => {
                 let Ok(Some(line)) = line else { return };
                 if let Some((tag, answer)) = parse(&line)
@@ -81,10 +81,10 @@ async fn converse(pipes: Pipes, mut words: mpsc::UnboundedReceiver<Word>) {
                 }
                 continue;
             }
-            word = words.recv(), if input.is_some() => word,
+            command = commands.recv(), if input.is_some() => command,
         };
-        match (word, &mut input) {
-            (Some(Word::Question(question, asked)), Some(input)) => {
+        match (command, &mut input) {
+            (Some(Command::Query(question, asked)), Some(input)) => {
                 waiting.insert(tag, asked);
                 // An error means that the program has just exited; EOF on its output reports that.
                 let _ = input.write_all(format!("{tag} {question}\n").as_bytes()).await;
