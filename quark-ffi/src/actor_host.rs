@@ -16,7 +16,7 @@ use crate::actors::{
 use crate::callback_batches::CallbackTask;
 use crate::callback_types::UserDataPointer;
 use crate::callbacks_and_finalizers::{CallbackExecutor, CallbackHost, CallbackToken, run_callback};
-use crate::turn::{Step, quark_turn_t};
+use crate::turn::{TurnKind, quark_turn_t};
 
 pub(crate) struct ActorHost {
     functions: quark_actor_functions_t,
@@ -45,7 +45,7 @@ impl ActorHost {
             pointer: UserDataPointer(pointer),
             free: self.functions.free,
             callbacks: self.callbacks.clone(),
-            uses: Mutex::new(Uses { running: 0, token: self.callbacks.token() }),
+            uses: Mutex::new(DataUsage { running: 0, token: self.callbacks.token() }),
         }
     }
 }
@@ -57,15 +57,15 @@ impl Host for ActorHost {
     fn run(&self, job: Job<Self>) {
         let is_scheduled = job.due_call().is_some();
         let Some(mut turn) = quark_turn_t::new(job) else { return };
-        match turn.step {
-            Step::Start if self.functions.activate.is_none() => {
+        match turn.kind {
+            TurnKind::Start if self.functions.activate.is_none() => {
                 let object = self.object(std::ptr::null_mut());
                 return turn.activated(object);
             }
-            Step::End(_) if self.functions.deactivate.is_none() => return turn.reply(Bytes::new()),
+            TurnKind::End(_) if self.functions.deactivate.is_none() => return turn.reply(Bytes::new()),
             _ => {}
         }
-        if let (Step::Request { request, .. }, false) = (&turn.step, is_scheduled)
+        if let (TurnKind::Request { request, .. }, false) = (&turn.kind, is_scheduled)
             && request.request.method_name().starts_with('_')
         {
             let problem = "is private: only timers and reminders can call it";
@@ -97,13 +97,13 @@ pub(crate) fn run_turn(
     token: CallbackToken,
 ) {
     // Actors are deactivated as usual while their silo is freed. Requests are dropped, which answers them.
-    if token.is_closed() && !matches!(turn.step, Step::End(_)) {
+    if token.is_closed() && !matches!(turn.kind, TurnKind::End(_)) {
         return drop(turn);
     }
     let data = turn.object().map_or(std::ptr::null_mut(), |object| object.pointer.0);
     let scope = turn.take_scope();
-    let reason = if let Step::End(reason) = turn.step { Some(reason) } else { None };
-    let is_start = matches!(turn.step, Step::Start);
+    let reason = if let TurnKind::End(reason) = turn.kind { Some(reason) } else { None };
+    let is_start = matches!(turn.kind, TurnKind::Start);
     let turn = Box::into_raw(turn);
     let call = || {
         // SAFETY: quark.h requires functions that may be called with this data, and which own the turn. The token keeps
@@ -132,12 +132,12 @@ pub(crate) struct ActorData {
     pointer: UserDataPointer,
     free: Option<unsafe extern "C" fn(*mut c_void)>,
     callbacks: Arc<CallbackHost>,
-    uses: Mutex<Uses>,
+    uses: Mutex<DataUsage>,
 }
 
 /// Delays the finalizers of the silo until an idle actor's data was freed. A turn that the program keeps does not delay them,
 /// because the program may free the silo before it ends the turn.
-struct Uses {
+struct DataUsage {
     /// The functions and turns that use the data.
     running: usize,
     /// Held while `running` is 0.
@@ -149,7 +149,7 @@ impl ActorData {
         &self.callbacks
     }
 
-    fn uses(&self) -> MutexGuard<'_, Uses> {
+    fn uses(&self) -> MutexGuard<'_, DataUsage> {
         self.uses.lock().expect("no panic while locked")
     }
 

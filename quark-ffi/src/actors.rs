@@ -282,12 +282,12 @@ pub unsafe extern "C" fn quark_config_set_actor_method(
         set(config, "actor_method", actor_type, |actors| {
             let name = pointer::text(method_name, "method_name")?;
             let signature = pointer::text(signature, "signature")?;
-            let Options { methods, interleaved: beside, .. } = &mut actors.options;
+            let Options { methods, interleaved: interleaved_methods, .. } = &mut actors.options;
             methods.retain(|(known, _)| known != name);
             methods.push((name.to_owned(), signature.to_owned()));
-            beside.retain(|known| known != name);
+            interleaved_methods.retain(|known| known != name);
             if interleaved {
-                beside.push(name.into());
+                interleaved_methods.push(name.into());
             }
             Ok(())
         })

@@ -74,7 +74,7 @@ impl CallArguments {
 }
 
 /// Polls the future once on this thread, on which placement callbacks must run, then blocks until it is done.
-fn run_from_here<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
+fn poll_then_block<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
     match host::poll_once(host::inheriting(work))? {
         host::Polled::Ready(ended) => ended,
         host::Polled::Pending(work) => host::run(work),
@@ -134,13 +134,13 @@ impl CallOperations {
     pub(crate) unsafe fn notify(&self, message: &CallArguments, timeout_ms: u64) -> Result<()> {
         // SAFETY: required of the caller.
         let call = unsafe { message.call(&self.caller, timeout_ms) }?;
-        run_from_here(call.one_way().into_future())
+        poll_then_block(call.one_way().into_future())
     }
 
     fn post(&self, envelope: Envelope, timeout_ms: u64) -> Result<()> {
         let caller = self.caller.clone();
         let posted = async move { caller.post(envelope, timeout(timeout_ms)).await };
-        run_from_here(posted)
+        poll_then_block(posted)
     }
 
     /// # Safety
@@ -162,7 +162,7 @@ impl CallOperations {
         }
         let caller = self.caller.clone();
         let sent = async move { caller.send(envelope, timeout(timeout_ms)).await };
-        let answer = run_from_here(sent)?;
+        let answer = poll_then_block(sent)?;
         response.give(quark_envelope_t::new(answer));
         Ok(())
     }
@@ -249,10 +249,10 @@ impl CallOperations {
         let limit = timeout(timeout_ms).unwrap_or(TransportConfig::default().default_timeout);
         let mut views = self.caller.watch();
         host::run(async move {
-            let is_there = |view: &Arc<View>| {
+            let is_active = |view: &Arc<View>| {
                 view.silo(id.as_str()).is_some_and(|silo| silo.status == SiloStatus::Active)
             };
-            match tokio::time::timeout(limit.min(MAX_TIMEOUT), views.wait_for(is_there)).await {
+            match tokio::time::timeout(limit.min(MAX_TIMEOUT), views.wait_for(is_active)).await {
                 Ok(Ok(_)) => Ok(()),
                 Ok(Err(_)) => Err(Error::new(ErrorKind::NotRunning, "the silo or client was stopped")),
                 Err(_) => {

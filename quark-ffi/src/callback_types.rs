@@ -142,10 +142,10 @@ impl Callback<CredentialsFn> {
         let [user, password] = &mut texts;
         // SAFETY: quark.h requires a function that may be called with this data; both buffers have the
         // documented size.
-        let gave = unsafe {
+        let provided = unsafe {
             (self.function)(self.data.pointer(), user.as_mut_ptr().cast(), password.as_mut_ptr().cast())
         };
-        if !gave {
+        if !provided {
             return failed("the callback gave none");
         }
         let [user, password] = texts.map(|text| {

@@ -18,13 +18,13 @@ use crate::placement;
 use crate::pointer::{self, Out};
 use crate::silo_info::quark_silo_list_t;
 use crate::status::{quark_error_t, quark_status_t};
-use crate::stop_and_free::{self, Lifecycle};
+use crate::stop_and_free::{self, CoreHandle};
 use crate::strings::c_string;
 
 /// Calls actors without being a member of the cluster: it runs no handlers, does not listen and is not on the
 /// ring. Thread-safe until `quark_client_free`.
 pub struct quark_client_t {
-    lifecycle: Lifecycle<Client>,
+    handle: CoreHandle<Client>,
     pub(crate) calls: CallOperations,
     id: CString,
     http_endpoint: Option<CString>,
@@ -73,7 +73,7 @@ fn start(config: &quark_config_t) -> quark_core::Result<quark_client_t> {
     let calls = CallOperations { caller: client.caller().clone(), host: host.clone() };
     let id = c_string(client.id().as_str());
     let http_endpoint = client.http_endpoint().map(|endpoint| c_string(&endpoint.to_string()));
-    Ok(quark_client_t { lifecycle: Lifecycle::new(client, host), calls, id, http_endpoint })
+    Ok(quark_client_t { handle: CoreHandle::new(client, host), calls, id, http_endpoint })
 }
 
 /// Waits at most `drain_ms` (0: not at all) for calls in progress, then stops as described at
@@ -87,7 +87,7 @@ pub unsafe extern "C" fn quark_client_stop(
     // SAFETY: quark.h requires NULL or valid pointers.
     unsafe {
         boundary::status_and_error(error, || {
-            pointer::borrow(client, "client")?.lifecycle.stop(Duration::from_millis(drain_ms))
+            pointer::borrow(client, "client")?.handle.stop(Duration::from_millis(drain_ms))
         })
     }
 }
@@ -99,9 +99,9 @@ pub unsafe extern "C" fn quark_client_free(client: *mut quark_client_t) {
     let taken = || unsafe { pointer::take(client) };
     boundary::value_or((), || {
         if let Some(client) = taken() {
-            let quark_client_t { lifecycle, calls, .. } = *client;
+            let quark_client_t { handle, calls, .. } = *client;
             drop(calls);
-            lifecycle.free();
+            handle.free();
         }
     });
 }

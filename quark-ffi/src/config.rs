@@ -13,7 +13,7 @@ use crate::actors::ActorSettings;
 use crate::callback_types::{Callback, EndingBatchFn, MembershipFn, RequestFn};
 use crate::event_loop::{self, CallbackLoop, quark_loop_t};
 use crate::ownership::OwnershipFn;
-use crate::placement::Placements;
+use crate::placement::PlacementCallbacks;
 use crate::status::quark_status_t;
 use crate::{boundary, pointer};
 
@@ -36,7 +36,7 @@ pub struct quark_config_t {
     /// The store for the states of actors.
     pub(crate) storage: Option<StorageUrl>,
     pub(crate) max_state: usize,
-    pub(crate) placements: Placements,
+    pub(crate) placements: PlacementCallbacks,
     pub(crate) on_membership: Option<Callback<MembershipFn>>,
     /// By actor type; `None` if the callback was set without one.
     pub(crate) on_ownership: BTreeMap<Option<String>, Callback<OwnershipFn>>,
@@ -165,7 +165,7 @@ pub unsafe extern "C" fn quark_config_new(silo_id: *const c_char) -> *mut quark_
             actors: BTreeMap::new(),
             storage: None,
             max_state: StoreOptions::default().max_state,
-            placements: Placements::new(),
+            placements: PlacementCallbacks::new(),
             on_membership: None,
             on_ownership: BTreeMap::new(),
             on_endings: None,

@@ -28,11 +28,11 @@ impl quark_config_t {
 }
 
 /// Sets an option that may be set only once.
-fn set_once<T>(place: &mut Option<T>, value: T, setting: &str) -> Result<()> {
-    if place.is_some() {
+fn set_once<T>(slot: &mut Option<T>, value: T, setting: &str) -> Result<()> {
+    if slot.is_some() {
         return Err(Error::invalid(setting, "", "was given twice"));
     }
-    *place = Some(value);
+    *slot = Some(value);
     Ok(())
 }
 

@@ -42,8 +42,8 @@ impl CallbackLoop {
 
     /// Takes the tasks of the next callback, at most `at_most`. Returns their number.
     fn take_batch(&self, at_most: usize, tasks: &mut Vec<CallbackTask>) -> usize {
-        let together = CallbackTask::grouping();
-        Grouping { max: together.max.min(at_most), ..together }.take(&mut self.due(), tasks);
+        let grouping = CallbackTask::grouping();
+        Grouping { max: grouping.max.min(at_most), ..grouping }.take(&mut self.due(), tasks);
         tasks.len()
     }
 
@@ -56,8 +56,8 @@ impl CallbackLoop {
     /// Runs at most `at_most` of the tasks that are due now. Returns their number.
     pub(crate) fn run_due(&self, at_most: usize) -> usize {
         NESTED_RUNS.set(NESTED_RUNS.get() + 1);
-        let came = self.mailbox.take();
-        self.due().extend(came);
+        let arrived = self.mailbox.take();
+        self.due().extend(arrived);
         let mut count = self.due().len().min(at_most);
         let mut left = count;
         let mut tasks = Vec::new();

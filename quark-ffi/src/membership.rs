@@ -12,13 +12,13 @@ use crate::config::quark_config_t;
 use crate::pointer::{self, Out};
 use crate::silo_info::quark_silo_list_t;
 use crate::status::{quark_error_t, quark_status_t};
-use crate::stop_and_free::{self, Lifecycle};
+use crate::stop_and_free::{self, CoreHandle};
 use crate::strings::c_string;
 
 /// Membership of a cluster without a silo. Lets a program with its own transport take part, or only observes.
 /// Thread-safe until `quark_membership_free`.
 pub struct quark_membership_t {
-    lifecycle: Lifecycle<Membership>,
+    handle: CoreHandle<Membership>,
     role: Role,
 }
 
@@ -58,7 +58,7 @@ fn new(config: &quark_config_t) -> Result<quark_membership_t> {
     if let Some(callback) = &config.on_membership {
         stop_and_free::forward_membership_events(&host, callback, membership.watch())?;
     }
-    Ok(quark_membership_t { lifecycle: Lifecycle::new(membership, host), role })
+    Ok(quark_membership_t { handle: CoreHandle::new(membership, host), role })
 }
 
 /// Returns the description that the membership publishes of its silo, made from the config.
@@ -109,7 +109,7 @@ pub unsafe extern "C" fn quark_membership_stop(
     // SAFETY: quark.h requires NULL or valid pointers.
     unsafe {
         boundary::status_and_error(error, || {
-            pointer::borrow(membership, "membership")?.lifecycle.stop(std::time::Duration::ZERO)
+            pointer::borrow(membership, "membership")?.handle.stop(std::time::Duration::ZERO)
         })
     }
 }
@@ -121,7 +121,7 @@ pub unsafe extern "C" fn quark_membership_free(membership: *mut quark_membership
     let taken = || unsafe { pointer::take(membership) };
     boundary::value_or((), || {
         if let Some(membership) = taken() {
-            membership.lifecycle.free();
+            membership.handle.free();
         }
     });
 }
@@ -129,7 +129,7 @@ pub unsafe extern "C" fn quark_membership_free(membership: *mut quark_membership
 impl quark_membership_t {
     pub(crate) fn core(&self) -> Result<Arc<Membership>> {
         host::check_fork()?;
-        Ok(self.lifecycle.core())
+        Ok(self.handle.core())
     }
 }
 

@@ -45,7 +45,7 @@ pub(crate) type PlacementFn = unsafe extern "C" fn(
 ) -> bool;
 
 /// Placement callbacks by actor type.
-pub(crate) type Placements = BTreeMap<String, Callback<PlacementFn>>;
+pub(crate) type PlacementCallbacks = BTreeMap<String, Callback<PlacementFn>>;
 
 /// Sets the placement policy of an actor type: `consistent-hash` (the default), `random`, `prefer-local` or
 /// `stateless-worker` (round-robin, over silos in the same zone if there are any).
@@ -99,7 +99,7 @@ pub unsafe extern "C" fn quark_config_set_placement_callback(
 }
 
 /// Installs the placement callbacks of a config in the settings of a silo or client.
-pub(crate) fn install(host: &Arc<CallbackHost>, placements: &Placements, settings: &mut SiloConfig) {
+pub(crate) fn install(host: &Arc<CallbackHost>, placements: &PlacementCallbacks, settings: &mut SiloConfig) {
     for (actor_type, callback) in placements {
         host.keep_user_data(callback);
         let policy =
@@ -166,12 +166,12 @@ impl PlacementPolicy for CallbackPolicy {
         });
         // The callback may have forked; the rest of the call belongs to the parent.
         host::check_fork()?;
-        let said = CStr::from_bytes_until_nul(&chosen).ok().and_then(|text| text.to_str().ok());
+        let output = CStr::from_bytes_until_nul(&chosen).ok().and_then(|text| text.to_str().ok());
         let failed = |what: &str| {
             let message = format!("placement: the callback of {actor_type:?} {what}");
             Err(Error::new(ErrorKind::InvalidArgument, message))
         };
-        match said {
+        match output {
             None => failed("wrote a text that is too long or not UTF-8"),
             Some(why) if !chose => failed(&format!("failed: {why}")),
             Some("") => Ok(None),

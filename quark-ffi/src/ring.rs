@@ -28,8 +28,8 @@ struct RingState {
 }
 
 impl RingState {
-    fn id(&self, place: Option<usize>) -> *const c_char {
-        place.and_then(|place| self.ids.get(place)).map_or(ptr::null(), |id| id.as_ptr())
+    fn id(&self, index: Option<usize>) -> *const c_char {
+        index.and_then(|index| self.ids.get(index)).map_or(ptr::null(), |id| id.as_ptr())
     }
 
     fn index_of(&self, id: &str) -> Option<usize> {
@@ -38,8 +38,8 @@ impl RingState {
 }
 
 impl quark_ring_t {
-    fn read<R>(&self, look: impl FnOnce(&RingState) -> R) -> R {
-        look(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+    fn read<R>(&self, read: impl FnOnce(&RingState) -> R) -> R {
+        read(&self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Creates a ring with the content of `ring`.
@@ -117,8 +117,8 @@ pub unsafe extern "C" fn quark_ring_add(
             let points = if virtual_nodes == 0 { QUARK_DEFAULT_VIRTUAL_NODES } else { virtual_nodes };
             let new = ring.write(|ring| {
                 let new = ring.ring.add(id, points)?;
-                if new && let Some(place) = ring.index_of(id) {
-                    ring.ids.insert(place, c_string(id));
+                if new && let Some(index) = ring.index_of(id) {
+                    ring.ids.insert(index, c_string(id));
                 }
                 Ok::<_, quark_core::Error>(new)
             })?;
@@ -144,9 +144,9 @@ pub unsafe extern "C" fn quark_ring_set_virtual_nodes(
     unsafe {
         boundary::status_and_error(error, || {
             let (ring, id) = (pointer::borrow(ring, "ring")?, pointer::text(silo_id, "silo_id")?);
-            let there = ring.write(|ring| ring.ring.set_virtual_nodes(id, virtual_nodes))?;
+            let was_present = ring.write(|ring| ring.ring.set_virtual_nodes(id, virtual_nodes))?;
             if let Some(found) = Out::optional(found) {
-                found.set(there);
+                found.set(was_present);
             }
             Ok(())
         })
@@ -165,15 +165,15 @@ pub unsafe extern "C" fn quark_ring_remove(
     unsafe {
         boundary::status_and_error(error, || {
             let (ring, id) = (pointer::borrow(ring, "ring")?, pointer::text(silo_id, "silo_id")?);
-            let there = ring.write(|ring| {
-                let place = ring.index_of(id);
-                let there = ring.ring.remove(id);
+            let was_present = ring.write(|ring| {
+                let index = ring.index_of(id);
+                let was_present = ring.ring.remove(id);
                 // Removed last, because `silo_id` may point to this string.
-                place.map(|place| ring.ids.remove(place));
-                there
+                index.map(|index| ring.ids.remove(index));
+                was_present
             });
             if let Some(removed) = Out::optional(removed) {
-                removed.set(there);
+                removed.set(was_present);
             }
             Ok(())
         })
@@ -231,8 +231,8 @@ pub unsafe extern "C" fn quark_ring_owners(
             }
             ring.read(|ring| {
                 let mut next = owners;
-                ring.ring.each_owner(texts, |place| {
-                    next.write(ring.id(place));
+                ring.ring.each_owner(texts, |index| {
+                    next.write(ring.id(index));
                     next = next.add(1);
                 });
             });

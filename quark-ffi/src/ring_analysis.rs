@@ -14,9 +14,9 @@ use crate::strings::c_string;
 
 /// The parts of the ring that move between silos when one ring is replaced by another. Immutable; free it
 /// with `quark_ring_moves_free`.
-pub struct quark_ring_moves_t(Vec<Move>);
+pub struct quark_ring_moves_t(Vec<RingMove>);
 
-struct Move {
+struct RingMove {
     from: Option<CString>,
     to: Option<CString>,
     share: f64,
@@ -95,8 +95,8 @@ pub unsafe extern "C" fn quark_ring_next_owners(
                 return Err(quark_core::Error::invalid("count", count, "is more than there can be"));
             }
             let next = ring.ids_of(|ring| ring.next_owners(key, count).into_iter().cloned().collect());
-            for place in 0..count {
-                owners.add(place).write(next.get(place).copied().unwrap_or(ptr::null()));
+            for index in 0..count {
+                owners.add(index).write(next.get(index).copied().unwrap_or(ptr::null()));
             }
             Ok(())
         })
@@ -120,8 +120,11 @@ pub unsafe extern "C" fn quark_ring_moves(
             let moves = Out::new(moves, "moves")?;
             let named = |id: Option<SiloId>| id.map(|id| c_string(id.as_str()));
             let found = before.snapshot().moves(&after.snapshot());
-            let found =
-                found.into_iter().map(|((from, to), share)| Move { from: named(from), to: named(to), share });
+            let found = found.into_iter().map(|((from, to), share)| RingMove {
+                from: named(from),
+                to: named(to),
+                share,
+            });
             moves.give(quark_ring_moves_t(found.collect()));
             Ok(())
         })
@@ -143,7 +146,7 @@ unsafe fn read<R: Copy>(
     moves: *const quark_ring_moves_t,
     index: usize,
     otherwise: R,
-    field: impl FnOnce(&Move) -> R,
+    field: impl FnOnce(&RingMove) -> R,
 ) -> R {
     boundary::value_or(otherwise, || {
         // SAFETY: required of the caller.

@@ -21,13 +21,13 @@ use crate::placement;
 use crate::pointer::{self, Out};
 use crate::silo_info::quark_silo_list_t;
 use crate::status::{quark_error_t, quark_status_t};
-use crate::stop_and_free::{self, Lifecycle};
+use crate::stop_and_free::{self, CoreHandle};
 use crate::strings::c_string;
 
 /// A member of a cluster: runs handlers, owns a part of the ring and calls actors. Thread-safe until
 /// `quark_silo_free`.
 pub struct quark_silo_t {
-    pub(crate) lifecycle: Lifecycle<Silo>,
+    pub(crate) handle: CoreHandle<Silo>,
     pub(crate) calls: CallOperations,
     id: CString,
     endpoint: CString,
@@ -109,8 +109,8 @@ fn start(config: &quark_config_t) -> quark_core::Result<(quark_silo_t, impl FnOn
     let (id, endpoint) = (c_string(silo.id().as_str()), c_string(&silo.endpoint().to_string()));
     let http_endpoint = silo.http_endpoint().map(|endpoint| c_string(&endpoint.to_string()));
     let open = silo.opener();
-    let lifecycle = Lifecycle::new(silo, host);
-    Ok((quark_silo_t { lifecycle, calls, id, endpoint, http_endpoint }, open))
+    let handle = CoreHandle::new(silo, host);
+    Ok((quark_silo_t { handle, calls, id, endpoint, http_endpoint }, open))
 }
 
 /// Leaves the cluster: notifies the others, answers received requests, and waits for running callbacks,
@@ -129,7 +129,7 @@ pub unsafe extern "C" fn quark_silo_stop(
     // SAFETY: quark.h requires NULL or valid pointers.
     unsafe {
         boundary::status_and_error(error, || {
-            pointer::borrow(silo, "silo")?.lifecycle.stop(Duration::from_millis(drain_ms))
+            pointer::borrow(silo, "silo")?.handle.stop(Duration::from_millis(drain_ms))
         })
     }
 }
@@ -143,9 +143,9 @@ pub unsafe extern "C" fn quark_silo_free(silo: *mut quark_silo_t) {
     let taken = || unsafe { pointer::take(silo) };
     boundary::value_or((), || {
         if let Some(silo) = taken() {
-            let quark_silo_t { lifecycle, calls, .. } = *silo;
+            let quark_silo_t { handle, calls, .. } = *silo;
             drop(calls);
-            lifecycle.free();
+            handle.free();
         }
     });
 }

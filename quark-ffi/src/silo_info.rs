@@ -208,7 +208,7 @@ pub unsafe extern "C" fn quark_silo_info_label(
         read(silo, ptr::null(), |silo| {
             let Ok(key) = pointer::text(key, "key") else { return ptr::null() };
             let found = silo.info.labels.iter().position(|(name, _)| name == key);
-            found.map_or(ptr::null(), |place| silo.labels[place].get_or_init(&silo.info.labels[key]))
+            found.map_or(ptr::null(), |position| silo.labels[position].get_or_init(&silo.info.labels[key]))
         })
     }
 }

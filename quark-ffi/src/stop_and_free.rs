@@ -40,14 +40,14 @@ impl Stoppable for Membership {
 }
 
 /// An object of the core with the host of its callbacks.
-pub(crate) struct Lifecycle<T: Stoppable> {
+pub(crate) struct CoreHandle<T: Stoppable> {
     core: Arc<T>,
     host: Arc<CallbackHost>,
     /// Held during a stop, so that concurrent stops wait for each other.
     stopping: Arc<tokio::sync::Mutex<()>>,
 }
 
-impl<T: Stoppable> Lifecycle<T> {
+impl<T: Stoppable> CoreHandle<T> {
     pub(crate) fn new(core: T, host: Arc<CallbackHost>) -> Self {
         Self { core: Arc::new(core), host, stopping: Arc::default() }
     }
@@ -115,13 +115,13 @@ pub(crate) fn forward_membership_events(
     callback: &Callback<MembershipFn>,
     mut views: tokio::sync::watch::Receiver<Arc<View>>,
 ) -> Result<()> {
-    let tell = host.event_sender(callback);
+    let send_event = host.event_sender(callback);
     host::handle()?.spawn(async move {
         let mut before = Arc::new(View::default());
         loop {
             let view = views.borrow_and_update().clone();
             for event in view.events_since(&before) {
-                if !tell(&event) {
+                if !send_event(&event) {
                     return;
                 }
             }

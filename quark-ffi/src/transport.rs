@@ -14,13 +14,13 @@ use crate::config::quark_config_t;
 use crate::envelope::quark_envelope_t;
 use crate::pointer::{self, Out};
 use crate::status::{quark_error_t, quark_status_t};
-use crate::stop_and_free::Lifecycle;
+use crate::stop_and_free::CoreHandle;
 use crate::strings::c_string;
 
 /// Sends envelopes to silos with known endpoints and passes received requests to a handler. Does not use
 /// rings or views. Thread-safe until `quark_transport_free`.
 pub struct quark_transport_t {
-    lifecycle: Lifecycle<Transport>,
+    handle: CoreHandle<Transport>,
     id: CString,
     endpoint: OnceLock<CString>,
     default_timeout: Duration,
@@ -65,7 +65,7 @@ fn new(config: &quark_config_t) -> Result<quark_transport_t> {
     let transport = host.close_on_error(Transport::new(id, listen, settings, handler))?;
     Ok(quark_transport_t {
         id: c_string(transport.local_silo_id().as_str()),
-        lifecycle: Lifecycle::new(transport, host),
+        handle: CoreHandle::new(transport, host),
         endpoint: OnceLock::new(),
         default_timeout,
     })
@@ -74,7 +74,7 @@ fn new(config: &quark_config_t) -> Result<quark_transport_t> {
 impl quark_transport_t {
     fn core(&self) -> Result<Arc<Transport>> {
         host::check_fork()?;
-        Ok(self.lifecycle.core())
+        Ok(self.handle.core())
     }
 }
 
@@ -107,7 +107,7 @@ pub unsafe extern "C" fn quark_transport_stop(
     // SAFETY: quark.h requires NULL or valid pointers.
     unsafe {
         boundary::status_and_error(error, || {
-            pointer::borrow(transport, "transport")?.lifecycle.stop(Duration::from_millis(drain_ms))
+            pointer::borrow(transport, "transport")?.handle.stop(Duration::from_millis(drain_ms))
         })
     }
 }
@@ -119,7 +119,7 @@ pub unsafe extern "C" fn quark_transport_free(transport: *mut quark_transport_t)
     let taken = || unsafe { pointer::take(transport) };
     boundary::value_or((), || {
         if let Some(transport) = taken() {
-            transport.lifecycle.free();
+            transport.handle.free();
         }
     });
 }
@@ -224,7 +224,7 @@ pub unsafe extern "C" fn quark_transport_local_endpoint(
     boundary::value_or(ptr::null(), || {
         // SAFETY: quark.h requires NULL or a live transport.
         let Some(transport) = (unsafe { transport.as_ref() }) else { return ptr::null() };
-        match transport.lifecycle.core().local_endpoint() {
+        match transport.handle.core().local_endpoint() {
             Some(endpoint) => transport.endpoint.get_or_init(|| c_string(&endpoint.to_string())).as_ptr(),
             None => ptr::null(),
         }

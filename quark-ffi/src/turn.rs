@@ -24,7 +24,7 @@ use crate::strings::LazyCString;
 /// from it is valid until it has ended.
 pub struct quark_turn_t {
     pub(crate) job: Job<ActorHost>,
-    pub(crate) step: Step,
+    pub(crate) kind: TurnKind,
     actor_id: LazyCString,
     method_name: LazyCString,
     reminder: LazyCString,
@@ -41,7 +41,7 @@ pub struct quark_turn_t {
 }
 
 /// The step that the program has to perform.
-pub(crate) enum Step {
+pub(crate) enum TurnKind {
     Start,
     Request { request: quark_request_t, interleaved: bool },
     Timer(Text),
@@ -51,21 +51,21 @@ pub(crate) enum Step {
 impl quark_turn_t {
     /// Takes the work of a job; `None` if there is none.
     pub(crate) fn new(mut job: Job<ActorHost>) -> Option<Box<Self>> {
-        let step = match job.take_work()? {
-            Work::Start => Step::Start,
+        let kind = match job.take_work()? {
+            Work::Start => TurnKind::Start,
             Work::Turn(request) => {
-                Step::Request { request: quark_request_t::new(request), interleaved: false }
+                TurnKind::Request { request: quark_request_t::new(request), interleaved: false }
             }
             Work::Interleaved(request) => {
-                Step::Request { request: quark_request_t::new(request), interleaved: true }
+                TurnKind::Request { request: quark_request_t::new(request), interleaved: true }
             }
-            Work::Timer(method) => Step::Timer(method),
-            Work::End(reason) => Step::End(crate::actor_host::end_reason(reason)),
+            Work::Timer(method) => TurnKind::Timer(method),
+            Work::End(reason) => TurnKind::End(crate::actor_host::end_reason(reason)),
             Work::Granted(never) => match never {},
         };
         Some(Box::new(Self {
             job,
-            step,
+            kind,
             actor_id: LazyCString::default(),
             method_name: LazyCString::default(),
             reminder: LazyCString::default(),
@@ -80,8 +80,8 @@ impl quark_turn_t {
 
     /// Returns the context that calls inherit.
     pub(crate) fn take_scope(&mut self) -> Option<RequestScope> {
-        match &self.step {
-            Step::Request { request, .. } => Some(RequestScope::of(&request.request)),
+        match &self.kind {
+            TurnKind::Request { request, .. } => Some(RequestScope::of(&request.request)),
             _ => self.job.take_scope(),
         }
     }
@@ -93,39 +93,39 @@ impl quark_turn_t {
     /// Ends the turn after success.
     pub(crate) fn reply(mut self: Box<Self>, payload: Bytes) {
         self.apply_save();
-        let Self { job, step, state, changes, data_use, .. } = *self;
+        let Self { job, kind, state, changes, data_use, .. } = *self;
         drop(data_use);
-        let next = match step {
-            Step::Start => {
+        let next = match kind {
+            TurnKind::Start => {
                 let error =
                     Error::new(ErrorKind::HandlerFailed, "`activate` ended without quark_turn_activated");
                 job.failed(drop, Failure::new(error, true))
             }
-            Step::Request { mut request, .. } => {
+            TurnKind::Request { mut request, .. } => {
                 let answer = move |stored: Result<()>| match stored {
                     Ok(()) => drop(request.request.reply(payload)),
                     Err(error) => request.request.refuse(error),
                 };
                 job.done(answer, state, changes)
             }
-            Step::Timer(method) => {
+            TurnKind::Timer(method) => {
                 let id = job.actor_id().clone();
                 let answer = move |stored: Result<()>| {
                     if let Err(error) = stored {
-                        log_timer(&id, &method, &error);
+                        log_timer_failure(&id, &method, &error);
                     }
                 };
                 job.done(answer, state, changes)
             }
-            Step::End(_) => job.ended(state),
+            TurnKind::End(_) => job.ended(state),
         };
         run(next);
     }
 
     /// Answers a request for which no thread can be started.
     pub(crate) fn refuse(self: Box<Self>, error: Error) {
-        let Self { job, step, .. } = *self;
-        if let Step::Request { request, .. } = step {
+        let Self { job, kind, .. } = *self;
+        if let TurnKind::Request { request, .. } = kind {
             host::refuse(request.request, error);
         }
         drop(job);
@@ -138,13 +138,13 @@ impl quark_turn_t {
 
     /// Ends the turn without a change.
     pub(crate) fn fail(self: Box<Self>, failure: Failure) {
-        let Self { job, step, data_use, .. } = *self;
+        let Self { job, kind, data_use, .. } = *self;
         drop(data_use);
         let id = job.actor_id().clone();
-        let answer = move |error| match step {
-            Step::Request { request, .. } => request.request.refuse(error),
-            Step::Timer(method) => log_timer(&id, &method, &error),
-            Step::Start | Step::End(_) => {}
+        let answer = move |error| match kind {
+            TurnKind::Request { request, .. } => request.request.refuse(error),
+            TurnKind::Timer(method) => log_timer_failure(&id, &method, &error),
+            TurnKind::Start | TurnKind::End(_) => {}
         };
         run(job.failed(answer, failure));
     }
@@ -177,20 +177,24 @@ fn run(next: Option<Job<ActorHost>>) {
     }
 }
 
-fn log_timer(id: &str, method: &str, error: &Error) {
+fn log_timer_failure(id: &str, method: &str, error: &Error) {
     tracing::warn!(target: quark_core::HANDLER, actor_id = %id, %method, %error, "a timer's method failed");
 }
 
-/// Reads a field of a turn; returns `or` if `turn` is NULL.
+/// Reads a field of a turn; returns `otherwise` if `turn` is NULL.
 ///
 /// # Safety
 /// `turn` is NULL or points to a live turn.
-unsafe fn read<T>(turn: *const quark_turn_t, or: T, field: impl FnOnce(&quark_turn_t) -> Option<T>) -> T
+unsafe fn read<T>(
+    turn: *const quark_turn_t,
+    otherwise: T,
+    field: impl FnOnce(&quark_turn_t) -> Option<T>,
+) -> T
 where
     T: Copy,
 {
     // SAFETY: required of the caller.
-    boundary::value_or(or, || unsafe { turn.as_ref() }.and_then(field).unwrap_or(or))
+    boundary::value_or(otherwise, || unsafe { turn.as_ref() }.and_then(field).unwrap_or(otherwise))
 }
 
 /// Returns the actor's id; NULL for NULL.
@@ -207,10 +211,12 @@ pub unsafe extern "C" fn quark_turn_method_name(turn: *const quark_turn_t) -> *c
     // SAFETY: quark.h requires NULL or a live turn.
     unsafe {
         read(turn, ptr::null(), |turn| {
-            Some(match &turn.step {
-                Step::Request { request, .. } => turn.method_name.get_or_init(request.request.method_name()),
-                Step::Timer(method) => turn.method_name.get_or_init(method),
-                Step::Start | Step::End(_) => c"".as_ptr(),
+            Some(match &turn.kind {
+                TurnKind::Request { request, .. } => {
+                    turn.method_name.get_or_init(request.request.method_name())
+                }
+                TurnKind::Timer(method) => turn.method_name.get_or_init(method),
+                TurnKind::Start | TurnKind::End(_) => c"".as_ptr(),
             })
         })
     }
@@ -221,8 +227,8 @@ pub unsafe extern "C" fn quark_turn_method_name(turn: *const quark_turn_t) -> *c
 pub unsafe extern "C" fn quark_turn_arguments(turn: *const quark_turn_t) -> quark_bytes_view_t {
     // SAFETY: quark.h requires NULL or a live turn.
     unsafe {
-        read(turn, quark_bytes_view_t::EMPTY, |turn| match &turn.step {
-            Step::Request { request, .. } => Some(quark_bytes_view_t::of(request.request.payload())),
+        read(turn, quark_bytes_view_t::EMPTY, |turn| match &turn.kind {
+            TurnKind::Request { request, .. } => Some(quark_bytes_view_t::of(request.request.payload())),
             _ => None,
         })
     }
@@ -234,8 +240,8 @@ pub unsafe extern "C" fn quark_turn_arguments(turn: *const quark_turn_t) -> quar
 pub unsafe extern "C" fn quark_turn_request(turn: *const quark_turn_t) -> *const quark_request_t {
     // SAFETY: quark.h requires NULL or a live turn.
     unsafe {
-        read(turn, ptr::null(), |turn| match &turn.step {
-            Step::Request { request, .. } => Some(ptr::from_ref(request)),
+        read(turn, ptr::null(), |turn| match &turn.kind {
+            TurnKind::Request { request, .. } => Some(ptr::from_ref(request)),
             _ => None,
         })
     }

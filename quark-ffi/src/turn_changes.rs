@@ -15,17 +15,17 @@ use crate::byte_buffers::quark_bytes_view_t;
 use crate::callback_types::quark_reply_fn;
 use crate::pointer;
 use crate::status::{quark_error_t, quark_status_t};
-use crate::turn::{Step, quark_turn_t};
+use crate::turn::{TurnKind, quark_turn_t};
 
 impl quark_turn_t {
     /// # Errors
     /// `INVALID_ARGUMENT` if nothing can change here.
     fn check_changeable(&self, function: &str) -> Result<()> {
-        let problem = match self.step {
-            Step::Request { interleaved: false, .. } | Step::Timer(_) => return Ok(()),
-            Step::Request { .. } => "is that of an interleaved method",
-            Step::Start => "is the start of an actor",
-            Step::End(_) => "is the end of an actor",
+        let problem = match self.kind {
+            TurnKind::Request { interleaved: false, .. } | TurnKind::Timer(_) => return Ok(()),
+            TurnKind::Request { .. } => "is that of an interleaved method",
+            TurnKind::Start => "is the start of an actor",
+            TurnKind::End(_) => "is the end of an actor",
         };
         Err(Error::new(
             ErrorKind::InvalidArgument,
@@ -72,7 +72,7 @@ pub unsafe extern "C" fn quark_turn_set_state(
     // SAFETY: quark.h requires NULL or a live turn, a valid view, and NULL or a place to write to.
     unsafe {
         change(turn, error, |turn| {
-            if !matches!(turn.step, Step::End(_)) {
+            if !matches!(turn.kind, TurnKind::End(_)) {
                 turn.check_changeable("quark_turn_set_state")?;
             }
             turn.apply_save();
@@ -121,9 +121,9 @@ pub unsafe extern "C" fn quark_turn_save_async(
             let object = turn.object().ok_or_else(|| pointer::null_error("turn"))?;
             let completion = object.callbacks().completion(callback, user_data)?;
             let outcome = Arc::new(OnceLock::new());
-            let told = outcome.clone();
+            let shared_outcome = outcome.clone();
             turn.save(move |stored| {
-                let _ = told.set(stored.is_ok());
+                let _ = shared_outcome.set(stored.is_ok());
                 completion.complete(stored.map(|()| Bytes::new()));
             });
             turn.saving = Some(outcome);

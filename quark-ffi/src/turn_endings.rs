@@ -9,7 +9,7 @@ use crate::boundary;
 use crate::byte_buffers::quark_bytes_view_t;
 use crate::pointer;
 use crate::status::quark_status_t;
-use crate::turn::{Step, quark_turn_t};
+use crate::turn::{TurnKind, quark_turn_t};
 
 /// Takes ownership of a turn in order to end it.
 ///
@@ -34,7 +34,7 @@ pub unsafe extern "C" fn quark_turn_activated(turn: *mut quark_turn_t, actor: *m
     boundary::status(|| {
         // SAFETY: quark.h requires NULL or a live turn that is not used again.
         let turn = unsafe { consume(turn) }?;
-        if !matches!(turn.step, Step::Start) {
+        if !matches!(turn.kind, TurnKind::Start) {
             let error = Error::new(ErrorKind::InvalidArgument, "turn: is no start, and ended as one");
             turn.fail(Failure::new(Error::new(ErrorKind::HandlerFailed, error.message()), true));
             return Err(error);

@@ -16,7 +16,7 @@ use quark_core::{Error, ErrorKind, SiloBuilder};
 
 use crate::actor_options;
 use crate::args;
-use crate::async_or_blocking::{Completion, Outcome, begin};
+use crate::async_or_blocking::{ResultSink, ReturnValue, begin};
 use crate::asyncio_bridge::{Bridge, CancelHandle, LoopEvent};
 use crate::errors::OrRaise as _;
 use crate::handler_threads::{SharedCallable, python_hooks};
@@ -25,7 +25,7 @@ use crate::interpreter_state::{self, call_python};
 use crate::request::Request;
 
 /// The most `def` turns of one type that run at the same time.
-const THREADS: usize = 32;
+const MAX_THREADS: usize = 32;
 
 /// An actor type as passed by `quark._actors`: its name, the function that starts jobs, whether that needs an event loop, and
 /// the settings.
@@ -49,7 +49,7 @@ impl PythonActors {
     ///
     /// # Errors
     /// `TypeError` for a class with coroutine functions but without an event loop.
-    pub(crate) fn joiner(
+    pub(crate) fn registration(
         &self,
         bridge: Option<&Bound<'_, Bridge>>,
         store: Option<&Arc<dyn Store>>,
@@ -65,9 +65,12 @@ impl PythonActors {
                 );
                 return Err(PyTypeError::new_err(problem));
             }
-            (false, _) => {
-                Runner::Threads(Workers::with_hooks("quark-actor", THREADS, python_hooks(), run_on_thread))
-            }
+            (false, _) => Runner::Threads(Workers::with_hooks(
+                "quark-actor",
+                MAX_THREADS,
+                python_hooks(),
+                run_on_thread,
+            )),
         };
         let mut options = self.options.lock().expect("no panic while locked").take().unwrap_or_default();
         (options.store, options.max_state, options.clock) = (store.cloned(), max_state, clock.clone());
@@ -85,21 +88,21 @@ pub(crate) struct PythonHost {
 
 enum Runner {
     Loop(Arc<Mailbox<LoopEvent>>),
-    Threads(Workers<(Arc<SharedCallable>, Step)>),
+    Threads(Workers<(Arc<SharedCallable>, ActorTask)>),
 }
 
 /// A job, or the denial of a turn that an interleaved method requested.
-pub(crate) enum Step {
+pub(crate) enum ActorTask {
     Job(CoreJob<PythonHost>),
     Refused(Py<PyAny>, Error),
 }
 
 impl PythonHost {
-    fn push(&self, step: Step) {
+    fn push(&self, task: ActorTask) {
         let start = self.start.clone();
         match &self.runner {
-            Runner::Loop(mailbox) => mailbox.push(LoopEvent::StartJob(start, step)),
-            Runner::Threads(workers) => workers.push((start, step)),
+            Runner::Loop(mailbox) => mailbox.push(LoopEvent::StartJob(start, task)),
+            Runner::Threads(workers) => workers.push((start, task)),
         }
     }
 }
@@ -109,27 +112,27 @@ impl Host for PythonHost {
     type Ticket = Py<PyAny>;
 
     fn run(&self, job: CoreJob<Self>) {
-        self.push(Step::Job(job));
+        self.push(ActorTask::Job(job));
     }
 
     fn refuse(&self, ticket: Py<PyAny>, error: Error) {
-        self.push(Step::Refused(ticket, error));
+        self.push(ActorTask::Refused(ticket, error));
     }
 }
 
-fn run_on_thread((start, step): (Arc<SharedCallable>, Step)) {
+fn run_on_thread((start, task): (Arc<SharedCallable>, ActorTask)) {
     if interpreter_state::is_exiting() {
-        return std::mem::forget(step);
+        return std::mem::forget(task);
     }
     let _ = Python::try_attach(|py| {
-        let Some((start, job)) = step.prepare(py, &start) else { return };
+        let Some((start, job)) = task.prepare(py, &start) else { return };
         if let Err(error) = call_python(start.bind(py), (job,)) {
             error.write_unraisable(py, None);
         }
     });
 }
 
-impl Step {
+impl ActorTask {
     /// Returns the call, if the step is a method.
     pub(crate) fn request(&self) -> Option<&quark_core::Request> {
         match self {
@@ -190,7 +193,7 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    fn new(py: Python<'_>, step: Step) -> Self {
+    fn new(py: Python<'_>, task: ActorTask) -> Self {
         let mut this = Self {
             job: Mutex::default(),
             turns: None,
@@ -204,9 +207,9 @@ impl Job {
             changes: Mutex::default(),
             seen: Mutex::default(),
         };
-        let mut job = match step {
-            Step::Job(job) => job,
-            Step::Refused(ticket, error) => {
+        let mut job = match task {
+            ActorTask::Job(job) => job,
+            ActorTask::Refused(ticket, error) => {
                 return Self { ticket: Some(ticket), reason: Some(error.message().to_owned()), ..this };
             }
         };
@@ -250,7 +253,7 @@ impl Job {
     }
 
     fn next(py: Python<'_>, job: Option<CoreJob<PythonHost>>) -> Option<Self> {
-        job.map(|job| Self::new(py, Step::Job(job)))
+        job.map(|job| Self::new(py, ActorTask::Job(job)))
     }
 
     fn with<T>(&self, read: impl FnOnce(&CoreJob<PythonHost>) -> T) -> Option<T> {
@@ -269,8 +272,8 @@ impl Job {
 }
 
 /// Returns the function that completes an operation once a state was stored, or could not be.
-fn stored(completion: Completion) -> impl FnOnce(quark_core::Result<()>) + Send + 'static {
-    move |stored| completion.complete(stored.map(|()| Outcome::Nothing))
+fn stored(completion: ResultSink) -> impl FnOnce(quark_core::Result<()>) + Send + 'static {
+    move |stored| completion.complete(stored.map(|()| ReturnValue::Nothing))
 }
 
 #[pymethods]

@@ -19,7 +19,7 @@ use crate::errors::{OrRaise as _, exception};
 use crate::interpreter_state;
 
 /// The result of an operation, to be converted to a Python object.
-pub(crate) enum Outcome {
+pub(crate) enum ReturnValue {
     Nothing,
     Number(u64),
     Bytes(Bytes),
@@ -31,7 +31,7 @@ pub(crate) enum Outcome {
     Silos(Arc<View>),
 }
 
-impl Outcome {
+impl ReturnValue {
     fn into_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         Ok(match self {
             Self::Nothing => py.None(),
@@ -49,19 +49,19 @@ impl Outcome {
                 list.into_any().unbind()
             }
             Self::Envelope(envelope) => Py::new(py, Envelope::from(*envelope))?.into_any(),
-            Self::Silos(view) => view_parts(py, &view)?.unbind(),
+            Self::Silos(view) => version_and_silos(py, &view)?.unbind(),
         })
     }
 }
 
 /// Receives the result of an operation, exactly once and from any thread.
-pub(crate) enum Completion {
+pub(crate) enum ResultSink {
     Future(Arc<Mailbox<LoopEvent>>, Py<PyAny>),
-    Thread(ResultSender<Outcome>),
+    Thread(ResultSender<ReturnValue>),
 }
 
-impl Completion {
-    pub(crate) fn complete(self, ended: Result<Outcome>) {
+impl ResultSink {
+    pub(crate) fn complete(self, ended: Result<ReturnValue>) {
         match self {
             Self::Future(mailbox, future) => mailbox.push(LoopEvent::Complete(future, ended)),
             Self::Thread(done) => done.send(ended),
@@ -82,7 +82,8 @@ impl BlockingCalls {
         caller: SiloId,
         envelopes: impl IntoIterator<Item = &'a quark_core::Envelope>,
     ) -> Self {
-        let actors = envelopes.into_iter().map(|asks| (asks.actor_type.clone(), asks.actor_id.clone()));
+        let actors =
+            envelopes.into_iter().map(|envelope| (envelope.actor_type.clone(), envelope.actor_id.clone()));
         Self { caller: Some(caller), actors: actors.collect() }
     }
 
@@ -99,7 +100,7 @@ impl BlockingCalls {
 pub(crate) fn begin<'py>(
     py: Python<'py>,
     bridge: Option<&Bound<'py, Bridge>>,
-    begin: impl FnOnce(Completion) -> CancelHandle,
+    begin: impl FnOnce(ResultSink) -> CancelHandle,
 ) -> PyResult<Bound<'py, PyAny>> {
     begin_calls(py, bridge, BlockingCalls::default(), begin)
 }
@@ -109,18 +110,18 @@ pub(crate) fn begin_calls<'py>(
     py: Python<'py>,
     bridge: Option<&Bound<'py, Bridge>>,
     blocking_calls: BlockingCalls,
-    begin: impl FnOnce(Completion) -> CancelHandle,
+    begin: impl FnOnce(ResultSink) -> CancelHandle,
 ) -> PyResult<Bound<'py, PyAny>> {
     let Some(bridge) = bridge else {
         host::check_may_block().or_raise(py)?;
         let (done, waiter) = host::result_channel();
-        let begun = begin(Completion::Thread(done));
+        let begun = begin(ResultSink::Thread(done));
         return wait(py, waiter, &blocking_calls, || begun.cancel())?
             .into_python(py)
             .map(|outcome| outcome.into_bound(py));
     };
     let future = bridge.get().create_future(py)?;
-    let completion = Completion::Future(bridge.get().mailbox(), future.clone_ref(py));
+    let completion = ResultSink::Future(bridge.get().mailbox(), future.clone_ref(py));
     // Handlers of this process start without a wake-up. Calls that have already ended are completed by the
     // loop: otherwise code that retries a failing call would never let the loop run.
     let (begun, ran) = Bridge::run_on_loop_thread(bridge, LoopEvent::is_handler_start, || begin(completion));
@@ -136,7 +137,7 @@ pub(crate) fn begin_calls<'py>(
 pub(crate) fn run<'py>(
     py: Python<'py>,
     bridge: Option<&Bound<'py, Bridge>>,
-    work: impl Future<Output = Result<Outcome>> + Send + 'static,
+    work: impl Future<Output = Result<ReturnValue>> + Send + 'static,
 ) -> PyResult<Bound<'py, PyAny>> {
     run_calls(py, bridge, BlockingCalls::default(), work)
 }
@@ -146,7 +147,7 @@ pub(crate) fn run_calls<'py>(
     py: Python<'py>,
     bridge: Option<&Bound<'py, Bridge>>,
     blocking_calls: BlockingCalls,
-    work: impl Future<Output = Result<Outcome>> + Send + 'static,
+    work: impl Future<Output = Result<ReturnValue>> + Send + 'static,
 ) -> PyResult<Bound<'py, PyAny>> {
     let runtime = host::handle().or_raise(py)?;
     begin_calls(py, bridge, blocking_calls, |completion| {
@@ -157,10 +158,10 @@ pub(crate) fn run_calls<'py>(
 /// Blocks with the GIL released. On Ctrl-C, runs `interrupted` and raises `KeyboardInterrupt`.
 fn wait(
     py: Python<'_>,
-    mut waiter: Waiter<Outcome>,
+    mut waiter: Waiter<ReturnValue>,
     blocking_calls: &BlockingCalls,
     interrupted: impl FnOnce(),
-) -> PyResult<Outcome> {
+) -> PyResult<ReturnValue> {
     const SLICE: Duration = Duration::from_millis(50);
     loop {
         if let Some(ended) = py.detach(|| waiter.wait_for(SLICE)) {
@@ -183,7 +184,7 @@ fn wait(
 }
 
 /// Converts a result to the result or exception of a future.
-pub(crate) fn ended_in_python(py: Python<'_>, ended: Result<Outcome>) -> Result<Py<PyAny>, Py<PyAny>> {
+pub(crate) fn result_to_python(py: Python<'_>, ended: Result<ReturnValue>) -> Result<Py<PyAny>, Py<PyAny>> {
     // Out of memory is reported to the caller too.
     let no_memory = |problem: PyErr| problem.into_value(py).into_any();
     match ended {
@@ -196,12 +197,12 @@ pub(crate) fn ended_in_python(py: Python<'_>, ended: Result<Outcome>) -> Result<
 pub(crate) struct PendingBatch {
     results: Vec<Option<Result<Bytes>>>,
     left: usize,
-    completion: Option<Completion>,
+    completion: Option<ResultSink>,
 }
 
 impl PendingBatch {
     /// `count` must be at least 1.
-    pub(crate) fn new(count: usize, completion: Completion) -> Self {
+    pub(crate) fn new(count: usize, completion: ResultSink) -> Self {
         Self {
             results: std::iter::repeat_with(|| None).take(count).collect(),
             left: count,
@@ -217,7 +218,7 @@ impl PendingBatch {
         {
             let missing = || Err(Error::new(ErrorKind::Internal, "a call has no ending"));
             let results = std::mem::take(&mut self.results);
-            completion.complete(Ok(Outcome::Many(
+            completion.complete(Ok(ReturnValue::Many(
                 results.into_iter().map(|result| result.unwrap_or_else(missing)).collect(),
             )));
         }
@@ -259,12 +260,12 @@ pub(crate) fn next_view<'py>(
     run(py, bridge, async move {
         let changed = views.wait_for(|view| view.version() != version).await;
         let view = changed.map_err(|_| Error::new(ErrorKind::NotRunning, "this object was stopped"))?;
-        Ok(Outcome::Silos(view.clone()))
+        Ok(ReturnValue::Silos(view.clone()))
     })
 }
 
 /// Returns the version and the silos of a view.
-pub(crate) fn view_parts<'py>(py: Python<'py>, view: &View) -> PyResult<Bound<'py, PyAny>> {
+pub(crate) fn version_and_silos<'py>(py: Python<'py>, view: &View) -> PyResult<Bound<'py, PyAny>> {
     let silos = view.silos().map(|info| silo_info(py, info)).collect::<PyResult<Vec<_>>>()?;
     Ok((view.version(), silos).into_pyobject(py)?.into_any())
 }

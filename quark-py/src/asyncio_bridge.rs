@@ -13,8 +13,8 @@ use quark_core::host::{self, DeferredWakeups, LoopWait, Mailbox, ProcessGenerati
 use quark_core::{Error, ErrorKind, Request as CoreRequest, Result};
 use tokio::task::AbortHandle;
 
-use crate::actor_threads::Step;
-use crate::async_or_blocking::{BlockingCalls, Outcome, ended_in_python};
+use crate::actor_threads::ActorTask;
+use crate::async_or_blocking::{BlockingCalls, ReturnValue, result_to_python};
 use crate::epoll;
 use crate::errors::OrRaise as _;
 use crate::handler_threads::SharedCallable;
@@ -23,11 +23,11 @@ use crate::interpreter_state::{self, call_python};
 /// An event for the loop.
 pub(crate) enum LoopEvent {
     /// The result of an operation, for this future.
-    Complete(Py<PyAny>, Result<Outcome>),
+    Complete(Py<PyAny>, Result<ReturnValue>),
     /// A request for this coroutine handler.
     StartHandler(Arc<SharedCallable>, CoreRequest),
     /// A step of an actor, with the function that runs the jobs of its class.
-    StartJob(Arc<SharedCallable>, Step),
+    StartJob(Arc<SharedCallable>, ActorTask),
     /// The function that cancels the task of an actor.
     CancelTask(Py<PyAny>),
 }
@@ -42,7 +42,7 @@ impl LoopEvent {
 
     fn into_python(self, py: Python<'_>) -> Option<EventTuple<'_>> {
         match self {
-            Self::Complete(future, ended) => Some(match ended_in_python(py, ended) {
+            Self::Complete(future, ended) => Some(match result_to_python(py, ended) {
                 Ok(outcome) => (Some(future), Some(outcome), None),
                 Err(error) => (Some(future), None, Some(error)),
             }),
@@ -50,8 +50,8 @@ impl LoopEvent {
                 let (call, request) = handler.prepare(py, request)?;
                 Some((None, Some(call), Some(request.into_any())))
             }
-            Self::StartJob(start, step) => {
-                let (call, job) = step.prepare(py, &start)?;
+            Self::StartJob(start, task) => {
+                let (call, job) = task.prepare(py, &start)?;
                 Some((None, Some(call), Some(job.into_any())))
             }
             Self::CancelTask(cancel) => {
@@ -76,7 +76,7 @@ impl LoopEvent {
                 }
                 None => Ok(()),
             },
-            Self::StartJob(start, step) => match step.prepare(py, &start) {
+            Self::StartJob(start, task) => match task.prepare(py, &start) {
                 Some((call, job)) => call_python(call.bind(py), (job, bridge, eagerly)).map(drop),
                 None => Ok(()),
             },
@@ -86,7 +86,7 @@ impl LoopEvent {
                 if future.call_method0(intern!(py, "done"))?.is_truthy()? {
                     return Ok(());
                 }
-                let (set, ending) = match ended_in_python(py, ended) {
+                let (set, ending) = match result_to_python(py, ended) {
                     Ok(outcome) => (future.getattr(intern!(py, "set_result"))?, outcome),
                     Err(error) => (future.getattr(intern!(py, "set_exception"))?, error),
                 };
@@ -335,13 +335,13 @@ impl Bridge {
     pub(crate) fn refuse_deadlocked(&self, calls: &BlockingCalls) {
         let waits = |item: &LoopEvent| match item {
             LoopEvent::StartHandler(_, request) => calls.contains(request),
-            LoopEvent::StartJob(_, step) => step.request().is_some_and(|request| calls.contains(request)),
+            LoopEvent::StartJob(_, task) => task.request().is_some_and(|request| calls.contains(request)),
             LoopEvent::Complete(..) | LoopEvent::CancelTask(_) => false,
         };
         for item in self.mailbox.take_all(waits) {
             let request = match item {
                 LoopEvent::StartHandler(_, request) => Some(request),
-                LoopEvent::StartJob(_, step) => step.into_request(),
+                LoopEvent::StartJob(_, task) => task.into_request(),
                 LoopEvent::Complete(..) | LoopEvent::CancelTask(_) => None,
             };
             if let Some(request) = request {
@@ -377,9 +377,9 @@ impl Drop for Bridge {
 
 /// Cancels an operation.
 #[pyclass(frozen)]
-pub(crate) struct CancelHandle(Operation);
+pub(crate) struct CancelHandle(CancelTarget);
 
-enum Operation {
+enum CancelTarget {
     Call(quark_core::CallHandle),
     Calls(Vec<quark_core::CallHandle>),
     Task(AbortHandle),
@@ -390,31 +390,31 @@ impl CancelHandle {
     /// Cancels the operation. No effect if it has ended.
     pub(crate) fn cancel(&self) {
         match &self.0 {
-            Operation::Call(call) => {
+            CancelTarget::Call(call) => {
                 call.cancel();
             }
-            Operation::Calls(calls) => calls.iter().for_each(|call| {
+            CancelTarget::Calls(calls) => calls.iter().for_each(|call| {
                 call.cancel();
             }),
-            Operation::Task(task) => task.abort(),
+            CancelTarget::Task(task) => task.abort(),
         }
     }
 }
 
 impl From<quark_core::CallHandle> for CancelHandle {
     fn from(call: quark_core::CallHandle) -> Self {
-        Self(Operation::Call(call))
+        Self(CancelTarget::Call(call))
     }
 }
 
 impl FromIterator<quark_core::CallHandle> for CancelHandle {
     fn from_iter<I: IntoIterator<Item = quark_core::CallHandle>>(calls: I) -> Self {
-        Self(Operation::Calls(calls.into_iter().collect()))
+        Self(CancelTarget::Calls(calls.into_iter().collect()))
     }
 }
 
 impl From<AbortHandle> for CancelHandle {
     fn from(task: AbortHandle) -> Self {
-        Self(Operation::Task(task))
+        Self(CancelTarget::Task(task))
     }
 }

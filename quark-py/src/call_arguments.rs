@@ -47,31 +47,31 @@ pub(crate) fn envelopes(calls: &Bound<'_, PyAny>, context: Option<&RequestScope>
     let mut envelopes = Vec::with_capacity(calls.len().unwrap_or(0));
     let empty = PyBytes::new(calls.py(), b"").into_any();
     let iterator = calls.try_iter().map_err(|_| args::wrong_type("calls", calls, "an iterable of tuples"))?;
-    for (place, call) in iterator.enumerate() {
+    for (index, call) in iterator.enumerate() {
         let call = call?;
-        let form = || {
+        let shape_error = || {
             let wanted = "a tuple (actor_type, actor_id, method) or (actor_type, actor_id, method, payload)";
             match call.cast::<PyTuple>() {
                 Ok(tuple) => PyTypeError::new_err(format!(
-                    "calls[{place}] has {} items: must be {wanted}",
+                    "calls[{index}] has {} items: must be {wanted}",
                     tuple.len()
                 )),
-                Err(_) => args::wrong_type(&format!("calls[{place}]"), &call, wanted),
+                Err(_) => args::wrong_type(&format!("calls[{index}]"), &call, wanted),
             }
         };
-        let call = call.cast::<PyTuple>().map_err(|_| form())?;
+        let call = call.cast::<PyTuple>().map_err(|_| shape_error())?;
         let named = |error: PyErr| match error.is_instance_of::<PyTypeError>(calls.py()) {
-            true => PyTypeError::new_err(format!("calls[{place}]: {}", error.value(calls.py()))),
+            true => PyTypeError::new_err(format!("calls[{index}]: {}", error.value(calls.py()))),
             false => error,
         };
         let mut parts = call.iter();
         let (Some(actor_type), Some(actor_id), Some(method)) = (parts.next(), parts.next(), parts.next())
         else {
-            return Err(form());
+            return Err(shape_error());
         };
         let payload = parts.next().unwrap_or_else(|| empty.clone());
         if parts.next().is_some() {
-            return Err(form());
+            return Err(shape_error());
         }
         let mut envelope = request(&actor_type, &actor_id, &method, &payload).map_err(named)?;
         ensure_trace(&mut envelope, context);

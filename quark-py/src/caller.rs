@@ -8,14 +8,14 @@ use quark_core::{Caller as CoreCaller, ClusterWatch, Error, ErrorKind, Health, S
 
 use crate::args;
 use crate::async_or_blocking::{
-    BlockingCalls, Outcome, PendingBatch, begin, begin_calls, next_view, run, run_calls, silo_info,
-    silo_infos, view_parts,
+    BlockingCalls, PendingBatch, ReturnValue, begin, begin_calls, next_view, run, run_calls, silo_info,
+    silo_infos, version_and_silos,
 };
 use crate::asyncio_bridge::{Bridge, CancelHandle};
 use crate::call_arguments::{self, CallArguments};
 use crate::envelope::Envelope;
 use crate::errors::{OrRaise as _, raise};
-use crate::inherited_context::{self, Origin};
+use crate::inherited_context::{self, CallOrigin};
 use crate::interpreter_state;
 use crate::metrics;
 use crate::ownership::OwnershipWatch;
@@ -66,7 +66,7 @@ impl Caller {
         })
     }
 
-    fn watched(&self, py: Python<'_>) -> PyResult<Arc<ClusterWatch>> {
+    fn cluster_watch(&self, py: Python<'_>) -> PyResult<Arc<ClusterWatch>> {
         let caller = self.started(py)?;
         Ok(self.watch.get_or_init(|| Arc::new(ClusterWatch::new(&caller))).clone())
     }
@@ -115,13 +115,13 @@ impl Caller {
         message: CallArguments<'py>,
         timeout: &Bound<'py, PyAny>,
         view: bool,
-        current: Option<Origin<'py>>,
+        current: Option<CallOrigin<'py>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let caller = self.caller_for_calls(py)?;
         let context = inherited_context::inherited(current.as_ref());
         let envelope = call_arguments::envelope(message, context.as_ref())?;
         let timeout = args::timeout("timeout", timeout)?;
-        let outcome = if view { Outcome::View } else { Outcome::Bytes };
+        let outcome = if view { ReturnValue::View } else { ReturnValue::Bytes };
         let blocking_calls = self.blocking_calls(bridge, [&envelope]);
         begin_calls(py, bridge, blocking_calls, |completion| {
             inherited_context::run_in(context, || {
@@ -139,7 +139,7 @@ impl Caller {
         py: Python<'py>,
         message: CallArguments<'py>,
         timeout: &Bound<'py, PyAny>,
-        current: Option<Origin<'py>>,
+        current: Option<CallOrigin<'py>>,
         or_whole: bool,
     ) -> PyResult<Parts> {
         let caller = self.caller_for_calls(py)?;
@@ -158,7 +158,7 @@ impl Caller {
         bridge: Option<&Bound<'py, Bridge>>,
         calls: &Bound<'py, PyAny>,
         timeout: &Bound<'py, PyAny>,
-        current: Option<Origin<'py>>,
+        current: Option<CallOrigin<'py>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let caller = self.caller_for_calls(py)?;
         let context = inherited_context::inherited(current.as_ref());
@@ -167,7 +167,7 @@ impl Caller {
         let blocking_calls = self.blocking_calls(bridge, &envelopes);
         begin_calls(py, bridge, blocking_calls, |completion| {
             if envelopes.is_empty() {
-                completion.complete(Ok(Outcome::Many(Vec::new())));
+                completion.complete(Ok(ReturnValue::Many(Vec::new())));
                 return CancelHandle::from_iter([]);
             }
             let batch = Arc::new(Mutex::new(PendingBatch::new(envelopes.len(), completion)));
@@ -191,13 +191,13 @@ impl Caller {
         bridge: Option<&Bound<'py, Bridge>>,
         message: CallArguments<'py>,
         timeout: &Bound<'py, PyAny>,
-        current: Option<Origin<'py>>,
+        current: Option<CallOrigin<'py>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let caller = self.caller_for_calls(py)?;
         let context = inherited_context::inherited(current.as_ref());
         let envelope = call_arguments::envelope(message, context.as_ref())?;
         let timeout = args::timeout("timeout", timeout)?;
-        let posted = async move { caller.post(envelope, timeout).await.map(|()| Outcome::Nothing) };
+        let posted = async move { caller.post(envelope, timeout).await.map(|()| ReturnValue::Nothing) };
         match host::poll_once(inherited_context::run_in(context, || host::inheriting(posted))).or_raise(py)? {
             host::Polled::Ready(posted) => posted.or_raise(py).map(|_| py.None().into_bound(py)),
             host::Polled::Pending(posted) => run(py, bridge, posted),
@@ -211,14 +211,14 @@ impl Caller {
         bridge: Option<&Bound<'py, Bridge>>,
         envelope: &Bound<'py, PyAny>,
         timeout: &Bound<'py, PyAny>,
-        current: Option<Origin<'py>>,
+        current: Option<CallOrigin<'py>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let caller = self.caller_for_calls(py)?;
         let timeout = args::timeout("timeout", timeout)?;
         let envelope = Envelope::of("envelope", envelope)?;
         let blocking_calls = self.blocking_calls(bridge, [&envelope]);
         let context = inherited_context::inherited(current.as_ref());
-        let sent = async move { Ok(Outcome::Envelope(Box::new(caller.send(envelope, timeout).await?))) };
+        let sent = async move { Ok(ReturnValue::Envelope(Box::new(caller.send(envelope, timeout).await?))) };
         // Begins on this thread, where a placement function may be called.
         match host::poll_once(inherited_context::run_in(context, || host::inheriting(sent))).or_raise(py)? {
             host::Polled::Ready(sent) => begin(py, bridge, |completion| {
@@ -233,7 +233,7 @@ impl Caller {
     /// one.
     fn latest_view<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let view = self.started(py)?.watch().borrow().clone();
-        view_parts(py, &view)
+        version_and_silos(py, &view)
     }
 
     /// Waits for a view with a version other than `version`, and returns its version and silos.
@@ -287,11 +287,11 @@ impl Caller {
     ) -> PyResult<Bound<'py, PyAny>> {
         let (actor_type, actor_id) =
             (args::borrowed_text("actor_type", actor_type)?, args::borrowed_text("actor_id", actor_id)?);
-        let why = self.started(py)?.explain(actor_type, actor_id).or_raise(py)?;
-        let owner = why.owner.as_deref().map(|info| silo_info(py, info)).transpose()?;
-        let next = PyTuple::new(py, silo_infos(py, &why.next_owners)?)?;
-        let (here, by_ring) = (why.is_owned_here, why.is_placed_by_ring);
-        Ok((why.position, why.view_version, owner, next, why.serving, here, by_ring)
+        let explanation = self.started(py)?.explain(actor_type, actor_id).or_raise(py)?;
+        let owner = explanation.owner.as_deref().map(|info| silo_info(py, info)).transpose()?;
+        let next = PyTuple::new(py, silo_infos(py, &explanation.next_owners)?)?;
+        let (here, by_ring) = (explanation.is_owned_here, explanation.is_placed_by_ring);
+        Ok((explanation.position, explanation.view_version, owner, next, explanation.serving, here, by_ring)
             .into_pyobject(py)?
             .into_any())
     }
@@ -331,10 +331,10 @@ impl Caller {
 
     /// Returns the state of the cluster as JSON, for `quark top`.
     fn look<'py>(&self, py: Python<'py>, bridge: Option<&Bound<'py, Bridge>>) -> PyResult<Bound<'py, PyAny>> {
-        let watch = self.watched(py)?;
+        let watch = self.cluster_watch(py)?;
         run(py, bridge, async move {
             let report = watch.look().await?;
-            Ok(Outcome::Bytes(report.as_bytes().to_vec().into()))
+            Ok(ReturnValue::Bytes(report.as_bytes().to_vec().into()))
         })
     }
 
@@ -348,10 +348,10 @@ impl Caller {
     ) -> PyResult<Bound<'py, PyAny>> {
         let (actor_type, actor_id) =
             (args::text("actor_type", actor_type)?, args::text("actor_id", actor_id)?);
-        let watch = self.watched(py)?;
+        let watch = self.cluster_watch(py)?;
         run(py, bridge, async move {
             let report = watch.actor(&actor_type, &actor_id).await?;
-            Ok(Outcome::Bytes(report.into()))
+            Ok(ReturnValue::Bytes(report.into()))
         })
     }
 

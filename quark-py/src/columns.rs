@@ -51,12 +51,12 @@ fn of_iterable(name: &str, values: &Bound<'_, PyAny>, mut take: impl FnMut(&[&st
 }
 
 /// The error for a null element.
-fn null_error(name: &str, place: usize) -> PyErr {
-    PyTypeError::new_err(format!("{name}[{place}]=null: must be str, not null"))
+fn null_error(name: &str, index: usize) -> PyErr {
+    PyTypeError::new_err(format!("{name}[{index}]=null: must be str, not null"))
 }
 
-fn invalid_string(py: Python<'_>, name: &str, place: usize, shown: &str, problem: &str) -> PyErr {
-    raise(py, &Error::invalid(&format!("{name}[{place}]"), shown, problem))
+fn invalid_string(py: Python<'_>, name: &str, index: usize, shown: &str, problem: &str) -> PyErr {
+    raise(py, &Error::invalid(&format!("{name}[{index}]"), shown, problem))
 }
 
 /// A NumPy array of fixed-width strings (`<U12`): four bytes per character, padded with zeros.
@@ -96,8 +96,8 @@ impl<'py> FixedWidthStrings<'py> {
         let bytes = buffer::bytes_of(&self.values)?;
         // All strings, concatenated.
         let (mut all, mut ranges) = (String::with_capacity(bytes.len() / 4), Vec::with_capacity(self.count));
-        for place in 0..self.count {
-            let characters = bytes[place * self.item_size..][..self.item_size].as_chunks().0;
+        for index in 0..self.count {
+            let characters = bytes[index * self.item_size..][..self.item_size].as_chunks().0;
             let end =
                 characters.iter().rposition(|character| *character != [0; 4]).map_or(0, |last| last + 1);
             let from = all.len();
@@ -107,7 +107,7 @@ impl<'py> FixedWidthStrings<'py> {
                     false => u32::from_le_bytes(*character),
                 };
                 let problem =
-                    |all: &str| invalid_string(self.values.py(), name, place, all, "is not valid Unicode");
+                    |all: &str| invalid_string(self.values.py(), name, index, all, "is not valid Unicode");
                 all.push(char::from_u32(number).ok_or_else(|| problem(&all[from..]))?);
             }
             ranges.push(from..all.len());

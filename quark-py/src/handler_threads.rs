@@ -77,24 +77,24 @@ pub(crate) fn core_handler(
 ) -> PyResult<Arc<dyn Handler>> {
     let callable = callable.clone();
     match (is_async, bridge) {
-        (true, Some(bridge)) => Ok(Arc::new(AsyncHandler { callable, mailbox: bridge.get().mailbox() })),
+        (true, Some(bridge)) => Ok(Arc::new(CoroutineHandler { callable, mailbox: bridge.get().mailbox() })),
         (true, None) => {
             let problem =
                 "handler: a coroutine function needs an event loop; use quark.Silo or a plain function";
             Err(PyTypeError::new_err(problem))
         }
         // Separate threads per handler, so that one that never returns does not block other actor types.
-        (false, _) => Ok(Arc::new(SyncHandler { callable, threads: HandlerThreads::new(threads) })),
+        (false, _) => Ok(Arc::new(ThreadedHandler { callable, threads: HandlerThreads::new(threads) })),
     }
 }
 
 /// Runs a coroutine function on an event loop.
-struct AsyncHandler {
+struct CoroutineHandler {
     callable: Arc<SharedCallable>,
     mailbox: Arc<Mailbox<LoopEvent>>,
 }
 
-impl Handler for AsyncHandler {
+impl Handler for CoroutineHandler {
     fn handle(&self, request: CoreRequest) {
         self.mailbox.push(LoopEvent::StartHandler(self.callable.clone(), queued(request)));
     }
@@ -166,12 +166,12 @@ impl HandlerThreads {
 }
 
 /// Runs a synchronous function on threads.
-struct SyncHandler {
+struct ThreadedHandler {
     callable: Arc<SharedCallable>,
     threads: HandlerThreads,
 }
 
-impl Handler for SyncHandler {
+impl Handler for ThreadedHandler {
     fn handle(&self, request: CoreRequest) {
         let workers = &self.threads.workers;
         let index = match workers.len() {

@@ -10,23 +10,23 @@ use crate::request::Request;
 /// All other code has that of the request that it handles.
 #[pyclass(frozen, module = "quark")]
 pub(crate) struct Scope {
-    step: Py<Job>,
+    job: Py<Job>,
     /// The call of the interleaved method.
     #[pyo3(get)]
     request: Option<Py<Request>>,
 }
 
 impl Scope {
-    pub(crate) fn new(step: Py<Job>, request: Option<Py<Request>>) -> Self {
-        Self { step, request }
+    pub(crate) fn new(job: Py<Job>, request: Option<Py<Request>>) -> Self {
+        Self { job, request }
     }
 
     /// Returns the context for calls. After the end of the step, it no longer has the chain of waiting
     /// actors, but still the method's request, if there is one.
     fn inherited(&self) -> Option<RequestScope> {
-        let scope = self.step.get().scope();
+        let scope = self.job.get().scope();
         match &self.request {
-            Some(request) => Some(request.get().handling_in(scope.as_ref())),
+            Some(request) => Some(request.get().call_context(scope.as_ref())),
             None => scope,
         }
     }
@@ -38,22 +38,22 @@ impl Scope {
     #[getter]
     fn is_over(&self) -> bool {
         let is_answered = self.request.as_ref().is_none_or(|request| request.get().is_answered());
-        is_answered && self.step.get().scope().is_none()
+        is_answered && self.job.get().scope().is_none()
     }
 }
 
 /// The code that makes a call.
 #[derive(FromPyObject)]
-pub(crate) enum Origin<'py> {
+pub(crate) enum CallOrigin<'py> {
     Request(Bound<'py, Request>),
-    Step(Bound<'py, Scope>),
+    Scope(Bound<'py, Scope>),
 }
 
 /// Returns the context that calls inherit; `None` outside of handlers and actors.
-pub(crate) fn inherited(current: Option<&Origin<'_>>) -> Option<RequestScope> {
+pub(crate) fn inherited(current: Option<&CallOrigin<'_>>) -> Option<RequestScope> {
     match current? {
-        Origin::Request(request) => Some(request.get().handling_in(None)),
-        Origin::Step(scope) => scope.get().inherited(),
+        CallOrigin::Request(request) => Some(request.get().call_context(None)),
+        CallOrigin::Scope(scope) => scope.get().inherited(),
     }
 }
 

@@ -7,7 +7,7 @@ use pyo3::types::PyDict;
 use quark_core::{Endpoint, Membership as CoreMembership, Role, SiloConfig, SiloId, SiloInfo};
 
 use crate::args;
-use crate::async_or_blocking::{Outcome, next_view, run, silo_infos, view_parts};
+use crate::async_or_blocking::{ReturnValue, next_view, run, silo_infos, version_and_silos};
 use crate::asyncio_bridge::Bridge;
 use crate::constructor_options::apply_option;
 use crate::errors::OrRaise as _;
@@ -52,20 +52,20 @@ impl Membership {
             }
         };
         let membership = self.0.clone();
-        run(py, bridge, async move { membership.start(role).await.map(Outcome::Number) })
+        run(py, bridge, async move { membership.start(role).await.map(ReturnValue::Number) })
     }
 
     fn stop<'py>(&self, py: Python<'py>, bridge: Option<&Bound<'py, Bridge>>) -> PyResult<Bound<'py, PyAny>> {
         interpreter_state::check_fork().or_raise(py)?;
         let membership = self.0.clone();
-        run(py, bridge, async move { membership.stop().await.map(|()| Outcome::Nothing) })
+        run(py, bridge, async move { membership.stop().await.map(|()| ReturnValue::Nothing) })
     }
 
     /// Returns the latest view, as a base for [`next_view`](Self::next_view). Calls may still use the previous
     /// one.
     fn latest_view<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let view = self.0.watch().borrow().clone();
-        view_parts(py, &view)
+        version_and_silos(py, &view)
     }
 
     /// Waits for a view with a version other than `version`, and returns its version and silos.

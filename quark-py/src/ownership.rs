@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use pyo3::prelude::*;
 
-use crate::async_or_blocking::{Outcome, run};
+use crate::async_or_blocking::{ReturnValue, run};
 use crate::asyncio_bridge::Bridge;
 use crate::errors::OrRaise as _;
 use crate::interpreter_state;
 use crate::ranges::HashRanges;
 
 /// View version, lost, gained and owned ranges.
-type Change = (u64, HashRanges, HashRanges, HashRanges);
+type ChangeFields = (u64, HashRanges, HashRanges, HashRanges);
 
 /// Watches the ranges of the ring that a silo owns.
 #[pyclass(frozen)]
@@ -35,12 +35,12 @@ impl OwnershipWatch {
         let watch = self.0.clone();
         run(py, bridge, async move {
             watch.ready().await;
-            Ok(Outcome::Nothing)
+            Ok(ReturnValue::Nothing)
         })
     }
 
     /// Returns the next change, if there is one.
-    fn take(&self) -> Option<Change> {
+    fn take(&self) -> Option<ChangeFields> {
         let change = self.0.take()?;
         let [lost, gained, owned] = [change.lost, change.gained, change.owned].map(HashRanges);
         Some((change.view_version, lost, gained, owned))

@@ -7,7 +7,7 @@ use pyo3::types::PyBytes;
 use quark_core::PartStream;
 use tokio::sync::Mutex;
 
-use crate::async_or_blocking::{Outcome, run};
+use crate::async_or_blocking::{ReturnValue, run};
 use crate::asyncio_bridge::Bridge;
 use crate::interpreter_state;
 
@@ -37,7 +37,7 @@ impl Parts {
         let stream = self.0.clone();
         run(py, bridge, async move {
             let parts = stream.lock().await.next_many().await?;
-            Ok(Outcome::Many(parts.into_iter().map(Ok).collect()))
+            Ok(ReturnValue::Many(parts.into_iter().map(Ok).collect()))
         })
     }
 

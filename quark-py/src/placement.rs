@@ -135,8 +135,10 @@ impl PythonPolicy {
             // Interrupt the main thread, which waits for the call. Last, because this may interrupt whatever
             // Python code runs next here.
             let _ = module("_thread").and_then(|thread| thread.call_method0("interrupt_main"));
-        } else if let Ok(told) = module("quark._placement").and_then(|module| module.getattr("log_failure")) {
-            let _ = call_python(&told, (&self.actor_type, error.value(py)));
+        } else if let Ok(log_failure) =
+            module("quark._placement").and_then(|module| module.getattr("log_failure"))
+        {
+            let _ = call_python(&log_failure, (&self.actor_type, error.value(py)));
         }
         problem
     }

@@ -9,7 +9,7 @@ use quark_core::HashRange;
 use crate::args;
 
 /// For pickle: the class and its argument.
-type Reduced<'py> = (Bound<'py, PyAny>, (Vec<(u32, u32)>,));
+type PickledRanges<'py> = (Bound<'py, PyAny>, (Vec<(u32, u32)>,));
 
 /// A set of ring positions: sorted ranges that neither overlap nor touch.
 #[pyclass(frozen, eq, sequence, module = "quark")]
@@ -81,7 +81,7 @@ impl HashRanges {
         hasher.finish()
     }
 
-    fn __reduce__<'py>(slf: &Bound<'py, Self>) -> Reduced<'py> {
+    fn __reduce__<'py>(slf: &Bound<'py, Self>) -> PickledRanges<'py> {
         (slf.get_type().into_any(), (slf.get().pairs(),))
     }
 

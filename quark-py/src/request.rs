@@ -11,7 +11,7 @@ use quark_core::host::{self, RequestScope};
 use quark_core::{Error, Request as CoreRequest};
 
 use crate::args;
-use crate::async_or_blocking::{Outcome, run};
+use crate::async_or_blocking::{ReturnValue, run};
 use crate::asyncio_bridge::Bridge;
 use crate::buffer;
 use crate::errors::OrRaise as _;
@@ -32,7 +32,7 @@ impl Request {
 
     /// Returns the context for the handler's calls. `turn` is that of the turn which an interleaved method
     /// took.
-    pub(crate) fn handling_in(&self, turn: Option<&RequestScope>) -> RequestScope {
+    pub(crate) fn call_context(&self, turn: Option<&RequestScope>) -> RequestScope {
         self.with(|request| turn.map_or_else(|| RequestScope::of(request), |turn| turn.within(request)))
     }
 
@@ -196,7 +196,7 @@ impl Request {
         bridge: Option<&Bound<'py, Bridge>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let parts = self.with(CoreRequest::parts).or_raise(py)?;
-        run(py, bridge, async move { parts.room().await.map(|()| Outcome::Nothing) })
+        run(py, bridge, async move { parts.room().await.map(|()| ReturnValue::Nothing) })
     }
 
     /// Waits until the caller reads no more parts.
@@ -208,7 +208,7 @@ impl Request {
         let parts = self.with(CoreRequest::parts).or_raise(py)?;
         run(py, bridge, async move {
             parts.closed().await;
-            Ok(Outcome::Nothing)
+            Ok(ReturnValue::Nothing)
         })
     }
 

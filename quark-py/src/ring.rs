@@ -18,7 +18,7 @@ pub(crate) fn hash(key: &Bound<'_, PyAny>) -> PyResult<u32> {
 }
 
 /// For pickle: the function that creates the ring, and its arguments.
-type Reduced<'py> = (Bound<'py, PyAny>, (BTreeMap<String, u32>, BTreeMap<String, HashRanges>));
+type PickledRing<'py> = (Bound<'py, PyAny>, (BTreeMap<String, u32>, BTreeMap<String, HashRanges>));
 
 /// A consistent hash ring, usable without a silo. Thread-safe.
 #[pyclass(frozen, module = "quark")]
@@ -94,7 +94,7 @@ impl HashRing {
         let mut owners = Vec::new();
         columns::each("keys", keys, |texts| {
             owners.reserve(texts.len());
-            ring.each_owner(texts, |place| owners.push(place.map(|place| &silos[place])));
+            ring.each_owner(texts, |index| owners.push(index.map(|index| &silos[index])));
         })?;
         PyList::new(py, owners)
     }
@@ -137,7 +137,7 @@ impl HashRing {
         ring.silos().map(|id| (id.to_string(), ring.virtual_nodes(id.as_str()).unwrap_or(0))).collect()
     }
 
-    fn __reduce__<'py>(slf: &Bound<'py, Self>) -> PyResult<Reduced<'py>> {
+    fn __reduce__<'py>(slf: &Bound<'py, Self>) -> PyResult<PickledRing<'py>> {
         let ring = slf.get().snapshot();
         let kept = ring.kept().map(|(id, kept)| (id.to_string(), HashRanges(kept.clone()))).collect();
         Ok((slf.get_type().getattr("_of")?, (slf.get().virtual_nodes(), kept)))

@@ -17,22 +17,22 @@ use quark_core::{
 
 use crate::actor_threads::{ActorSpec, PythonActors};
 use crate::args;
-use crate::async_or_blocking::{Outcome, run};
+use crate::async_or_blocking::{ReturnValue, run};
 use crate::asyncio_bridge::Bridge;
 use crate::caller::Caller;
 use crate::constructor_options::apply_option;
+use crate::custom_store::CustomStore;
 use crate::errors::{OrRaise as _, raise};
 use crate::handler_threads::{self, HandlerSpec, SharedCallable};
 use crate::interpreter_state;
-use crate::own_store::OwnStore;
 use crate::placement::{self, PythonPolicy};
 
-enum Started {
+enum RunningNode {
     Silo(Silo),
     Client(Client),
 }
 
-impl Started {
+impl RunningNode {
     fn silo(&self) -> quark_core::Result<&Silo> {
         match self {
             Self::Silo(silo) => Ok(silo),
@@ -66,7 +66,7 @@ pub(crate) struct SiloOrClient {
     actors: Vec<PythonActors>,
     storage: Option<StorageUrl>,
     /// The program's own store, instead of a URL.
-    own_store: Option<Arc<SharedCallable>>,
+    custom_store: Option<Arc<SharedCallable>>,
     /// The largest state of an actor, in bytes.
     max_state: usize,
     /// Placement functions.
@@ -74,7 +74,7 @@ pub(crate) struct SiloOrClient {
     is_silo: bool,
     /// The name in `memory://name`, used by `quark.testing`.
     network: Option<String>,
-    running: Arc<Mutex<Option<Arc<Started>>>>,
+    running: Arc<Mutex<Option<Arc<RunningNode>>>>,
     /// Held during a stop, so that concurrent stops wait for each other.
     stopping: Arc<tokio::sync::Mutex<()>>,
     /// Shared with the base class.
@@ -85,7 +85,7 @@ pub(crate) struct SiloOrClient {
 }
 
 impl SiloOrClient {
-    fn running(&self, py: Python<'_>) -> PyResult<Arc<Started>> {
+    fn running(&self, py: Python<'_>) -> PyResult<Arc<RunningNode>> {
         self.caller.started(py)?;
         let running = self.running.lock().expect("no panic while locked").clone();
         running.ok_or_else(|| raise(py, &Error::new(ErrorKind::NotRunning, "the silo was stopped")))
@@ -109,14 +109,14 @@ impl SiloOrClient {
             None => SiloId::new_client(),
         };
         let mut config = SiloConfig::new(id.clone());
-        let (mut threads, mut policies, mut storage, mut own_store) = (4, Vec::new(), None, None);
+        let (mut threads, mut policies, mut storage, mut custom_store) = (4, Vec::new(), None, None);
         let mut max_state = StoreOptions::default().max_state;
         for (name, value) in options.iter() {
             let name = args::text("option", &name)?;
             if name == "placement" && !value.is_none() {
                 policies = placement::configure(&mut config, &value)?;
             } else if name == "storage" && value.is_callable() {
-                own_store = Some(SharedCallable::new(value.unbind()));
+                custom_store = Some(SharedCallable::new(value.unbind()));
             } else if name == "storage" && !value.is_none() {
                 storage = Some(args::text(&name, &value)?.parse().or_raise(py)?);
             } else if name == "max_state" && !value.is_none() {
@@ -144,7 +144,7 @@ impl SiloOrClient {
                 .map(|actors| PythonActors::new(py, actors))
                 .collect::<PyResult<_>>()?,
             storage,
-            own_store,
+            custom_store,
             max_state,
             policies,
             is_silo,
@@ -190,14 +190,16 @@ impl SiloOrClient {
         }
         let open = |url| open_store(url, self.max_state, &mut config);
         let store = self.storage.as_ref().map(open).transpose().or_raise(py)?;
-        let own = |dispatch| Arc::new(OwnStore::new(dispatch, self.max_state)) as Arc<dyn Store>;
-        let store = store.or_else(|| self.own_store.clone().map(own));
+        let own = |dispatch| Arc::new(CustomStore::new(dispatch, self.max_state)) as Arc<dyn Store>;
+        let store = store.or_else(|| self.custom_store.clone().map(own));
         let simulated =
             SimulatedNetwork::of(&mut config).map(|simulated| (simulated.network, simulated.clock));
         let (network, clock) = simulated.unzip();
         let clock = clock.unwrap_or_default();
-        let actors =
-            self.actors.iter().map(|actors| actors.joiner(bridge, store.as_ref(), self.max_state, &clock));
+        let actors = self
+            .actors
+            .iter()
+            .map(|actors| actors.registration(bridge, store.as_ref(), self.max_state, &clock));
         let actors = actors.collect::<PyResult<Vec<_>>>()?;
         let (running, caller, bound) = (self.running.clone(), self.caller.clone(), self.endpoint.clone());
         let is_silo = self.is_silo;
@@ -215,26 +217,26 @@ impl SiloOrClient {
                 }
                 let silo = builder.start_closed().await?;
                 *bound.lock().expect("no panic while locked") = Some(silo.endpoint().clone());
-                Started::Silo(silo)
+                RunningNode::Silo(silo)
             } else {
                 let builder = Client::from_config(config);
                 let builder = match &network {
                     Some(network) => builder.network(network),
                     None => builder,
                 };
-                Started::Client(builder.start().await?)
+                RunningNode::Client(builder.start().await?)
             };
             caller.set_started(started.caller().clone());
             let open = match &started {
-                Started::Silo(silo) => Some(silo.opener()),
-                Started::Client(_) => None,
+                RunningNode::Silo(silo) => Some(silo.opener()),
+                RunningNode::Client(_) => None,
             };
             *running.lock().expect("no panic while locked") = Some(Arc::new(started));
             // Requests are accepted only now, because handlers may use their silo.
             if let Some(open) = open {
                 open();
             }
-            Ok(Outcome::Nothing)
+            Ok(ReturnValue::Nothing)
         })
     }
 
@@ -254,11 +256,11 @@ impl SiloOrClient {
         run(py, bridge, async move {
             let _stopping = stopping.lock().await;
             match running.as_deref() {
-                Some(Started::Silo(silo)) => silo.stop(drain).await,
-                Some(Started::Client(client)) => client.stop(drain).await,
+                Some(RunningNode::Silo(silo)) => silo.stop(drain).await,
+                Some(RunningNode::Client(client)) => client.stop(drain).await,
                 None => {}
             }
-            Ok(Outcome::Nothing)
+            Ok(ReturnValue::Nothing)
         })
     }
 
@@ -271,8 +273,8 @@ impl SiloOrClient {
         host::handle().or_raise(py)?.spawn(async move {
             let _stopping = stopping.lock().await;
             match &*running {
-                Started::Silo(silo) => silo.stop(drain).await,
-                Started::Client(client) => client.stop(drain).await,
+                RunningNode::Silo(silo) => silo.stop(drain).await,
+                RunningNode::Client(client) => client.stop(drain).await,
             }
         });
         Ok(())
@@ -293,7 +295,7 @@ impl SiloOrClient {
         bridge: Option<&Bound<'py, Bridge>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let silo = self.running(py)?;
-        run(py, bridge, async move { silo.silo()?.drain().await.map(|()| Outcome::Nothing) })
+        run(py, bridge, async move { silo.silo()?.drain().await.map(|()| ReturnValue::Nothing) })
     }
 
     fn resume<'py>(
@@ -302,7 +304,7 @@ impl SiloOrClient {
         bridge: Option<&Bound<'py, Bridge>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let silo = self.running(py)?;
-        run(py, bridge, async move { silo.silo()?.resume().await.map(|()| Outcome::Nothing) })
+        run(py, bridge, async move { silo.silo()?.resume().await.map(|()| ReturnValue::Nothing) })
     }
 
     fn set_virtual_nodes<'py>(
@@ -314,7 +316,7 @@ impl SiloOrClient {
         let virtual_nodes = args::number("virtual_nodes", virtual_nodes)?;
         let silo = self.running(py)?;
         run(py, bridge, async move {
-            silo.silo()?.set_virtual_nodes(virtual_nodes).await.map(|()| Outcome::Nothing)
+            silo.silo()?.set_virtual_nodes(virtual_nodes).await.map(|()| ReturnValue::Nothing)
         })
     }
 
@@ -340,7 +342,7 @@ impl SiloOrClient {
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         self.handlers.iter().try_for_each(|(_, callable, _)| callable.visit(&visit))?;
         self.actors.iter().try_for_each(|actors| actors.start.visit(&visit))?;
-        self.own_store.iter().try_for_each(|store| store.visit(&visit))?;
+        self.custom_store.iter().try_for_each(|store| store.visit(&visit))?;
         self.policies.iter().try_for_each(|policy| policy.visit(&visit))
     }
 
@@ -348,7 +350,7 @@ impl SiloOrClient {
     fn __clear__(&self) {
         self.handlers.iter().for_each(|(_, callable, _)| callable.clear());
         self.actors.iter().for_each(|actors| actors.start.clear());
-        self.own_store.iter().for_each(|store| store.clear());
+        self.custom_store.iter().for_each(|store| store.clear());
         self.policies.iter().for_each(|policy| policy.clear());
         if !interpreter_state::is_forked() {
             drop(self.running.lock().expect("no panic while locked").take());

@@ -7,7 +7,7 @@ use quark_actors::host::SimulatedNetwork;
 use quark_core::host;
 
 use crate::args;
-use crate::async_or_blocking::{Outcome, run};
+use crate::async_or_blocking::{ReturnValue, run};
 use crate::asyncio_bridge::Bridge;
 use crate::errors::OrRaise as _;
 
@@ -83,7 +83,7 @@ impl Network {
         let (clock, by) = (self.simulated.clock.clone(), args::duration("seconds", seconds)?);
         run(py, bridge, async move {
             clock.advance(by).await;
-            Ok(Outcome::Nothing)
+            Ok(ReturnValue::Nothing)
         })
     }
 

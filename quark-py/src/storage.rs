@@ -13,12 +13,12 @@ use quark_core::{Error, ErrorKind, Result, host};
 use crate::errors::OrRaise as _;
 
 /// The most records or reminders that a list returns.
-const MOST: usize = 1_000;
+const PAGE_SIZE: usize = 1_000;
 
 /// Type, id, tag, encoding, schema, time in Unix seconds, silo and data.
-type Row<'py> = (String, String, u64, String, u32, f64, String, Bound<'py, PyBytes>);
+type RecordRow<'py> = (String, String, u64, String, u32, f64, String, Bound<'py, PyBytes>);
 
-fn row(py: Python<'_>, (actor, record): (ActorKey, Record)) -> Row<'_> {
+fn row(py: Python<'_>, (actor, record): (ActorKey, Record)) -> RecordRow<'_> {
     let written = record.written.duration_since(SystemTime::UNIX_EPOCH).unwrap_or(Duration::ZERO);
     (
         actor.actor_type.to_string(),
@@ -86,13 +86,18 @@ impl Store {
         py: Python<'py>,
         actor_type: Option<String>,
         after: Option<(String, String)>,
-    ) -> PyResult<Vec<Row<'py>>> {
+    ) -> PyResult<Vec<RecordRow<'py>>> {
         let after = after.map(|(actor_type, actor_id)| ActorKey::new(actor_type, actor_id));
-        let found = Self::run(py, self.0.list(actor_type.map(Into::into), after, MOST))?;
+        let found = Self::run(py, self.0.list(actor_type.map(Into::into), after, PAGE_SIZE))?;
         Ok(found.into_iter().map(|found| row(py, found)).collect())
     }
 
-    fn load<'py>(&self, py: Python<'py>, actor_type: &str, actor_id: &str) -> PyResult<Option<Row<'py>>> {
+    fn load<'py>(
+        &self,
+        py: Python<'py>,
+        actor_type: &str,
+        actor_id: &str,
+    ) -> PyResult<Option<RecordRow<'py>>> {
         let actor = ActorKey::new(actor_type, actor_id);
         let found = Self::run(py, self.0.load(actor.clone()))?;
         Ok(found.map(|record| row(py, (actor, record))))
@@ -129,7 +134,7 @@ impl Store {
     ) -> PyResult<Vec<ReminderRow<'py>>> {
         let after = after.map(|(actor_type, id, name)| (ActorKey::new(actor_type, id), name.into()));
         let store = reminders(&*self.0).or_raise(py)?;
-        let found = Self::run(py, store.list_reminders(actor_type.map(Into::into), after, MOST))?;
+        let found = Self::run(py, store.list_reminders(actor_type.map(Into::into), after, PAGE_SIZE))?;
         Ok(found.into_iter().map(|found| reminder_row(py, found)).collect())
     }
 

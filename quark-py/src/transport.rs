@@ -11,13 +11,13 @@ use quark_core::{
 };
 
 use crate::args;
-use crate::async_or_blocking::{Outcome, run};
+use crate::async_or_blocking::{ReturnValue, run};
 use crate::asyncio_bridge::Bridge;
 use crate::constructor_options::apply_option;
 use crate::envelope::Envelope;
 use crate::errors::{OrRaise as _, raise};
 use crate::handler_threads::{self, SharedCallable};
-use crate::inherited_context::{self, Origin};
+use crate::inherited_context::{self, CallOrigin};
 use crate::interpreter_state;
 
 /// A transport without a silo. The native transport is created at the start, when the event loop of its handler
@@ -89,7 +89,7 @@ impl Transport {
         run(py, bridge, async move {
             transport.start().await?;
             *started.lock().expect("no panic while locked") = Some(Arc::new(transport));
-            Ok(Outcome::Nothing)
+            Ok(ReturnValue::Nothing)
         })
     }
 
@@ -105,7 +105,7 @@ impl Transport {
             if let Some(transport) = transport {
                 transport.stop(drain).await;
             }
-            Ok(Outcome::Nothing)
+            Ok(ReturnValue::Nothing)
         })
     }
 
@@ -121,7 +121,7 @@ impl Transport {
         let endpoint = Endpoint::parse("endpoint", &args::text("endpoint", endpoint)?).or_raise(py)?;
         let mut info = SiloInfo::new(id, endpoint);
         info.transports = transport.transports();
-        run(py, bridge, async move { transport.connect(&info).await.map(|()| Outcome::Nothing) })
+        run(py, bridge, async move { transport.connect(&info).await.map(|()| ReturnValue::Nothing) })
     }
 
     fn disconnect(&self, py: Python<'_>, silo_id: &Bound<'_, PyAny>) -> PyResult<()> {
@@ -138,14 +138,15 @@ impl Transport {
         target: &Bound<'py, PyAny>,
         envelope: &Bound<'py, PyAny>,
         timeout: &Bound<'py, PyAny>,
-        current: Option<Origin<'py>>,
+        current: Option<CallOrigin<'py>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let transport = self.started(py)?;
         let target = args::text("target", target)?;
         let timeout = args::timeout("timeout", timeout)?.unwrap_or(self.config.transport.default_timeout);
         let envelope = Envelope::of("envelope", envelope)?;
-        let sent =
-            async move { Ok(Outcome::Envelope(Box::new(transport.send(&target, envelope, timeout).await?))) };
+        let sent = async move {
+            Ok(ReturnValue::Envelope(Box::new(transport.send(&target, envelope, timeout).await?)))
+        };
         run(
             py,
             bridge,

@@ -22,7 +22,7 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     args.finish()?;
     match (from, to) {
         // Used by the tests, with the libraries of their own build.
-        (Some(from), Some(to)) => install(&here()?.join(from), &here()?.join(to)),
+        (Some(from), Some(to)) => install(&current_dir()?.join(from), &current_dir()?.join(to)),
         (None, None) => release(),
         _ => Err(Failure::new("--from and --to are given together")),
     }
@@ -86,8 +86,8 @@ fn build() -> Result<PathBuf> {
 }
 
 /// Finds the required libraries in the output of rustc.
-fn needed(said: &str) -> Option<&str> {
-    said.lines()
+fn needed(text: &str) -> Option<&str> {
+    text.lines()
         .find_map(|line| line.split_once("native-static-libs:"))
         .map(|(_, libraries)| libraries.trim())
 }
@@ -95,8 +95,8 @@ fn needed(said: &str) -> Option<&str> {
 /// The host triple of rustc.
 fn host() -> Result<String> {
     let output = process::run_quietly(process::command("rustc").arg("-vV"))?;
-    let said = String::from_utf8_lossy(&output.stdout);
-    let host = said.lines().find_map(|line| line.strip_prefix("host: "));
+    let text = String::from_utf8_lossy(&output.stdout);
+    let host = text.lines().find_map(|line| line.strip_prefix("host: "));
     host.map(str::to_owned).ok_or_else(|| Failure::new("rustc does not name its host"))
 }
 
@@ -121,8 +121,8 @@ fn pack(name: &str, tarball: &Path) -> Result<()> {
 /// Returns the newest glibc version that a library requires.
 fn glibc(library: &Path) -> Result<String> {
     let output = process::run_quietly(process::command("objdump").arg("-T").arg(library))?;
-    let said = String::from_utf8_lossy(&output.stdout);
-    newest_glibc(&said).ok_or_else(|| Failure::new(format!("{} asks for no glibc", relative(library))))
+    let text = String::from_utf8_lossy(&output.stdout);
+    newest_glibc(&text).ok_or_else(|| Failure::new(format!("{} asks for no glibc", relative(library))))
 }
 
 fn newest_glibc(symbols: &str) -> Option<String> {
@@ -134,7 +134,7 @@ fn newest_glibc(symbols: &str) -> Option<String> {
     versions.max().map(|(_, number)| number.to_owned())
 }
 
-fn here() -> Result<PathBuf> {
+fn current_dir() -> Result<PathBuf> {
     env::current_dir().map_err(|e| Failure::new(e.to_string()))
 }
 
@@ -144,9 +144,9 @@ mod tests {
 
     #[test]
     fn the_required_libraries_are_found_in_rustc_s_output() {
-        let said =
+        let text =
             "note: link against the following\n\nnote: native-static-libs: -lgcc_s -lc\n\n    Finished";
-        assert_eq!(needed(said), Some("-lgcc_s -lc"));
+        assert_eq!(needed(text), Some("-lgcc_s -lc"));
         assert_eq!(needed("    Finished"), None);
     }
 

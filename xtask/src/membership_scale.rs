@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::args::Args;
-use crate::bench::{Figures, call, machine, others, publish, thousands};
+use crate::bench::{Figures, background_load, call, machine, publish, thousands};
 use crate::process::{self, Failure, Result, cargo, step, target};
 use crate::python::{Needs, Venv};
 use crate::redis;
@@ -88,7 +88,7 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
             "scale",
         ]))
     })?;
-    let others = others();
+    let others = background_load();
     let (part, (table, missed)) = if gossip {
         ("gossip", by_gossip(seconds)?)
     } else {

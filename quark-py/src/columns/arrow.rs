@@ -155,23 +155,23 @@ fn read_next<T: Release>(
     stream: NonNull<ArrowArrayStream>,
     get: unsafe extern "C" fn(*mut ArrowArrayStream, *mut T) -> c_int,
 ) -> PyResult<Owned<T>> {
-    let mut place = MaybeUninit::<T>::zeroed();
+    let mut output = MaybeUninit::<T>::zeroed();
     // As integers, because closures that run without the GIL cannot capture pointers.
-    let (to, into) = (stream.as_ptr().expose_provenance(), place.as_mut_ptr().expose_provenance());
+    let (to, into) = (stream.as_ptr().expose_provenance(), output.as_mut_ptr().expose_provenance());
     // SAFETY: the stream's own function, with space for its output.
     let code =
         py.detach(|| unsafe { get(with_exposed_provenance_mut(to), with_exposed_provenance_mut(into)) });
     if code == 0 {
         // SAFETY: initialized by the call.
-        return Ok(Owned(unsafe { place.assume_init() }));
+        return Ok(Owned(unsafe { output.assume_init() }));
     }
     // SAFETY: the stream's own function; the string is valid until the next call to the stream.
-    let said = unsafe {
-        let said = stream.as_ref().get_last_error.map_or(ptr::null(), |last| last(stream.as_ptr()));
-        (!said.is_null()).then(|| CStr::from_ptr(said).to_string_lossy())
+    let message = unsafe {
+        let message = stream.as_ref().get_last_error.map_or(ptr::null(), |last| last(stream.as_ptr()));
+        (!message.is_null()).then(|| CStr::from_ptr(message).to_string_lossy())
     };
-    let said = said.unwrap_or_else(|| format!("error {code}").into());
-    Err(PyRuntimeError::new_err(format!("{name}: the column cannot be read: {said}")))
+    let message = message.unwrap_or_else(|| format!("error {code}").into());
+    Err(PyRuntimeError::new_err(format!("{name}: the column cannot be read: {message}")))
 }
 
 /// Buffer layout of a string column. The first buffer is always the validity bitmap.
@@ -218,18 +218,18 @@ impl Layout {
     ) -> PyResult<usize> {
         let (from, count) = (usize::try_from(array.offset)?, usize::try_from(array.length)?);
         let mut texts = Vec::with_capacity(count);
-        for place in 0..count {
-            if matches!(self, Self::Nulls) || !array.has(from + place) {
-                return Err(null_error(name, before + place));
+        for index in 0..count {
+            if matches!(self, Self::Nulls) || !array.has(from + index) {
+                return Err(null_error(name, before + index));
             }
             // SAFETY: the index is within the array, which has this layout.
-            let bytes = unsafe { self.bytes(array, from + place) };
-            let place = before + place;
+            let bytes = unsafe { self.bytes(array, from + index) };
+            let index = before + index;
             let bytes = bytes.ok_or_else(|| {
-                invalid_string(py, name, place, "?", "its location in the column is invalid")
+                invalid_string(py, name, index, "?", "its location in the column is invalid")
             })?;
             let text = str::from_utf8(bytes).map_err(|_| {
-                invalid_string(py, name, place, &String::from_utf8_lossy(bytes), "is not valid UTF-8")
+                invalid_string(py, name, index, &String::from_utf8_lossy(bytes), "is not valid UTF-8")
             })?;
             texts.push(text);
         }
@@ -241,15 +241,15 @@ impl Layout {
     ///
     /// # Safety
     /// The array has this layout, and the index is within it.
-    unsafe fn bytes(self, array: &ArrowArray, place: usize) -> Option<&[u8]> {
+    unsafe fn bytes(self, array: &ArrowArray, index: usize) -> Option<&[u8]> {
         // SAFETY: required of the caller. Buffers may be unaligned.
         unsafe {
             let (begin, end) = match self {
                 Self::Offsets32 => {
-                    (array.read::<i32>(1, place).into(), array.read::<i32>(1, place + 1).into())
+                    (array.read::<i32>(1, index).into(), array.read::<i32>(1, index + 1).into())
                 }
-                Self::Offsets64 => (array.read::<i64>(1, place), array.read::<i64>(1, place + 1)),
-                Self::Views => return array.string_view(place),
+                Self::Offsets64 => (array.read::<i64>(1, index), array.read::<i64>(1, index + 1)),
+                Self::Views => return array.string_view(index),
                 Self::Nulls => return None,
             };
             let length = usize::try_from(end.checked_sub(begin)?).ok()?;
@@ -273,14 +273,14 @@ unsafe fn buffer_slice<'a>(buffer: *const u8, begin: usize, length: usize) -> &'
 
 impl ArrowArray {
     /// Returns whether the element is not null.
-    fn has(&self, place: usize) -> bool {
+    fn has(&self, index: usize) -> bool {
         if self.null_count == 0 {
             return true;
         }
         // SAFETY: the first buffer, if present, has one bit per element.
         unsafe {
             let valid = self.buffer(0);
-            valid.is_null() || *valid.add(place / 8) >> (place % 8) & 1 == 1
+            valid.is_null() || *valid.add(index / 8) >> (index % 8) & 1 == 1
         }
     }
 
@@ -293,31 +293,31 @@ impl ArrowArray {
 
     /// # Safety
     /// The buffer has a number of this type at this index.
-    unsafe fn read<T: Copy>(&self, buffer: usize, place: usize) -> T {
+    unsafe fn read<T: Copy>(&self, buffer: usize, index: usize) -> T {
         // SAFETY: required of the caller.
-        unsafe { self.buffer(buffer).cast::<T>().add(place).read_unaligned() }
+        unsafe { self.buffer(buffer).cast::<T>().add(index).read_unaligned() }
     }
 
     /// Returns the bytes of an element of a string view column.
     ///
     /// # Safety
     /// The array has the layout `Views`, and the index is within it.
-    unsafe fn string_view(&self, place: usize) -> Option<&[u8]> {
+    unsafe fn string_view(&self, index: usize) -> Option<&[u8]> {
         const INLINE: usize = 12;
         // SAFETY: a view has four 32-bit numbers: length, prefix, buffer index and offset. Short strings are
         // stored inline after the length. The last buffer has the lengths of the data buffers, against which
         // the location is checked.
         unsafe {
-            let number = |part: usize| usize::try_from(self.read::<i32>(1, 4 * place + part)).ok();
+            let number = |part: usize| usize::try_from(self.read::<i32>(1, 4 * index + part)).ok();
             let length = number(0)?;
             if length <= INLINE {
-                return Some(buffer_slice(self.buffer(1), 16 * place + 4, length));
+                return Some(buffer_slice(self.buffer(1), 16 * index + 4, length));
             }
             let (buffer, begin) = (number(2)?, number(3)?);
             let lengths = usize::try_from(self.n_buffers).ok()?.checked_sub(1)?;
             let has = |of: i64| usize::try_from(of).is_ok_and(|of| begin + length <= of);
-            let is_there = 2 + buffer < lengths && has(self.read::<i64>(lengths, buffer));
-            is_there.then(|| buffer_slice(self.buffer(2 + buffer), begin, length))
+            let in_bounds = 2 + buffer < lengths && has(self.read::<i64>(lengths, buffer));
+            in_bounds.then(|| buffer_slice(self.buffer(2 + buffer), begin, length))
         }
     }
 }

@@ -1,13 +1,13 @@
 //! `bench --released`: measures the goals' figures in turns with the released version. Ratios to other software change
 //! with the machine, so only this comparison shows whether Quark has become slower.
 
-use super::goals::{self, CPU, EACH, MIDDLE, RATE, TAIL};
-use super::measure::{Times, measure};
+use super::goals::{self, CPU, P50, P99, RATE, US_PER_MSG};
+use super::measure::{Timing, measure};
 use super::programs::Drivers;
 use super::results::{Figures, median};
 use super::selection::Selection;
 use super::subjects_and_loads::{GROUPS, Load, Subject};
-use super::{keep, machine, others, publish};
+use super::{background_load, machine, publish, write_output};
 use crate::earlier_commit::{Earlier, release};
 use crate::process::Result;
 
@@ -16,7 +16,7 @@ const TIE: f64 = 1.15;
 
 /// The figures, with their names in the table.
 const FIGURES: [(&str, &str); 5] =
-    [(RATE, "rate"), (EACH, "rate"), (MIDDLE, "p50"), (TAIL, "p99"), (CPU, "CPU")];
+    [(RATE, "rate"), (US_PER_MSG, "rate"), (P50, "p50"), (P99, "p99"), (CPU, "CPU")];
 
 /// Two measurements, made one right after the other.
 struct Round {
@@ -25,15 +25,20 @@ struct Round {
 }
 
 pub(super) fn run(selection: Selection, publishing: bool) -> Result<()> {
-    let selection = selection.within(goals::released_figures().map(|(place, _)| place).collect());
+    let selection = selection.within(goals::released_figures().map(|(id, _)| id).collect());
     let chosen = selection.measurements(GROUPS)?;
     let subjects: Vec<_> = chosen.iter().map(|(subject, _)| *subject).collect();
     let released = Drivers::of_earlier(&Earlier::of(&release()?)?, &subjects)?;
     let current = Drivers::ready(&subjects, None)?;
     // Rounds are short, so that the speed of the machine hardly changes within one.
-    let times = Times { warm_up: 0.1, measured: 0.25, rounds: if selection.quick { 7 } else { 21 } };
-    let mut text =
-        format!("{}; {}; medians of {} times {} s.\n\n", machine(), others(), times.rounds, times.measured);
+    let times = Timing { warm_up: 0.1, measured: 0.25, rounds: if selection.quick { 7 } else { 21 } };
+    let mut text = format!(
+        "{}; {}; medians of {} times {} s.\n\n",
+        machine(),
+        background_load(),
+        times.rounds,
+        times.measured
+    );
     text += "| | load | figure | speed × released | |\n|---|---|---|---|---|\n";
     print!("\n{text}");
     for (subject, load) in chosen {
@@ -47,7 +52,7 @@ pub(super) fn run(selection: Selection, publishing: bool) -> Result<()> {
         print!("{rows}");
         text += &rows;
     }
-    keep("released.md", &text)?;
+    write_output("released.md", &text)?;
     if publishing { publish::tables("released", &text) } else { Ok(()) }
 }
 
@@ -82,9 +87,9 @@ mod tests {
 
     #[test]
     fn a_lower_rate_and_a_higher_latency_are_both_slower() {
-        let figures = |rate, latency| Figures::from([(RATE.to_owned(), rate), (MIDDLE.to_owned(), latency)]);
+        let figures = |rate, latency| Figures::from([(RATE.to_owned(), rate), (P50.to_owned(), latency)]);
         let rounds = [Round { current: figures(50.0, 4.0), released: figures(100.0, 1.0) }];
-        assert_eq!([RATE, MIDDLE, CPU].map(|figure| speed(figure, &rounds)), [Some(0.5), Some(0.25), None]);
+        assert_eq!([RATE, P50, CPU].map(|figure| speed(figure, &rounds)), [Some(0.5), Some(0.25), None]);
         assert_eq!([0.86, 0.88, 1.14, 1.16].map(verdict), ["**slower**", "tie", "tie", "faster"]);
     }
 }

@@ -1,6 +1,6 @@
 //! Draws SVG charts that are readable in light and dark mode.
 
-use super::results::All;
+use super::results::Results;
 use super::subjects_and_loads::{ASYNCIO_TCP, Group, Load, RAW_TONIC};
 
 /// Classes: h heading, o other software, q Quark, l line, c0 to c2 curves.
@@ -19,7 +19,7 @@ fn svg(width: usize, height: usize, body: &str) -> String {
 }
 
 /// Draws bars of the throughput at depth 256, as ratios to the baseline of each group that has this load.
-pub(super) fn bars(all: &All, groups: &[Group]) -> String {
+pub(super) fn bars(all: &Results, groups: &[Group]) -> String {
     let (mut body, mut y) = (String::new(), 24);
     for group in groups.iter().filter(|group| group.loads.iter().any(|load| load.name == LOAD)) {
         let known = [RAW_TONIC, ASYNCIO_TCP].into_iter().find(|name| group.baselines.contains(name));
@@ -31,7 +31,7 @@ pub(super) fn bars(all: &All, groups: &[Group]) -> String {
 }
 
 /// Draws the bars of one group below `y`.
-fn section(y: &mut usize, all: &All, group: &Group, baseline: &str) -> String {
+fn section(y: &mut usize, all: &Results, group: &Group, baseline: &str) -> String {
     let rate = |name: &str| all.median(name, LOAD, "msgs_per_s");
     let Some(base) = rate(baseline) else { return String::new() };
     let ratios: Vec<(&str, f64)> =
@@ -60,7 +60,7 @@ fn section(y: &mut usize, all: &All, group: &Group, baseline: &str) -> String {
 
 /// Draws bars of the throughput for each of `bars`, and below them curves of the median latency by number of
 /// callers. Both axes of the curves are logarithmic.
-pub(super) fn growth(all: &All, bars: &[Group], callers: &Group) -> String {
+pub(super) fn growth(all: &Results, bars: &[Group], callers: &Group) -> String {
     let mut top = 24;
     let mut body =
         bars.iter().map(|group| section(&mut top, all, group, group.baselines[0])).collect::<String>();
@@ -68,7 +68,7 @@ pub(super) fn growth(all: &All, bars: &[Group], callers: &Group) -> String {
     svg(740, top + 310, &body)
 }
 
-fn curves(all: &All, group: &Group) -> String {
+fn curves(all: &Results, group: &Group) -> String {
     let (x, y) = (|callers: f64| 64.0 + callers.log10() * 150.0, |us: f64| 295.0 - us.log10() * 50.0);
     let mut body = "<text class=\"h\" x=\"8\" y=\"20\">p50 of a call, by callers at once</text>\n".to_owned();
     for (power, label) in ["1 µs", "10 µs", "100 µs", "1 ms", "10 ms", "100 ms"].iter().enumerate() {
@@ -102,15 +102,15 @@ fn curves(all: &All, group: &Group) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::results::of_line;
+    use super::super::results::parse_figures;
     use super::super::subjects_and_loads::{GROUPS, GROWTH};
     use super::*;
 
     #[test]
     fn a_group_without_the_load_has_no_bars() {
-        let mut all = All::default();
+        let mut all = Results::default();
         for (name, rate) in [(RAW_TONIC, 100), ("Quark, Rust", 150)] {
-            all.add(name, LOAD, of_line(&format!("{{\"msgs_per_s\": {rate}}}")));
+            all.add(name, LOAD, parse_figures(&format!("{{\"msgs_per_s\": {rate}}}")));
         }
         let svg = bars(&all, GROUPS);
         assert_eq!(svg.matches(">1.50<").count(), 1, "{svg}");
@@ -119,9 +119,9 @@ mod tests {
 
     #[test]
     fn the_curves_have_a_point_for_each_load() {
-        let mut all = All::default();
+        let mut all = Results::default();
         for load in GROWTH[2].loads {
-            all.add(RAW_TONIC, load.name, of_line("{\"p50_us\": 10.0}"));
+            all.add(RAW_TONIC, load.name, parse_figures("{\"p50_us\": 10.0}"));
         }
         let svg = growth(&all, &GROWTH[..2], &GROWTH[2]);
         assert!(

@@ -6,12 +6,12 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use super::programs::Drivers;
-use super::results::{Figures, of_line};
+use super::results::{Figures, parse_figures};
 use super::subjects_and_loads::{Load, Subject};
 use crate::process::{Failure, Result, shown};
 
 /// The duration of a measurement and the number of rounds.
-pub(super) struct Times {
+pub(super) struct Timing {
     pub(super) warm_up: f64,
     pub(super) measured: f64,
     pub(super) rounds: usize,
@@ -21,9 +21,9 @@ pub(super) struct Times {
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A process that is ended on drop.
-pub(super) struct Running(Child);
+pub(super) struct ChildGuard(Child);
 
-impl Drop for Running {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         // Servers end when their standard input is closed. A whole cluster needs some seconds for that.
         drop(self.0.stdin.take());
@@ -39,17 +39,17 @@ impl Drop for Running {
     }
 }
 
-impl Running {
+impl ChildGuard {
     pub(super) fn pid(&self) -> String {
         self.0.id().to_string()
     }
 }
 
 /// Starts a server. Returns it with the address that it printed.
-pub(super) fn serve(mut command: Command) -> Result<(Running, String)> {
+pub(super) fn serve(mut command: Command) -> Result<(ChildGuard, String)> {
     let failed = |what: &str, command: &Command| Failure::new(format!("{}: {what}", shown(command)));
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut running = Running(command.spawn().map_err(|error| failed(&error.to_string(), &command))?);
+    let mut running = ChildGuard(command.spawn().map_err(|error| failed(&error.to_string(), &command))?);
     let stdout = running.0.stdout.take().expect("piped above");
     let (sender, line) = mpsc::channel();
     std::thread::spawn(move || {
@@ -70,9 +70,9 @@ pub(crate) fn call(mut command: Command, limit: Duration) -> Result<Figures> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(|error| failed(error.to_string(), &command))?;
     let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
-    let mut running = Running(child);
-    let said = collect(stdout.expect("piped above"));
-    let complained = collect(stderr.expect("piped above"));
+    let mut running = ChildGuard(child);
+    let output = collect(stdout.expect("piped above"));
+    let errors = collect(stderr.expect("piped above"));
     let end = Instant::now() + limit;
     let status = loop {
         if let Ok(Some(status)) = running.0.try_wait() {
@@ -84,12 +84,12 @@ pub(crate) fn call(mut command: Command, limit: Duration) -> Result<Figures> {
         }
         std::thread::sleep(Duration::from_millis(5));
     };
-    let text = said.recv().unwrap_or_default();
-    let figures = of_line(&text);
+    let text = output.recv().unwrap_or_default();
+    let figures = parse_figures(&text);
     if status.success() && !figures.is_empty() {
         return Ok(figures);
     }
-    Err(failed(format!("{status}\n{text}{}", complained.recv().unwrap_or_default()), &command))
+    Err(failed(format!("{status}\n{text}{}", errors.recv().unwrap_or_default()), &command))
 }
 
 /// Reads all output on another thread.
@@ -104,7 +104,7 @@ fn collect(mut from: impl Read + Send + 'static) -> mpsc::Receiver<String> {
 }
 
 /// Measures a subject once.
-pub(super) fn measure(drivers: &Drivers, subject: &Subject, load: &Load, times: &Times) -> Result<Figures> {
+pub(super) fn measure(drivers: &Drivers, subject: &Subject, load: &Load, times: &Timing) -> Result<Figures> {
     let core = load.one_core.then(first_core);
     let mut servers = Vec::new();
     let mut targets = Vec::new();
@@ -119,7 +119,7 @@ pub(super) fn measure(drivers: &Drivers, subject: &Subject, load: &Load, times: 
         }
     }
     let or_none = |words: Vec<String>| if words.is_empty() { "-".to_owned() } else { words.join(",") };
-    let pids = or_none(servers.iter().map(Running::pid).collect());
+    let pids = or_none(servers.iter().map(ChildGuard::pid).collect());
     let mut command = drivers.command(subject.call.0, core.as_deref());
     command.args(["call", subject.call.1, &or_none(targets)]);
     for number in [load.depth, load.payload, subject.actors] {

@@ -4,9 +4,9 @@
 use std::process::Command;
 use std::time::Duration;
 
-use super::measure::{Running, call, serve};
-use super::results::{All, Figures};
-use super::{keep, programs, publish, report};
+use super::measure::{ChildGuard, call, serve};
+use super::results::{Figures, Results};
+use super::{programs, publish, report, write_output};
 use crate::process::{self, Result, step, target};
 use crate::python::{Needs, Profile, Venv};
 
@@ -17,7 +17,7 @@ pub(super) fn run(quick: bool, publishing: bool) -> Result<()> {
     programs::build_rust()?;
     let venv = Venv::ready(Needs::Tests)?;
     venv.install_wheel(Profile::Dist)?;
-    let others = report::others();
+    let others = report::background_load();
     let many = if quick { 200_000 } else { 1_000_000 };
     let links = step("links", || links(200, 0))?;
     let view = step("a view of 1,000 silos, 20 of them linked", || self::links(20, 980))?;
@@ -65,8 +65,8 @@ pub(super) fn run(quick: bool, publishing: bool) -> Result<()> {
         million["server_peak_kib"] / 1024.0
     );
     print!("\n{text}");
-    keep("memory.md", &text)?;
-    let mut all = All::default();
+    write_output("memory.md", &text)?;
+    let mut all = Results::default();
     for (name, figures) in [
         ("links", links),
         ("view", view),
@@ -77,7 +77,7 @@ pub(super) fn run(quick: bool, publishing: bool) -> Result<()> {
     ] {
         all.add(name, "memory", figures);
     }
-    keep("memory.json", &all.json())?;
+    write_output("memory.json", &all.json())?;
     if publishing {
         publish::tables("memory", &text)?;
     }
@@ -91,13 +91,13 @@ fn bench(words: &[&str]) -> Command {
 }
 
 /// Starts processes with `each` silos each. Returns them with the addresses of all silos.
-fn silos(processes: usize, each: usize) -> Result<(Vec<Running>, String)> {
+fn silos(processes: usize, each: usize) -> Result<(Vec<ChildGuard>, String)> {
     let mut running = Vec::new();
     let mut targets = Vec::new();
     for _ in 0..processes {
-        let (server, told) = serve(bench(&["serve", &each.to_string()]))?;
+        let (server, address) = serve(bench(&["serve", &each.to_string()]))?;
         running.push(server);
-        targets.push(told);
+        targets.push(address);
     }
     Ok((running, targets.join(",")))
 }
@@ -109,7 +109,7 @@ fn links(linked: usize, others: usize) -> Result<Figures> {
 
 fn pending(processes: usize, calls: usize) -> Result<Figures> {
     let (servers, targets) = silos(processes, 1)?;
-    let pids: Vec<String> = servers.iter().map(Running::pid).collect();
+    let pids: Vec<String> = servers.iter().map(ChildGuard::pid).collect();
     call(bench(&["pending", &targets, &calls.to_string(), &pids.join(",")]), LIMIT)
 }
 
@@ -121,12 +121,13 @@ fn python_actors(venv: &Venv, count: usize) -> Result<Figures> {
 
 /// The memory, in KiB, of an interpreter alone, with an idle blocking silo, and with an idle asyncio silo.
 fn python(venv: &Venv) -> Result<[f64; 3]> {
-    const TELL: &str = "print('{\"kib\": %s}' % next(l.split()[1] for l in open('/proc/self/status') if l.startswith('VmRSS:')))";
+    const PRINT_RSS: &str = "print('{\"kib\": %s}' % next(l.split()[1] for l in open('/proc/self/status') if l.startswith('VmRSS:')))";
     const SILO: &str = "Silo('a', membership='static://', handler=lambda request: b'')";
-    let blocking =
-        format!("import time\nfrom quark import blocking\nwith blocking.{SILO}:\n time.sleep(0.5)\n {TELL}");
+    let blocking = format!(
+        "import time\nfrom quark import blocking\nwith blocking.{SILO}:\n time.sleep(0.5)\n {PRINT_RSS}"
+    );
     let asyncio = format!(
-        "import asyncio, quark\nasync def main():\n async with quark.{SILO}:\n  await asyncio.sleep(0.5)\n  {TELL}\n\
+        "import asyncio, quark\nasync def main():\n async with quark.{SILO}:\n  await asyncio.sleep(0.5)\n  {PRINT_RSS}\n\
          asyncio.run(main())"
     );
     let kib_of = |script: &str| {
@@ -134,5 +135,5 @@ fn python(venv: &Venv) -> Result<[f64; 3]> {
         python.args(["-c", script]);
         call(python, LIMIT).map(|figures| figures["kib"])
     };
-    Ok([kib_of(TELL)?, kib_of(&blocking)?, kib_of(&asyncio)?])
+    Ok([kib_of(PRINT_RSS)?, kib_of(&blocking)?, kib_of(&asyncio)?])
 }

@@ -24,12 +24,12 @@ mod validity;
 use std::fs;
 
 pub(crate) use measure::call;
-use measure::{Times, measure};
+use measure::{Timing, measure};
 use network::Network;
 use programs::Drivers;
-pub(crate) use report::{machine, others, thousands};
-use results::All;
+pub(crate) use report::{background_load, machine, thousands};
 pub(crate) use results::Figures;
+use results::Results;
 use selection::Selection;
 use subjects_and_loads::{GROUPS, GROWTH, Group, LOSSY, Load, Subject};
 
@@ -62,7 +62,7 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
         return Err(Failure::new("--publish is for whole runs, not for --only"));
     }
     if goals {
-        return hold_against_goals(&selection.within(goals::places()), publishing);
+        return check_goals(&selection.within(goals::measurement_ids()), publishing);
     }
     if released {
         return against_release::run(selection, publishing);
@@ -91,26 +91,26 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
 }
 
 /// Measures what the goals need, in several runs.
-fn hold_against_goals(selection: &Selection, publishing: bool) -> Result<()> {
+fn check_goals(selection: &Selection, publishing: bool) -> Result<()> {
     let (mut all, mut text) = (Vec::new(), String::new());
     for number in 1..=RUNS {
         println!("\n## Run {number} of {RUNS}");
         let run = measure_all(selection, GROUPS, None, GOAL_ROUNDS)?;
-        text += &format!("Run {number}: {}.\n", run.how);
+        text += &format!("Run {number}: {}.\n", run.conditions);
         text += &run.failures.iter().map(|failed| format!("Not measured, {failed}.\n")).collect::<String>();
         all.push(run.all);
     }
     text = format!("{}, {text}\n{}", machine(), goals::table(&all));
     println!("\n{text}");
-    keep("goals.md", &text)?;
+    write_output("goals.md", &text)?;
     if publishing { publish::tables("goals", &text) } else { Ok(()) }
 }
 
 /// The results of a run.
 struct Run {
     /// The machine's load before the run, and the duration of the measurements.
-    how: String,
-    all: All,
+    conditions: String,
+    all: Results,
     tables: String,
     failures: Vec<String>,
 }
@@ -124,19 +124,19 @@ fn measure_all(
     let chosen: Vec<_> = selection.measurements(groups)?.into_iter().map(|(subject, _)| subject).collect();
     let drivers = Drivers::ready(&chosen, network)?;
     let times = if selection.quick {
-        Times { warm_up: 0.1, measured: 0.25, rounds }
+        Timing { warm_up: 0.1, measured: 0.25, rounds }
     } else {
-        Times { warm_up: 0.4, measured: 1.2, rounds }
+        Timing { warm_up: 0.4, measured: 1.2, rounds }
     };
-    let how = format!("{}; medians of {rounds} times {} s", others(), times.measured);
-    let tables = format!("{}; {how}.\n", machine());
+    let conditions = format!("{}; medians of {rounds} times {} s", background_load(), times.measured);
+    let tables = format!("{}; {conditions}.\n", machine());
     print!("\n{tables}");
-    let mut run = Run { how, all: All::default(), tables, failures: Vec::new() };
+    let mut run = Run { conditions, all: Results::default(), tables, failures: Vec::new() };
     for group in groups {
         let mut heading = format!("\n### {}\n", group.title);
         for load in group.loads {
             let mut subjects = selection.subjects(group, load);
-            subjects.retain(|subject| drivers.lacks(subject).is_none());
+            subjects.retain(|subject| drivers.skip_reason(subject).is_none());
             measure_one_load(&drivers, load, &subjects, &times, &mut run);
             let table = report::table(&run.all, group, load, &subjects);
             if !table.is_empty() {
@@ -149,7 +149,8 @@ fn measure_all(
     }
     for group in groups {
         for subject in group.subjects {
-            let note = drivers.lacks(subject).map(|why| format!("Left out, {}: {why}.\n", subject.name));
+            let note =
+                drivers.skip_reason(subject).map(|why| format!("Left out, {}: {why}.\n", subject.name));
             if let Some(note) = note.filter(|note| !run.tables.contains(note)) {
                 run.tables += &format!("\n{note}");
             }
@@ -163,7 +164,7 @@ fn measure_one_load(
     drivers: &Drivers,
     load: &'static Load,
     subjects: &[&'static Subject],
-    times: &Times,
+    times: &Timing,
     run: &mut Run,
 ) {
     for _ in 0..times.rounds {
@@ -195,8 +196,8 @@ fn finish(part: &str, groups: &[Group], run: &Run, quick: bool, publishing: bool
         text += &goals;
     }
     let (report, figures) = if part == "echo" { ("report", "figures") } else { (part, part) };
-    keep(&format!("{report}.md"), &text)?;
-    keep(&format!("{figures}.json"), &run.all.json())?;
+    write_output(&format!("{report}.md"), &text)?;
+    write_output(&format!("{figures}.json"), &run.all.json())?;
     match part {
         // The page has only the tables of the goals; the report has all others.
         "echo" if publishing => publish::chart("speed", &chart::bars(&run.all, groups))?,
@@ -213,7 +214,7 @@ fn finish(part: &str, groups: &[Group], run: &Run, quick: bool, publishing: bool
 }
 
 /// Writes a file into target/bench.
-fn keep(name: &str, text: &str) -> Result<()> {
+fn write_output(name: &str, text: &str) -> Result<()> {
     let folder = target().join("bench");
     fs::create_dir_all(&folder)
         .and_then(|()| fs::write(folder.join(name), text))

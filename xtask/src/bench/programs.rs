@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::measure::{Running, serve};
+use super::measure::{ChildGuard, serve};
 use super::network::Network;
 use super::subjects_and_loads::{Driver, Subject};
 use crate::earlier_commit::Earlier;
@@ -53,9 +53,9 @@ pub(super) struct Drivers {
     inside: Vec<OsString>,
     python: Option<PathBuf>,
     /// A network namespace for drivers that listen on all interfaces.
-    secluded: Option<Network>,
+    isolated: Option<Network>,
     /// A Redis for the stores of actors, and its URL.
-    redis: Option<(Running, String)>,
+    redis: Option<(ChildGuard, String)>,
     /// The measurements that are impossible here: the driver, the beginning of its argument SUBJECT, and the
     /// reason.
     missing: Vec<(Driver, &'static str, String)>,
@@ -68,7 +68,7 @@ impl Drivers {
             binaries: build.join("dist"),
             inside: Vec::new(),
             python: None,
-            secluded: None,
+            isolated: None,
             redis: None,
             missing: Vec::new(),
         }
@@ -106,11 +106,11 @@ impl Drivers {
         if wanted(Driver::Kameo) {
             drivers.build_workspace(Driver::Kameo, "kameo", "kameo");
         }
-        if wanted(Driver::Python) || wanted(Driver::Secluded) {
+        if wanted(Driver::Python) || wanted(Driver::IsolatedPython) {
             drivers.python_ready()?;
         }
-        if wanted(Driver::Secluded) {
-            drivers.seclude();
+        if wanted(Driver::IsolatedPython) {
+            drivers.isolate();
         }
         let words = subjects.iter().flat_map(|subject| subject.serve.into_iter().chain([subject.call]));
         if words.into_iter().any(|(_, word)| word.contains("redis")) {
@@ -123,7 +123,7 @@ impl Drivers {
     }
 
     /// Returns the reason if a subject cannot be measured here.
-    pub(super) fn lacks(&self, subject: &Subject) -> Option<&str> {
+    pub(super) fn skip_reason(&self, subject: &Subject) -> Option<&str> {
         let lacking = |(driver, word): (Driver, &str)| {
             let found =
                 self.missing.iter().find(|(one, begin, _)| *one == driver && word.starts_with(begin))?;
@@ -135,8 +135,8 @@ impl Drivers {
     /// Creates the command that starts a driver, pinned to `core` if that is given.
     pub(super) fn command(&self, driver: Driver, core: Option<&str>) -> Command {
         let python = self.python.as_deref().map(Path::as_os_str);
-        let secluded = self.secluded.as_ref().filter(|_| driver == Driver::Secluded);
-        let inside = secluded.map_or_else(|| self.inside.clone(), |network| network.words().to_vec());
+        let isolated = self.isolated.as_ref().filter(|_| driver == Driver::IsolatedPython);
+        let inside = isolated.map_or_else(|| self.inside.clone(), |network| network.words().to_vec());
         let words = match driver {
             Driver::Rust => vec![self.binaries.join("quark-bench").into_os_string()],
             Driver::C
@@ -147,7 +147,7 @@ impl Drivers {
             | Driver::Cpp
             | Driver::Ractor
             | Driver::Kameo => vec![self.program(driver).into_os_string()],
-            Driver::Python | Driver::Secluded => vec![
+            Driver::Python | Driver::IsolatedPython => vec![
                 python.unwrap_or("python3".as_ref()).to_owned(),
                 self.sources.join("python-tests/bench/echo.py").into_os_string(),
             ],
@@ -232,14 +232,14 @@ impl Drivers {
         }
     }
 
-    fn seclude(&mut self) {
+    fn isolate(&mut self) {
         match Network::alone() {
-            Ok(network) => self.secluded = Some(network),
+            Ok(network) => self.isolated = Some(network),
             Err(failure) => {
                 eprintln!("{failure}");
                 let why =
                     "it listens on all interfaces, and no network namespace could be created".to_owned();
-                self.missing.push((Driver::Secluded, "", why));
+                self.missing.push((Driver::IsolatedPython, "", why));
             }
         }
     }
@@ -251,12 +251,12 @@ impl Drivers {
             Venv::ready(Needs::Tests)
         })?;
         venv.install_wheel(Profile::Dist)?;
-        let (here, secluded) = (Driver::Python, Driver::Secluded);
+        let (here, isolated) = (Driver::Python, Driver::IsolatedPython);
         for (driver, word, module) in [
             (here, "grpc", "grpc"),
             (here, "zeromq", "zmq"),
             (here, "xoscar", "xoscar"),
-            (secluded, "ray", "ray"),
+            (isolated, "ray", "ray"),
         ] {
             let mut import = process::command(venv.python());
             if process::run_quietly(import.args(["-c", &format!("import {module}")])).is_err() {

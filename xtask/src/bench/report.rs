@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use super::results::All;
+use super::results::Results;
 use super::subjects_and_loads::{Group, Load, Subject};
 
 /// One table: the subjects of a group under one load.
-pub(super) fn table(all: &All, group: &Group, load: &Load, subjects: &[&Subject]) -> String {
+pub(super) fn table(all: &Results, group: &Group, load: &Load, subjects: &[&Subject]) -> String {
     let is_measured = |one: &Subject| all.median(one.name, load.name, "msgs_per_s").is_some();
-    let measured: Vec<&&Subject> = subjects.iter().filter(|one| !one.is_pace && is_measured(one)).collect();
+    let measured: Vec<&&Subject> =
+        subjects.iter().filter(|one| !one.is_calibration && is_measured(one)).collect();
     if measured.is_empty() {
         return String::new();
     }
@@ -84,7 +85,7 @@ pub(crate) fn machine() -> String {
 }
 
 /// Describes the load that other processes put on the machine, measured for one second.
-pub(crate) fn others() -> String {
+pub(crate) fn background_load() -> String {
     let before = processor_times();
     std::thread::sleep(Duration::from_secs(1));
     let passed: Vec<u64> = processor_times().iter().zip(before).map(|(now, then)| now - then).collect();

@@ -7,9 +7,9 @@ pub(crate) type Figures = BTreeMap<String, f64>;
 
 /// All measurements.
 #[derive(Default)]
-pub(super) struct All(BTreeMap<(&'static str, &'static str), Vec<Figures>>);
+pub(super) struct Results(BTreeMap<(&'static str, &'static str), Vec<Figures>>);
 
-impl All {
+impl Results {
     pub(super) fn add(&mut self, subject: &'static str, load: &'static str, figures: Figures) {
         self.0.entry((subject, load)).or_default().push(figures);
     }
@@ -57,7 +57,7 @@ fn to_json(figures: &Figures) -> String {
 }
 
 /// Parses the output of a driver: `{"name": number, …}`.
-pub(super) fn of_line(line: &str) -> Figures {
+pub(super) fn parse_figures(line: &str) -> Figures {
     let pairs = line.trim().trim_matches(['{', '}']).split(',').filter_map(|pair| pair.split_once(':'));
     let mut figures: Figures = pairs
         .filter_map(|(name, value)| {
@@ -76,11 +76,11 @@ mod tests {
 
     #[test]
     fn a_ratio_compares_figures_of_the_same_round() {
-        let mut all = All::default();
+        let mut all = Results::default();
         let [slow, fast, lost] = ["{\"p50_us\": 20}", "{\"p50_us\": 10}", ""];
         for (a, b) in [(slow, slow), (fast, fast), (slow, slow), (fast, lost), (fast, fast)] {
-            all.add("a", "load", of_line(a));
-            all.add("b", "load", of_line(b));
+            all.add("a", "load", parse_figures(a));
+            all.add("b", "load", parse_figures(b));
         }
         let ratio = |over| all.median_ratio(("a", "load", "p50_us"), over);
         assert_eq!(ratio(("b", "load", "p50_us")), Some(1.0));
@@ -89,9 +89,9 @@ mod tests {
 
     #[test]
     fn each_figure_has_its_own_median() {
-        let mut all = All::default();
+        let mut all = Results::default();
         for (rate, time) in [(1, 9), (3, 8), (2, 1)] {
-            all.add("a", "b", of_line(&format!("{{\"msgs_per_s\": {rate}.0, \"p50_us\": {time}}}")));
+            all.add("a", "b", parse_figures(&format!("{{\"msgs_per_s\": {rate}.0, \"p50_us\": {time}}}")));
         }
         assert_eq!(all.median("a", "b", "msgs_per_s"), Some(2.0));
         assert_eq!(all.median("a", "b", "p50_us"), Some(8.0));

@@ -1,6 +1,6 @@
 //! Selects the measurements of a run.
 
-use super::goals::Place;
+use super::goals::MeasurementId;
 use super::subjects_and_loads::{Group, Load, Subject};
 use crate::process::{Failure, Result};
 
@@ -9,7 +9,7 @@ pub(super) struct Selection {
     /// Alternatives. Each is a list of words that must all match.
     only: Option<Vec<Vec<String>>>,
     /// Only these subjects under these loads.
-    places: Option<Vec<Place>>,
+    measurement_ids: Option<Vec<MeasurementId>>,
 }
 
 impl Selection {
@@ -17,15 +17,15 @@ impl Selection {
     /// both of the others. Commas in names are ignored.
     pub(super) fn new(quick: bool, only: Option<&str>) -> Self {
         let words = |all: &str| all.split('+').map(|word| word.trim().to_lowercase()).collect();
-        Self { quick, only: only.map(|only| only.split(',').map(words).collect()), places: None }
+        Self { quick, only: only.map(|only| only.split(',').map(words).collect()), measurement_ids: None }
     }
 
-    pub(super) fn within(self, places: Vec<Place>) -> Self {
-        Self { places: Some(places), ..self }
+    pub(super) fn within(self, measurement_ids: Vec<MeasurementId>) -> Self {
+        Self { measurement_ids: Some(measurement_ids), ..self }
     }
 
     pub(super) fn is_partial(&self) -> bool {
-        self.only.is_some() || self.places.is_some()
+        self.only.is_some() || self.measurement_ids.is_some()
     }
 
     /// The subjects of a group that are measured under this load.
@@ -35,10 +35,11 @@ impl Selection {
             let in_time = !self.quick || self.is_partial() || (load.quick && subject.quick);
             let names = format!("{}; {}", load.name, subject.name).to_lowercase().replace(',', "");
             let matches = |words: &Vec<String>| words.iter().all(|word| names.contains(word));
-            let is_wanted = |places: &Vec<Place>| places.contains(&(subject.name, load.name));
+            let is_wanted =
+                |measurement_ids: &Vec<MeasurementId>| measurement_ids.contains(&(subject.name, load.name));
             in_time
-                && self.places.as_ref().is_none_or(is_wanted)
-                && load.depth <= subject.deepest
+                && self.measurement_ids.as_ref().is_none_or(is_wanted)
+                && load.depth <= subject.max_depth
                 && self.only.as_ref().is_none_or(|only| only.iter().any(matches))
         };
         group.subjects.iter().filter(wanted).collect()

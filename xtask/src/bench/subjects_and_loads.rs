@@ -23,7 +23,7 @@ pub(super) enum Driver {
     /// python-tests/bench/echo.py
     Python,
     /// python-tests/bench/echo.py in its own network namespace.
-    Secluded,
+    IsolatedPython,
 }
 
 /// A measured pair of server and client.
@@ -37,11 +37,11 @@ pub(super) struct Subject {
     pub(super) silos: usize,
     pub(super) actors: usize,
     /// The largest depth. Limited for subjects that need a thread for each call.
-    pub(super) deepest: usize,
+    pub(super) max_depth: usize,
     /// Included in quick runs.
     pub(super) quick: bool,
     /// Not compared with the others; only shows the machine's speed in the same minutes.
-    pub(super) is_pace: bool,
+    pub(super) is_calibration: bool,
 }
 
 impl Subject {
@@ -50,7 +50,16 @@ impl Subject {
         serve: Option<(Driver, &'static str)>,
         call: (Driver, &'static str),
     ) -> Self {
-        Self { name, serve, call, silos: 1, actors: 1, deepest: usize::MAX, quick: true, is_pace: false }
+        Self {
+            name,
+            serve,
+            call,
+            silos: 1,
+            actors: 1,
+            max_depth: usize::MAX,
+            quick: true,
+            is_calibration: false,
+        }
     }
     /// One program on both sides.
     const fn echo(name: &'static str, driver: Driver, serve: &'static str, call: &'static str) -> Self {
@@ -66,15 +75,15 @@ impl Subject {
         self
     }
     const fn at_most(mut self, depth: usize) -> Self {
-        self.deepest = depth;
+        self.max_depth = depth;
         self
     }
     const fn full_only(mut self) -> Self {
         self.quick = false;
         self
     }
-    const fn for_pace(mut self) -> Self {
-        self.is_pace = true;
+    const fn for_calibration(mut self) -> Self {
+        self.is_calibration = true;
         self
     }
 
@@ -133,7 +142,7 @@ const BY_PAYLOAD: &[Load] = &[
 ];
 const ALONE: &[Load] =
     &[Load::new("depth 1", 1, 64).also_quick(), Load::new("depth 256", 256, 64).also_quick()];
-const DEEP: &[Load] = &[Load::new("depth 256", 256, 64).also_quick()];
+const DEPTH_256: &[Load] = &[Load::new("depth 256", 256, 64).also_quick()];
 const LOOKUPS: &[Load] = &[Load::new("10,000 keys", 1, 64).also_quick()];
 const CHANGES: &[Load] = &[Load::new("1,000 silos", 1, 64).also_quick()];
 const BESIDE: &[Load] = &[Load::new("depth 16", 16, 64).also_quick()];
@@ -169,7 +178,7 @@ const PY_TASKS: Subject =
 const PY_ZEROMQ: Subject = Subject::echo("pyzmq asyncio", Driver::Python, "zeromq", "zeromq");
 const PY_GRPC: Subject = Subject::echo("grpc.aio", Driver::Python, "grpc", "grpc");
 /// Not in quick runs, because starting and stopping Ray takes ten seconds.
-const PY_RAY: Subject = Subject::echo(RAY, Driver::Secluded, "ray", "ray").full_only();
+const PY_RAY: Subject = Subject::echo(RAY, Driver::IsolatedPython, "ray", "ray").full_only();
 const PY_XOSCAR: Subject = Subject::echo(XOSCAR, Driver::Python, "xoscar", "xoscar").over(1, 1000);
 const PY_DEF: Subject = Subject::echo("Quark, Python, def", Driver::Python, "quark-def", "quark-call");
 const PY_ASYNC: Subject =
@@ -197,7 +206,7 @@ pub(super) const XOSCAR: &str = "xoscar";
 pub(super) const TOKIO_TCP: &str = "tokio TCP + prost, a future per request";
 pub(super) const ASYNCIO_TCP: &str = "asyncio TCP";
 /// asyncio TCP, measured again in the same rounds as the subjects that are compared with it.
-pub(super) const ASYNCIO_BESIDE: &str = "asyncio TCP in these rounds";
+pub(super) const ASYNCIO_CALIBRATION: &str = "asyncio TCP in these rounds";
 pub(super) const REDIS_PIPELINES: &str = "Redis, SETs in pipelines";
 pub(super) const MD5: &str = "MD5 of the key alone";
 
@@ -280,14 +289,14 @@ pub(super) const GROUPS: &[Group] = &[
             Subject::alone("own silo, C, batches", Driver::C, "local-batches"),
             Subject::alone("own silo, Python, def", Driver::Python, "quark-local"),
             Subject::alone("own silo, Python, async def", Driver::Python, "quark-local-async"),
-            MD5_ALONE.for_pace(),
-            Subject::echo(ASYNCIO_BESIDE, Driver::Python, "tcp", "tcp").for_pace(),
+            MD5_ALONE.for_calibration(),
+            Subject::echo(ASYNCIO_CALIBRATION, Driver::Python, "tcp", "tcp").for_calibration(),
         ],
     },
     Group {
         title: "One-way, 64 B, in windows of 256 that end with a call",
         baselines: &["one-way, Rust"],
-        loads: DEEP,
+        loads: DEPTH_256,
         subjects: &[
             Subject::echo("one-way, Rust", Driver::Rust, "quark", "one-way"),
             Subject::echo("one-way, C", Driver::C, "callbacks", "one-way"),
@@ -297,7 +306,7 @@ pub(super) const GROUPS: &[Group] = &[
     Group {
         title: "Messages in one direction, 64 B",
         baselines: &["a stream of raw tonic"],
-        loads: DEEP,
+        loads: DEPTH_256,
         subjects: &[
             Subject::echo("a stream of raw tonic", Driver::Rust, "tonic", "tonic-parts"),
             Subject::echo("parts of one answer, Rust", Driver::Rust, "quark", "parts"),
@@ -309,7 +318,7 @@ pub(super) const GROUPS: &[Group] = &[
     Group {
         title: "Many actors and silos, 64 B",
         baselines: &["1,000 actors, Rust"],
-        loads: DEEP,
+        loads: DEPTH_256,
         subjects: &[
             Subject::echo("1,000 actors, Rust", Driver::Rust, "quark", "quark").over(1, 1000),
             Subject::echo("1,000 actors, C", Driver::C, "callbacks", "callbacks").over(1, 1000),
@@ -440,7 +449,7 @@ pub(super) const GROWTH: &[Group] = &[
     Group {
         title: "More live actors in one silo",
         baselines: &["1,000 actors"],
-        loads: DEEP,
+        loads: DEPTH_256,
         subjects: &[
             actors("1 actor", 1, 1),
             actors("10 actors", 1, 10),
@@ -454,7 +463,7 @@ pub(super) const GROWTH: &[Group] = &[
     Group {
         title: "1,000 actors on more silos",
         baselines: &["1 silo"],
-        loads: DEEP,
+        loads: DEPTH_256,
         subjects: &[
             actors("1 silo", 1, 1000),
             actors("3 silos", 3, 1000),

@@ -15,20 +15,20 @@ use crate::handler_threads::{SharedCallable, python_hooks};
 use crate::interpreter_state::{self, call_python};
 
 /// The most operations that run at the same time.
-const THREADS: usize = 32;
+const MAX_THREADS: usize = 32;
 /// The time limit of an operation.
-const LIMIT: Duration = Duration::from_secs(20);
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The fields of `quark.storage.Record`.
-type Fields = (u64, String, u32, u64, String, Vec<u8>);
+type RecordFields = (u64, String, u32, u64, String, Vec<u8>);
 
-fn fields(record: &Record) -> Fields {
+fn fields(record: &Record) -> RecordFields {
     let written = record.written.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
     let Record { tag, encoding, schema, silo, data, .. } = record;
     (tag.0, encoding.to_string(), *schema, written as u64, silo.to_string(), data.to_vec())
 }
 
-fn record((tag, encoding, schema, written, silo, data): Fields) -> Record {
+fn record((tag, encoding, schema, written, silo, data): RecordFields) -> Record {
     let written = SystemTime::UNIX_EPOCH + Duration::from_millis(written);
     Record { tag: Tag(tag), encoding: encoding.into(), schema, written, silo: silo.into(), data: data.into() }
 }
@@ -37,18 +37,18 @@ fn names(actor: &ActorKey) -> (String, String) {
     (actor.actor_type.to_string(), actor.actor_id.to_string())
 }
 
-type Operation = Box<dyn FnOnce(Python<'_>) + Send>;
+type StoreCall = Box<dyn FnOnce(Python<'_>) + Send>;
 
-pub(crate) struct OwnStore {
+pub(crate) struct CustomStore {
     /// Takes the name of a method and its arguments. Returns the result and the text of an exception.
     dispatch: Arc<SharedCallable>,
-    workers: Workers<Operation>,
+    workers: Workers<StoreCall>,
     max_state: usize,
 }
 
-impl OwnStore {
+impl CustomStore {
     pub(crate) fn new(dispatch: Arc<SharedCallable>, max_state: usize) -> Self {
-        let run = |operation: Operation| {
+        let run = |operation: StoreCall| {
             if interpreter_state::is_exiting() {
                 return std::mem::forget(operation);
             }
@@ -56,7 +56,7 @@ impl OwnStore {
         };
         Self {
             dispatch,
-            workers: Workers::with_hooks("quark-store", THREADS, python_hooks(), run),
+            workers: Workers::with_hooks("quark-store", MAX_THREADS, python_hooks(), run),
             max_state,
         }
     }
@@ -80,11 +80,11 @@ impl OwnStore {
             let _ = sender.send(result.map_err(|error| format!("failed with {error}")));
         }));
         Box::pin(async move {
-            let problem = match tokio::time::timeout(LIMIT, receiver).await {
+            let problem = match tokio::time::timeout(OPERATION_TIMEOUT, receiver).await {
                 Ok(Ok(Ok(returned))) => return Ok(returned),
                 Ok(Ok(Err(problem))) => problem,
                 Ok(Err(_)) => "was not called, because the silo is gone".to_owned(),
-                Err(_) => format!("did not return within {LIMIT:?}"),
+                Err(_) => format!("did not return within {OPERATION_TIMEOUT:?}"),
             };
             let error = Error::new(ErrorKind::StorageUnavailable, format!("storage: {method}() {problem}"));
             Err(error.with_delivered(Delivered::Unknown))
@@ -92,13 +92,13 @@ impl OwnStore {
     }
 }
 
-impl Store for OwnStore {
+impl Store for CustomStore {
     fn id(&self) -> BoxFuture<'static, Result<String>> {
         self.call("id", ())
     }
 
     fn load(&self, actor: ActorKey) -> BoxFuture<'static, Result<Option<Record>>> {
-        let found = self.call::<_, Option<Fields>>("load", (names(&actor),));
+        let found = self.call::<_, Option<RecordFields>>("load", (names(&actor),));
         Box::pin(async { Ok(found.await?.map(record)) })
     }
 
@@ -120,7 +120,7 @@ impl Store for OwnStore {
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<(ActorKey, Record)>>> {
         let arguments = (actor_type.map(|name| name.to_string()), after.as_ref().map(names), most);
-        let found = self.call::<_, Vec<((String, String), Fields)>>("list", arguments);
+        let found = self.call::<_, Vec<((String, String), RecordFields)>>("list", arguments);
         let entry = |((actor_type, id), fields)| (ActorKey::new(actor_type, id), record(fields));
         Box::pin(async move { Ok(found.await?.into_iter().map(entry).collect()) })
     }
@@ -129,6 +129,6 @@ impl Store for OwnStore {
 /// Runs the conformance suite. Returns the first rule that the store breaks.
 #[pyfunction]
 pub(crate) fn check_store(py: Python<'_>, dispatch: Py<PyAny>) -> PyResult<Option<String>> {
-    let store = OwnStore::new(SharedCallable::new(dispatch), StoreOptions::default().max_state);
+    let store = CustomStore::new(SharedCallable::new(dispatch), StoreOptions::default().max_state);
     py.detach(|| host::run(async move { Ok(storage::check_store(&store).await.err()) })).or_raise(py)
 }
