@@ -9,13 +9,13 @@ use quark_actors::EndReason;
 use quark_actors::host::{Failure, Host, Job};
 use quark_core::{Error, host};
 
-use crate::actors::{
-    ActorSettings, QUARK_END_DELETED, QUARK_END_FAILED, QUARK_END_IDLE, QUARK_END_MOVED, QUARK_END_STOPPED,
-    quark_actor_functions_t,
-};
 use crate::callback_batches::CallbackTask;
 use crate::callback_types::UserDataPointer;
 use crate::callbacks_and_finalizers::{CallbackExecutor, CallbackHost, CallbackToken, run_callback};
+use crate::config_actors::{
+    ActorSettings, QUARK_END_DELETED, QUARK_END_FAILED, QUARK_END_IDLE, QUARK_END_MOVED, QUARK_END_STOPPED,
+    quark_actor_functions_t,
+};
 use crate::turn::{TurnKind, quark_turn_t};
 
 pub(crate) struct ActorHost {

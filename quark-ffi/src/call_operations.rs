@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quark_core::{
-    Call, CallHandle, Caller, Envelope, Error, ErrorKind, Health, MAX_TIMEOUT, Message, Result, SiloId,
-    SiloStatus, TransportConfig, View, host,
+    Call, CallHandle, Caller, Envelope, Error, ErrorKind, MAX_TIMEOUT, Message, Result, SiloId, SiloStatus,
+    TransportConfig, View, host,
 };
 
 use crate::boundary;
@@ -278,48 +278,6 @@ impl CallOperations {
         } else {
             Err(Error::new(ErrorKind::NotRunning, "the silo or client was stopped"))
         }
-    }
-}
-
-/// Everything works.
-pub const QUARK_HEALTH_HEALTHY: i32 = 1;
-/// The silo or client works with its last known state, because something that it depends on has failed.
-pub const QUARK_HEALTH_DEGRADED: i32 = 2;
-/// The silo is cut off or evicted, and owns nothing until that ends; requests for its actors fail with
-/// `QUARK_ISOLATED`.
-pub const QUARK_HEALTH_ISOLATED: i32 = 3;
-
-impl CallOperations {
-    /// # Safety
-    /// As quark.h requires.
-    pub(crate) unsafe fn health(
-        &self,
-        health: *mut i32,
-        since_ms: *mut i64,
-        reason: *mut *mut c_char,
-    ) -> Result<()> {
-        host::check_fork()?;
-        // SAFETY: required of the caller.
-        let health = unsafe { Out::new(health, "health") }?;
-        self.check_running()?;
-        let now = self.caller.health();
-        let since = now.since().and_then(|since| since.duration_since(std::time::UNIX_EPOCH).ok());
-        let since = since.map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX));
-        health.set(match &now {
-            Health::Healthy => QUARK_HEALTH_HEALTHY,
-            Health::Isolated { .. } => QUARK_HEALTH_ISOLATED,
-            _ => QUARK_HEALTH_DEGRADED,
-        });
-        // SAFETY: required of the caller; both pointers are optional.
-        unsafe {
-            if let Some(out) = Out::optional(since_ms) {
-                out.set(since);
-            }
-            if let Some(out) = Out::optional(reason) {
-                out.set(c_string(&now.to_string()).into_raw());
-            }
-        }
-        Ok(())
     }
 }
 

@@ -11,13 +11,13 @@ use quark_core::{Error, Request, Result};
 use smallvec::SmallVec;
 
 use crate::actor_host::run_turn;
-use crate::actors::quark_actor_functions_t;
 use crate::byte_buffers::quark_bytes_t;
 use crate::callback_types::{
     CallbackRef, EndingBatchFn, MembershipFn, QUARK_MAX_BATCH, ReplyFn, RequestFn, UserDataPointer,
     quark_ending_t,
 };
 use crate::callbacks_and_finalizers::{CallToken, CallbackHost, CallbackToken, run_callback};
+use crate::config_actors::quark_actor_functions_t;
 use crate::ownership::OwnershipNotification;
 use crate::request::quark_request_t;
 use crate::silo_info::quark_silo_info_t;

@@ -14,11 +14,12 @@ use crate::callback_types::quark_reply_fn;
 use crate::callbacks_and_finalizers::CallbackHost;
 use crate::config::quark_config_t;
 use crate::envelope::quark_envelope_t;
+use crate::membership;
 use crate::placement;
 use crate::pointer::{self, Out};
 use crate::silo_info::quark_silo_list_t;
 use crate::status::{quark_error_t, quark_status_t};
-use crate::stop_and_free::{self, CoreHandle};
+use crate::stop_and_free::CoreHandle;
 use crate::strings::c_string;
 
 /// Calls actors without being a member of the cluster: it runs no handlers, does not listen and is not on the
@@ -68,7 +69,7 @@ fn start(config: &quark_config_t) -> quark_core::Result<quark_client_t> {
     }
     let client = host.close_on_error(host::run(builder.start()))?;
     if let Some(callback) = &config.on_membership {
-        stop_and_free::forward_membership_events(&host, callback, client.watch())?;
+        membership::forward_events(&host, callback, client.watch())?;
     }
     let calls = CallOperations { caller: client.caller().clone(), host: host.clone() };
     let id = c_string(client.id().as_str());
@@ -243,18 +244,6 @@ pub unsafe extern "C" fn quark_client_http_endpoint(client: *const quark_client_
         let endpoint = unsafe { client.as_ref() }.and_then(|client| client.http_endpoint.as_ref());
         endpoint.map_or(ptr::null(), |endpoint| endpoint.as_ptr())
     })
-}
-
-/// As `quark_silo_health`.
-#[unsafe(no_mangle)]
-pub unsafe extern "C" fn quark_client_health(
-    client: *const quark_client_t,
-    health: *mut i32,
-    since_ms: *mut i64,
-    reason: *mut *mut c_char,
-) -> quark_status_t {
-    // SAFETY: quark.h requires NULL or a live client, and places to write to.
-    boundary::status(|| unsafe { pointer::borrow(client, "client")?.calls.health(health, since_ms, reason) })
 }
 
 /// Waits until the client sees a silo, as `quark_silo_wait_for`.

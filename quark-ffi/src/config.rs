@@ -9,9 +9,9 @@ use std::time::Duration;
 use quark_actors::storage::{StorageUrl, StoreOptions};
 use quark_core::{Endpoint, Error, MembershipConfig, Result, SiloConfig, SiloId, TransportConfig};
 
-use crate::actors::ActorSettings;
 use crate::callback_types::{Callback, EndingBatchFn, MembershipFn, RequestFn};
-use crate::event_loop::{self, CallbackLoop, quark_loop_t};
+use crate::config_actors::ActorSettings;
+use crate::event_loop::CallbackLoop;
 use crate::ownership::OwnershipFn;
 use crate::placement::PlacementCallbacks;
 use crate::status::quark_status_t;
@@ -44,9 +44,6 @@ pub struct quark_config_t {
     /// Errors of rejected settings, by the name of the setting.
     errors: BTreeMap<String, Error>,
 }
-
-/// Maximum of `quark_config_set_callback_threads`.
-const MAX_CALLBACK_THREADS: u32 = 1024;
 
 impl quark_config_t {
     fn check(&self) -> Result<()> {
@@ -510,52 +507,6 @@ pub unsafe extern "C" fn quark_config_set_answer_capacity(
     unsafe {
         apply_setting(config, "answer_capacity", |config| {
             config.settings.transport.answer_capacity = bytes;
-            Ok(())
-        })
-    }
-}
-
-/// Sets how many requests of one handler may run at once, and how many replies and events: 1 to 1,024,
-/// default 1.
-///
-/// With 1, the requests of a handler run one after the other, in order, and so do replies and events.
-/// Exception: while a callback waits in a blocking call of Quark, the next one runs on another thread, so
-/// state kept across such a call needs a lock. With more threads, callbacks start in order and may overlap.
-/// Handlers of different actor types always run independently: one that never returns blocks only its own
-/// requests.
-#[unsafe(no_mangle)]
-pub unsafe extern "C" fn quark_config_set_callback_threads(
-    config: *mut quark_config_t,
-    threads: u32,
-) -> quark_status_t {
-    // SAFETY: quark.h requires NULL or a live config.
-    unsafe {
-        apply_setting(config, "callback_threads", |config| {
-            if threads == 0 || threads > MAX_CALLBACK_THREADS {
-                return Err(Error::invalid("callback_threads", threads, "must be 1 to 1024"));
-            }
-            config.callback_threads = threads as usize;
-            Ok(())
-        })
-    }
-}
-
-/// Runs all callbacks, and the finalizers of objects started from now on, in `quark_loop_run` of this loop
-/// instead of on threads of Quark: one at a time and in order. `quark_config_set_callback_threads` then has
-/// no effect. NULL reverts this. The program still owns the loop. Log callbacks have a thread of their own.
-///
-/// On the loop's thread, use the `_async` functions: a blocking call delays callbacks, and one to the silo itself times out. The
-/// `_stop` and `_free` functions run callbacks that are due while they wait; call them on the loop's thread. To stop without
-/// waiting, call `quark_silo_stop` in a callback, and go on until `quark_silo_is_running` is false.
-#[unsafe(no_mangle)]
-pub unsafe extern "C" fn quark_config_set_loop(
-    config: *mut quark_config_t,
-    event_loop: *const quark_loop_t,
-) -> quark_status_t {
-    // SAFETY: quark.h requires NULL or a live config, and NULL or a live loop.
-    unsafe {
-        apply_setting(config, "loop", |config| {
-            config.event_loop = event_loop::from_pointer(event_loop);
             Ok(())
         })
     }

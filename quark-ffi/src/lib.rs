@@ -22,8 +22,8 @@ pub mod callback_types;
 pub mod event_loop;
 pub mod log;
 
-pub mod actors;
 pub mod config;
+pub mod config_actors;
 pub mod config_callbacks;
 pub mod ownership;
 pub mod placement;
@@ -33,7 +33,7 @@ pub mod turn;
 pub mod turn_changes;
 pub mod turn_endings;
 
-pub mod context;
+pub mod inherited_context;
 
 pub mod config_connections;
 pub mod silo;
@@ -42,6 +42,7 @@ pub mod silo_info;
 pub mod call_many;
 pub mod call_operations;
 pub mod client;
+pub mod health;
 pub mod next_owners;
 pub mod parts;
 pub mod weight_and_drain;

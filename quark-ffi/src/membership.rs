@@ -4,15 +4,16 @@ use std::ffi::c_char;
 use std::ptr;
 use std::sync::Arc;
 
-use quark_core::{Error, Membership, Result, Role, SiloConfig, SiloId, SiloInfo, host};
+use quark_core::{Error, Membership, Result, Role, SiloConfig, SiloId, SiloInfo, View, host};
 
 use crate::boundary;
+use crate::callback_types::{Callback, MembershipFn};
 use crate::callbacks_and_finalizers::CallbackHost;
 use crate::config::quark_config_t;
 use crate::pointer::{self, Out};
 use crate::silo_info::quark_silo_list_t;
 use crate::status::{quark_error_t, quark_status_t};
-use crate::stop_and_free::{self, CoreHandle};
+use crate::stop_and_free::CoreHandle;
 use crate::strings::c_string;
 
 /// Membership of a cluster without a silo. Lets a program with its own transport take part, or only observes.
@@ -56,7 +57,7 @@ fn new(config: &quark_config_t) -> Result<quark_membership_t> {
     let membership = Membership::new(&url, settings.timing)?;
     let host = CallbackHost::new(config)?;
     if let Some(callback) = &config.on_membership {
-        stop_and_free::forward_membership_events(&host, callback, membership.watch())?;
+        forward_events(&host, callback, membership.watch())?;
     }
     Ok(quark_membership_t { handle: CoreHandle::new(membership, host), role })
 }
@@ -184,4 +185,30 @@ pub unsafe extern "C" fn quark_membership_view_version(membership: *const quark_
         Some(membership) => membership.core().map_or(0, |core| core.view().version()),
         None => 0,
     })
+}
+
+/// Passes changes of the view to a callback until its host is closed, beginning with the silos of the first
+/// view.
+pub(crate) fn forward_events(
+    host: &Arc<CallbackHost>,
+    callback: &Callback<MembershipFn>,
+    mut views: tokio::sync::watch::Receiver<Arc<View>>,
+) -> Result<()> {
+    let send_event = host.event_sender(callback);
+    host::handle()?.spawn(async move {
+        let mut before = Arc::new(View::default());
+        loop {
+            let view = views.borrow_and_update().clone();
+            for event in view.events_since(&before) {
+                if !send_event(&event) {
+                    return;
+                }
+            }
+            before = view;
+            if views.changed().await.is_err() {
+                return;
+            }
+        }
+    });
+    Ok(())
 }

@@ -7,7 +7,10 @@ use std::sync::{PoisonError, RwLock};
 use quark_core::{HashRing, SiloId};
 
 use crate::boundary;
+use crate::client::quark_client_t;
+use crate::membership::quark_membership_t;
 use crate::pointer::{self, Out};
+use crate::silo::quark_silo_t;
 use crate::status::{quark_error_t, quark_status_t};
 use crate::strings::c_string;
 
@@ -256,4 +259,67 @@ pub unsafe extern "C" fn quark_ring_silo(ring: *const quark_ring_t, index: usize
         Some(ring) => ring.read(|ring| ring.id(Some(index))),
         None => ptr::null(),
     })
+}
+
+/// Writes a copy of a view's ring to an output parameter.
+fn give_ring(ring: &HashRing, out: Out<*mut quark_ring_t>) {
+    out.give(quark_ring_t::of(ring.clone()));
+}
+
+/// Gets the ring of an actor type in the current view: the silos that own its actors, with their virtual
+/// nodes. It is a copy that no longer changes; free it with `quark_ring_free`. Never blocks.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_silo_ring(
+    silo: *const quark_silo_t,
+    actor_type: *const c_char,
+    ring: *mut *mut quark_ring_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe {
+        boundary::status_and_error(error, || {
+            let view = pointer::borrow(silo, "silo")?.calls().view()?;
+            let (actor_type, ring) = (pointer::text(actor_type, "actor_type")?, Out::new(ring, "ring")?);
+            give_ring(view.ring(actor_type), ring);
+            Ok(())
+        })
+    }
+}
+
+/// As `quark_silo_ring`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_client_ring(
+    client: *const quark_client_t,
+    actor_type: *const c_char,
+    ring: *mut *mut quark_ring_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe {
+        boundary::status_and_error(error, || {
+            let view = pointer::borrow(client, "client")?.calls().view()?;
+            let (actor_type, ring) = (pointer::text(actor_type, "actor_type")?, Out::new(ring, "ring")?);
+            give_ring(view.ring(actor_type), ring);
+            Ok(())
+        })
+    }
+}
+
+/// As `quark_silo_ring`. After a stop, returns the ring of the last view.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_membership_ring(
+    membership: *const quark_membership_t,
+    actor_type: *const c_char,
+    ring: *mut *mut quark_ring_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe {
+        boundary::status_and_error(error, || {
+            let view = pointer::borrow(membership, "membership")?.core()?.view();
+            let (actor_type, ring) = (pointer::text(actor_type, "actor_type")?, Out::new(ring, "ring")?);
+            give_ring(view.ring(actor_type), ring);
+            Ok(())
+        })
+    }
 }

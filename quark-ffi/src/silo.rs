@@ -16,12 +16,13 @@ use crate::callback_types::quark_reply_fn;
 use crate::callbacks_and_finalizers::CallbackHost;
 use crate::config::quark_config_t;
 use crate::envelope::quark_envelope_t;
+use crate::membership;
 use crate::ownership;
 use crate::placement;
 use crate::pointer::{self, Out};
 use crate::silo_info::quark_silo_list_t;
 use crate::status::{quark_error_t, quark_status_t};
-use crate::stop_and_free::{self, CoreHandle};
+use crate::stop_and_free::CoreHandle;
 use crate::strings::c_string;
 
 /// A member of a cluster: runs handlers, owns a part of the ring and calls actors. Thread-safe until
@@ -99,7 +100,7 @@ fn start(config: &quark_config_t) -> quark_core::Result<(quark_silo_t, impl FnOn
     }
     let silo = host.close_on_error(host::run(builder.start_closed()))?;
     if let Some(callback) = &config.on_membership {
-        stop_and_free::forward_membership_events(&host, callback, silo.watch())?;
+        membership::forward_events(&host, callback, silo.watch())?;
     }
     for (actor_type, callback) in &config.on_ownership {
         let watch = host.close_on_error(silo.watch_ownership(actor_type.as_deref()))?;
@@ -283,20 +284,6 @@ pub unsafe extern "C" fn quark_silo_silos(
 pub unsafe extern "C" fn quark_silo_view_version(silo: *const quark_silo_t) -> u64 {
     // SAFETY: quark.h requires NULL or a live silo.
     boundary::value_or(0, || unsafe { silo.as_ref() }.map_or(0, |silo| silo.calls.view_version()))
-}
-
-/// Gets the health of the silo. `health` is set to `QUARK_HEALTH_HEALTHY`, `QUARK_HEALTH_DEGRADED` or
-/// `QUARK_HEALTH_ISOLATED`; `since_ms` to the start of that state in Unix milliseconds, 0 if healthy;
-/// `reason` to a description, to be freed with `quark_string_free`. The last two may be NULL. Never blocks.
-#[unsafe(no_mangle)]
-pub unsafe extern "C" fn quark_silo_health(
-    silo: *const quark_silo_t,
-    health: *mut i32,
-    since_ms: *mut i64,
-    reason: *mut *mut c_char,
-) -> quark_status_t {
-    // SAFETY: quark.h requires NULL or a live silo, and places to write to.
-    boundary::status(|| unsafe { pointer::borrow(silo, "silo")?.calls.health(health, since_ms, reason) })
 }
 
 /// Gets the metrics of the silo in the text format of Prometheus, to be freed with `quark_bytes_free`. Never

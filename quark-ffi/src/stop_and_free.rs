@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quark_core::{Client, Membership, Result, Silo, Transport, View, host};
+use quark_core::{Client, Membership, Result, Silo, Transport, host};
 
-use crate::callback_types::{Callback, MembershipFn};
 use crate::callbacks_and_finalizers::CallbackHost;
 
 pub(crate) trait Stoppable: Send + Sync + 'static {
@@ -106,30 +105,4 @@ impl<T: Stoppable> CoreHandle<T> {
             let _ = host.wait(host.finalized());
         }
     }
-}
-
-/// Passes changes of the view to a callback until its host is closed, beginning with the silos of the first
-/// view.
-pub(crate) fn forward_membership_events(
-    host: &Arc<CallbackHost>,
-    callback: &Callback<MembershipFn>,
-    mut views: tokio::sync::watch::Receiver<Arc<View>>,
-) -> Result<()> {
-    let send_event = host.event_sender(callback);
-    host::handle()?.spawn(async move {
-        let mut before = Arc::new(View::default());
-        loop {
-            let view = views.borrow_and_update().clone();
-            for event in view.events_since(&before) {
-                if !send_event(&event) {
-                    return;
-                }
-            }
-            before = view;
-            if views.changed().await.is_err() {
-                return;
-            }
-        }
-    });
-    Ok(())
 }

@@ -9,8 +9,8 @@ use quark_actors::host::Options;
 use quark_core::Text;
 
 use crate::args;
-use crate::handler_threads::SharedCallable;
 use crate::interpreter_state::call_python;
+use crate::shared_callable::SharedCallable;
 
 /// Converts the settings that `quark._actor_lifecycle` passes.
 pub(crate) fn options(settings: &Bound<'_, PyDict>) -> PyResult<Options> {

@@ -2,7 +2,6 @@
 //! both name the argument and the value.
 
 use std::ffi::c_char;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,13 +9,11 @@ use pyo3::exceptions::PyTypeError;
 use pyo3::ffi;
 use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyBytes, PyDict, PyInt, PyString};
-use quark_core::host::SignalMask;
-use quark_core::{Error, ErrorKind, RedisCredentials, Tls};
+use pyo3::types::{PyBool, PyDict, PyInt, PyString};
+use quark_core::{Error, ErrorKind};
 
 use crate::buffer;
 use crate::errors::raise;
-use crate::interpreter_state::call_python;
 
 /// Creates a `TypeError`.
 pub(crate) fn wrong_type(name: &str, value: &Bound<'_, PyAny>, wanted: &str) -> PyErr {
@@ -25,7 +22,7 @@ pub(crate) fn wrong_type(name: &str, value: &Bound<'_, PyAny>, wanted: &str) -> 
 }
 
 /// Like [`wrong_type`], but hides the value, which may be a key or password.
-fn wrong_type_of_secret(name: &str, value: &Bound<'_, PyAny>, wanted: &str) -> PyErr {
+pub(crate) fn wrong_type_of_secret(name: &str, value: &Bound<'_, PyAny>, wanted: &str) -> PyErr {
     type_error(name, "…", value, wanted)
 }
 
@@ -133,54 +130,6 @@ pub(crate) fn flag(name: &str, value: &Bound<'_, PyAny>) -> PyResult<bool> {
         Ok(flag) => Ok(flag.is_true()),
         Err(_) => Err(wrong_type(name, value, "bool")),
     }
-}
-
-/// Converts a `quark.Tls`.
-pub(crate) fn tls(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Tls> {
-    let file = |part: &str| {
-        let path = value.getattr(part).map_err(|_| wrong_type(name, value, "quark.Tls"))?;
-        if path.is_none() {
-            return Ok(None);
-        }
-        let whole = format!("{name}.{part}");
-        path.extract::<PathBuf>().map(Some).map_err(|_| match path.is_instance_of::<PyBytes>() {
-            true => wrong_type_of_secret(&whole, &path, "a path"),
-            false => wrong_type(&whole, &path, "a path"),
-        })
-    };
-    let missing = |part: &str, problem: &str| {
-        raise(value.py(), &Error::invalid(&format!("{name}.{part}"), "None", problem))
-    };
-    let authority = file("authority")?.ok_or_else(|| missing("authority", "is required"))?;
-    match (file("certificate")?, file("key")?) {
-        (None, None) => Ok(Tls::new(authority)),
-        (Some(certificate), Some(key)) => Ok(Tls::new(authority).certificate(certificate, key)),
-        (Some(_), None) => Err(missing("key", "is the certificate's other half")),
-        (None, Some(_)) => Err(missing("certificate", "is the key's other half")),
-    }
-}
-
-/// Converts a function that returns a password or a user and a password. Its result never appears in messages.
-pub(crate) fn credentials(name: &str, value: &Bound<'_, PyAny>) -> PyResult<RedisCredentials> {
-    if !value.is_callable() {
-        return Err(wrong_type_of_secret(name, value, "callable"));
-    }
-    let give = value.clone().unbind();
-    let failed = |problem: String| Error::new(ErrorKind::MembershipUnavailable, problem);
-    let signals = SignalMask::of_current_thread();
-    Ok(RedisCredentials::new(move || {
-        let ask = |py: Python<'_>| {
-            let given = call_python(give.bind(py), ()).map_err(|error| failed(error.to_string()))?;
-            let pair = given.extract::<(Option<String>, String)>();
-            pair.or_else(|_| given.extract().map(|password| (None, password))).map_err(|_| {
-                let kind = given.get_type().name().map_or_else(|_| "?".to_owned(), |name| name.to_string());
-                failed(format!("must give a password or (user, password), not {kind}"))
-            })
-        };
-        signals
-            .run(|| Python::try_attach(ask))
-            .unwrap_or_else(|| Err(failed("the interpreter is ending".to_owned())))
-    }))
 }
 
 /// Converts a dict of strings.

@@ -9,14 +9,13 @@ use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
 use quark_core::host::{self, Mailbox, ResultSender, Waiter};
-use quark_core::{Error, ErrorKind, Request, Result, SiloId, SiloInfo, Text, View};
-use tokio::sync::watch;
+use quark_core::{Error, ErrorKind, Request, Result, SiloId, Text, View};
 
-use crate::asyncio_bridge::{Bridge, CancelHandle, LoopEvent};
+use crate::asyncio_bridge::{Bridge, CancelHandle, LoopEvent, current_bridge};
 use crate::buffer;
 use crate::envelope::Envelope;
 use crate::errors::{OrRaise as _, exception};
-use crate::interpreter_state;
+use crate::views::version_and_silos;
 
 /// The result of an operation, to be converted to a Python object.
 pub(crate) enum ReturnValue {
@@ -176,7 +175,7 @@ fn wait(
             return Err(signal);
         }
         if !blocking_calls.actors.is_empty()
-            && let Some(bridge) = interpreter_state::current_bridge(py)?
+            && let Some(bridge) = current_bridge(py)?
         {
             bridge.get().refuse_deadlocked(blocking_calls);
         }
@@ -223,49 +222,4 @@ impl PendingBatch {
             )));
         }
     }
-}
-
-/// Creates a `quark.SiloInfo`.
-pub(crate) fn silo_info(py: Python<'_>, info: &SiloInfo) -> PyResult<Py<PyAny>> {
-    let arguments = (
-        info.silo_id.as_str(),
-        info.endpoint.to_string(),
-        info.status as u8,
-        info.incarnation,
-        info.virtual_nodes,
-        info.actor_types.clone(),
-        info.zone.clone(),
-        info.labels.clone(),
-        info.protocol_version,
-        info.is_draining(),
-        // Leaves out the types of Quark itself.
-        info.actors.iter().filter(|name| !name.starts_with("quark.")).cloned().collect::<Vec<_>>(),
-    );
-    let make = py.import("quark._types")?.getattr("_silo_info")?;
-    Ok(make.call1(arguments)?.unbind())
-}
-
-/// Creates `quark.SiloInfo` objects.
-pub(crate) fn silo_infos(py: Python<'_>, silos: &[Arc<SiloInfo>]) -> PyResult<Vec<Py<PyAny>>> {
-    silos.iter().map(|info| silo_info(py, info)).collect()
-}
-
-/// Waits for a view with a version other than `version`.
-pub(crate) fn next_view<'py>(
-    py: Python<'py>,
-    bridge: Option<&Bound<'py, Bridge>>,
-    mut views: watch::Receiver<Arc<View>>,
-    version: u64,
-) -> PyResult<Bound<'py, PyAny>> {
-    run(py, bridge, async move {
-        let changed = views.wait_for(|view| view.version() != version).await;
-        let view = changed.map_err(|_| Error::new(ErrorKind::NotRunning, "this object was stopped"))?;
-        Ok(ReturnValue::Silos(view.clone()))
-    })
-}
-
-/// Returns the version and the silos of a view.
-pub(crate) fn version_and_silos<'py>(py: Python<'py>, view: &View) -> PyResult<Bound<'py, PyAny>> {
-    let silos = view.silos().map(|info| silo_info(py, info)).collect::<PyResult<Vec<_>>>()?;
-    Ok((view.version(), silos).into_pyobject(py)?.into_any())
 }

@@ -13,12 +13,12 @@ use quark_core::host::{self, DeferredWakeups, LoopWait, Mailbox, ProcessGenerati
 use quark_core::{Error, ErrorKind, Request as CoreRequest, Result};
 use tokio::task::AbortHandle;
 
-use crate::actor_threads::ActorTask;
+use crate::actor_host::ActorTask;
 use crate::async_or_blocking::{BlockingCalls, ReturnValue, result_to_python};
 use crate::epoll;
 use crate::errors::OrRaise as _;
-use crate::handler_threads::SharedCallable;
 use crate::interpreter_state::{self, call_python};
+use crate::shared_callable::SharedCallable;
 
 /// An event for the loop.
 pub(crate) enum LoopEvent {
@@ -373,6 +373,11 @@ impl Drop for Bridge {
             std::mem::forget(self.loop_wait.take());
         }
     }
+}
+
+/// Returns the bridge of the event loop running on this thread, if any.
+pub(crate) fn current_bridge(py: Python<'_>) -> PyResult<Option<Bound<'_, Bridge>>> {
+    py.import("quark._process")?.call_method0("current_bridge")?.extract().map_err(Into::into)
 }
 
 /// Cancels an operation.

@@ -8,11 +8,10 @@ use quark_core::{Caller as CoreCaller, ClusterWatch, Error, ErrorKind, Health, S
 
 use crate::args;
 use crate::async_or_blocking::{
-    BlockingCalls, PendingBatch, ReturnValue, begin, begin_calls, next_view, run, run_calls, silo_info,
-    silo_infos, version_and_silos,
+    BlockingCalls, PendingBatch, ReturnValue, begin, begin_calls, run, run_calls,
 };
 use crate::asyncio_bridge::{Bridge, CancelHandle};
-use crate::call_arguments::{self, CallArguments};
+use crate::call_envelopes::{self, CallArguments};
 use crate::envelope::Envelope;
 use crate::errors::{OrRaise as _, raise};
 use crate::inherited_context::{self, CallOrigin};
@@ -21,6 +20,7 @@ use crate::metrics;
 use crate::ownership::OwnershipWatch;
 use crate::parts::Parts;
 use crate::ring::HashRing;
+use crate::views::{next_view, silo_info, silo_infos, version_and_silos};
 
 /// Status, part, reason, and start time in Unix seconds.
 type HealthFields = (&'static str, Option<String>, Option<String>, Option<f64>);
@@ -119,7 +119,7 @@ impl Caller {
     ) -> PyResult<Bound<'py, PyAny>> {
         let caller = self.caller_for_calls(py)?;
         let context = inherited_context::inherited(current.as_ref());
-        let envelope = call_arguments::envelope(message, context.as_ref())?;
+        let envelope = call_envelopes::envelope(message, context.as_ref())?;
         let timeout = args::timeout("timeout", timeout)?;
         let outcome = if view { ReturnValue::View } else { ReturnValue::Bytes };
         let blocking_calls = self.blocking_calls(bridge, [&envelope]);
@@ -144,7 +144,7 @@ impl Caller {
     ) -> PyResult<Parts> {
         let caller = self.caller_for_calls(py)?;
         let context = inherited_context::inherited(current.as_ref());
-        let envelope = call_arguments::envelope(message, context.as_ref())?;
+        let envelope = call_envelopes::envelope(message, context.as_ref())?;
         let timeout = args::timeout("timeout", timeout)?;
         let stream = caller.call_in_parts(envelope, timeout);
         let stream = if or_whole { stream.or_whole() } else { stream };
@@ -162,7 +162,7 @@ impl Caller {
     ) -> PyResult<Bound<'py, PyAny>> {
         let caller = self.caller_for_calls(py)?;
         let context = inherited_context::inherited(current.as_ref());
-        let envelopes = call_arguments::envelopes(calls, context.as_ref())?;
+        let envelopes = call_envelopes::envelopes(calls, context.as_ref())?;
         let timeout = args::timeout("timeout", timeout)?;
         let blocking_calls = self.blocking_calls(bridge, &envelopes);
         begin_calls(py, bridge, blocking_calls, |completion| {
@@ -195,7 +195,7 @@ impl Caller {
     ) -> PyResult<Bound<'py, PyAny>> {
         let caller = self.caller_for_calls(py)?;
         let context = inherited_context::inherited(current.as_ref());
-        let envelope = call_arguments::envelope(message, context.as_ref())?;
+        let envelope = call_envelopes::envelope(message, context.as_ref())?;
         let timeout = args::timeout("timeout", timeout)?;
         let posted = async move { caller.post(envelope, timeout).await.map(|()| ReturnValue::Nothing) };
         match host::poll_once(inherited_context::run_in(context, || host::inheriting(posted))).or_raise(py)? {

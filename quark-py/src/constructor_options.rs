@@ -1,12 +1,19 @@
 //! The keyword arguments of silos, clients and transports.
 
+use std::path::PathBuf;
+
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
-use pyo3::types::PyDict;
-use quark_core::{Endpoint, Error, Setting, SiloConfig};
+use pyo3::types::{PyBytes, PyDict};
+use quark_core::host::SignalMask;
+use quark_core::{Endpoint, Error, ErrorKind, RedisCredentials, Setting, SiloConfig, Tls};
 
 use crate::args;
 use crate::errors::{OrRaise as _, raise};
+use crate::interpreter_state::call_python;
+
+/// Default of the option `handler_threads`.
+pub(crate) const DEFAULT_HANDLER_THREADS: usize = 4;
 
 /// Returns the options whose environment variables are set.
 #[pyfunction]
@@ -46,7 +53,7 @@ pub(crate) fn apply_option(
         "allow_plaintext" => config.set_allow_plaintext(args::flag(name, value)?),
         "anonymous_clients" => config.transport.anonymous_clients = args::flag(name, value)?,
         "transport" => config.transport.transport = text()?.parse().or_raise(py)?,
-        "tls" => config.transport.tls = Some(args::tls(name, value)?),
+        "tls" => config.transport.tls = Some(tls(name, value)?),
         "default_timeout" => config.transport.default_timeout = timeout()?,
         "max_payload" => config.transport.max_payload = args::number(name, value)?,
         "inbox_capacity" => config.inbox_capacity = args::number(name, value)?,
@@ -68,7 +75,7 @@ pub(crate) fn apply_option(
         "ttl" => config.timing.ttl = timeout()?,
         "heartbeat" => config.timing.heartbeat = timeout()?,
         "start_timeout" => config.timing.start_timeout = timeout()?,
-        "redis_credentials" => config.timing.redis_credentials = Some(args::credentials(name, value)?),
+        "redis_credentials" => config.timing.redis_credentials = Some(credentials(name, value)?),
         "handler_threads" => {
             *threads = args::number(name, value)?;
             if !(1..=256).contains(threads) {
@@ -78,4 +85,52 @@ pub(crate) fn apply_option(
         _ => return Err(PyTypeError::new_err(format!("unknown option {name}"))),
     }
     Ok(())
+}
+
+/// Converts a `quark.Tls`.
+fn tls(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Tls> {
+    let file = |part: &str| {
+        let path = value.getattr(part).map_err(|_| args::wrong_type(name, value, "quark.Tls"))?;
+        if path.is_none() {
+            return Ok(None);
+        }
+        let whole = format!("{name}.{part}");
+        path.extract::<PathBuf>().map(Some).map_err(|_| match path.is_instance_of::<PyBytes>() {
+            true => args::wrong_type_of_secret(&whole, &path, "a path"),
+            false => args::wrong_type(&whole, &path, "a path"),
+        })
+    };
+    let missing = |part: &str, problem: &str| {
+        raise(value.py(), &Error::invalid(&format!("{name}.{part}"), "None", problem))
+    };
+    let authority = file("authority")?.ok_or_else(|| missing("authority", "is required"))?;
+    match (file("certificate")?, file("key")?) {
+        (None, None) => Ok(Tls::new(authority)),
+        (Some(certificate), Some(key)) => Ok(Tls::new(authority).certificate(certificate, key)),
+        (Some(_), None) => Err(missing("key", "is the certificate's other half")),
+        (None, Some(_)) => Err(missing("certificate", "is the key's other half")),
+    }
+}
+
+/// Converts a function that returns a password or a user and a password. Its result never appears in messages.
+fn credentials(name: &str, value: &Bound<'_, PyAny>) -> PyResult<RedisCredentials> {
+    if !value.is_callable() {
+        return Err(args::wrong_type_of_secret(name, value, "callable"));
+    }
+    let give = value.clone().unbind();
+    let failed = |problem: String| Error::new(ErrorKind::MembershipUnavailable, problem);
+    let signals = SignalMask::of_current_thread();
+    Ok(RedisCredentials::new(move || {
+        let ask = |py: Python<'_>| {
+            let given = call_python(give.bind(py), ()).map_err(|error| failed(error.to_string()))?;
+            let pair = given.extract::<(Option<String>, String)>();
+            pair.or_else(|_| given.extract().map(|password| (None, password))).map_err(|_| {
+                let kind = given.get_type().name().map_or_else(|_| "?".to_owned(), |name| name.to_string());
+                failed(format!("must give a password or (user, password), not {kind}"))
+            })
+        };
+        signals
+            .run(|| Python::try_attach(ask))
+            .unwrap_or_else(|| Err(failed("the interpreter is ending".to_owned())))
+    }))
 }

@@ -11,8 +11,9 @@ use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
 use tokio::sync::oneshot;
 
 use crate::errors::OrRaise as _;
-use crate::handler_threads::{SharedCallable, python_hooks};
 use crate::interpreter_state::{self, call_python};
+use crate::shared_callable::SharedCallable;
+use crate::thread_setup::python_hooks;
 
 /// The most operations that run at the same time.
 const MAX_THREADS: usize = 32;

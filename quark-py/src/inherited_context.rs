@@ -3,7 +3,7 @@
 use pyo3::prelude::*;
 use quark_core::host::RequestScope;
 
-use crate::actor_threads::Job;
+use crate::actor_host::Job;
 use crate::request::Request;
 
 /// The context of an actor's start or end, of a timer's turn, or of a turn that an interleaved method takes.

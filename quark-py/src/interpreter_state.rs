@@ -10,7 +10,6 @@ use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use quark_core::{Error, ErrorKind, host};
 
-use crate::asyncio_bridge::Bridge;
 use crate::errors::OrRaise as _;
 
 /// The interpreter is being finalized.
@@ -57,11 +56,6 @@ pub(crate) fn check_exit() -> quark_core::Result<()> {
     let message =
         "the interpreter ends; what is to call then has to be registered with atexit after `import quark`";
     Err(Error::new(ErrorKind::NotRunning, message))
-}
-
-/// Returns the bridge of the event loop running on this thread, if any.
-pub(crate) fn current_bridge(py: Python<'_>) -> PyResult<Option<Bound<'_, Bridge>>> {
-    py.import("quark._process")?.call_method0("current_bridge")?.extract().map_err(Into::into)
 }
 
 /// Called at exit. From now on no requests are passed to handlers or answered. Callers notice the exit when the

@@ -5,13 +5,13 @@
 //! while it waits. Blocking callers wait on their own thread with the GIL released. The functions of this module
 //! serve both: they take a bridge, or None to block.
 
+mod actor_host;
 mod actor_options;
-mod actor_threads;
 mod args;
 mod async_or_blocking;
 mod asyncio_bridge;
 mod buffer;
-mod call_arguments;
+mod call_envelopes;
 mod caller;
 mod certs;
 mod columns;
@@ -20,7 +20,7 @@ mod custom_store;
 mod envelope;
 mod epoll;
 mod errors;
-mod handler_threads;
+mod handlers;
 mod inherited_context;
 mod interpreter_state;
 mod log;
@@ -32,17 +32,20 @@ mod placement;
 mod ranges;
 mod request;
 mod ring;
+mod shared_callable;
 mod silo_or_client;
 mod simulated_network;
-mod storage;
+mod state_command;
+mod thread_setup;
 mod transport;
+mod views;
 
 use pyo3::prelude::*;
 
 #[pymodule]
 fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("__version__", env!("CARGO_PKG_VERSION"))?;
-    module.add_class::<actor_threads::Job>()?;
+    module.add_class::<actor_host::Job>()?;
     module.add_class::<asyncio_bridge::Bridge>()?;
     module.add_class::<asyncio_bridge::CancelHandle>()?;
     module.add_class::<caller::Caller>()?;
@@ -51,7 +54,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<membership::Membership>()?;
     module.add_class::<silo_or_client::SiloOrClient>()?;
     module.add_class::<request::Request>()?;
-    module.add_class::<storage::Store>()?;
+    module.add_class::<state_command::Store>()?;
     module.add_class::<ownership::OwnershipWatch>()?;
     module.add_class::<ranges::HashRanges>()?;
     module.add_class::<ring::HashRing>()?;

@@ -7,12 +7,13 @@ use pyo3::types::PyDict;
 use quark_core::{Endpoint, Membership as CoreMembership, Role, SiloConfig, SiloId, SiloInfo};
 
 use crate::args;
-use crate::async_or_blocking::{ReturnValue, next_view, run, silo_infos, version_and_silos};
+use crate::async_or_blocking::{ReturnValue, run};
 use crate::asyncio_bridge::Bridge;
 use crate::constructor_options::apply_option;
 use crate::errors::OrRaise as _;
 use crate::interpreter_state;
 use crate::ring::HashRing;
+use crate::views::{next_view, silo_infos, version_and_silos};
 
 /// Membership of a cluster without a silo.
 #[pyclass(frozen)]

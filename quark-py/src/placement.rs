@@ -11,10 +11,11 @@ use quark_core::host::Workers;
 use quark_core::{Error, ErrorKind, Placement, PlacementPolicy, Result, SiloConfig, SiloId, View};
 
 use crate::args;
-use crate::async_or_blocking::silo_info;
 use crate::errors::OrRaise as _;
-use crate::handler_threads::{SharedCallable, python_hooks};
 use crate::interpreter_state::{self, call_python};
+use crate::shared_callable::SharedCallable;
+use crate::thread_setup::python_hooks;
+use crate::views::silo_info;
 
 /// Applies the option `placement`, a dict of policy names and functions. Returns the policies that call
 /// functions.

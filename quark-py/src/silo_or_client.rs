@@ -15,17 +15,19 @@ use quark_core::{
     SiloId, host,
 };
 
-use crate::actor_threads::{ActorSpec, PythonActors};
+use crate::actor_host::{ActorSpec, PythonActors};
 use crate::args;
 use crate::async_or_blocking::{ReturnValue, run};
 use crate::asyncio_bridge::Bridge;
 use crate::caller::Caller;
-use crate::constructor_options::apply_option;
+use crate::constructor_options::{DEFAULT_HANDLER_THREADS, apply_option};
 use crate::custom_store::CustomStore;
 use crate::errors::{OrRaise as _, raise};
-use crate::handler_threads::{self, HandlerSpec, SharedCallable};
+use crate::handlers::{self, HandlerSpec};
 use crate::interpreter_state;
 use crate::placement::{self, PythonPolicy};
+use crate::shared_callable::SharedCallable;
+use crate::thread_setup;
 
 enum RunningNode {
     Silo(Silo),
@@ -109,7 +111,8 @@ impl SiloOrClient {
             None => SiloId::new_client(),
         };
         let mut config = SiloConfig::new(id.clone());
-        let (mut threads, mut policies, mut storage, mut custom_store) = (4, Vec::new(), None, None);
+        let (mut threads, mut policies, mut storage, mut custom_store) =
+            (DEFAULT_HANDLER_THREADS, Vec::new(), None, None);
         let mut max_state = StoreOptions::default().max_state;
         for (name, value) in options.iter() {
             let name = args::text("option", &name)?;
@@ -165,7 +168,7 @@ impl SiloOrClient {
         bridge: Option<&Bound<'py, Bridge>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         interpreter_state::check_fork().and_then(|()| interpreter_state::check_exit()).or_raise(py)?;
-        handler_threads::apply_stack_size(py)?;
+        thread_setup::apply_stack_size(py)?;
         let taken = self.config.lock().expect("no panic while locked").take();
         let Some((mut config, threads)) = taken else {
             return Err(raise(
@@ -183,10 +186,7 @@ impl SiloOrClient {
         }
         let mut given: Vec<(Option<String>, Arc<dyn Handler>)> = Vec::new();
         for (actor_type, callable, is_async) in &self.handlers {
-            given.push((
-                actor_type.clone(),
-                handler_threads::core_handler(callable, *is_async, bridge, threads)?,
-            ));
+            given.push((actor_type.clone(), handlers::core_handler(callable, *is_async, bridge, threads)?));
         }
         let open = |url| open_store(url, self.max_state, &mut config);
         let store = self.storage.as_ref().map(open).transpose().or_raise(py)?;

@@ -16,9 +16,11 @@ use crate::asyncio_bridge::Bridge;
 use crate::constructor_options::apply_option;
 use crate::envelope::Envelope;
 use crate::errors::{OrRaise as _, raise};
-use crate::handler_threads::{self, SharedCallable};
+use crate::handlers;
 use crate::inherited_context::{self, CallOrigin};
 use crate::interpreter_state;
+use crate::shared_callable::SharedCallable;
+use crate::thread_setup;
 
 /// A transport without a silo. The native transport is created at the start, when the event loop of its handler
 /// is known.
@@ -75,9 +77,9 @@ impl Transport {
         bridge: Option<&Bound<'py, Bridge>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         interpreter_state::check_fork().and_then(|()| interpreter_state::check_exit()).or_raise(py)?;
-        handler_threads::apply_stack_size(py)?;
+        thread_setup::apply_stack_size(py)?;
         let (callable, is_async) = &self.handler;
-        let handler = handler_threads::core_handler(callable, *is_async, bridge, 1)?;
+        let handler = handlers::core_handler(callable, *is_async, bridge, 1)?;
         let listen = self.listens.then(|| self.config.listen.clone());
         let transport = CoreTransport::new(self.id.clone(), listen, self.config.transport.clone(), handler)
             .or_raise(py)?;

@@ -1,50 +1,24 @@
 //! Python handlers: coroutine functions run on the silo's event loop, other functions on worker threads.
 
 use std::hash::BuildHasher as _;
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::sync::Arc;
 
 use pyo3::exceptions::PyTypeError;
-use pyo3::gc::{PyTraverseError, PyVisit};
-use pyo3::intern;
 use pyo3::prelude::*;
-use quark_core::host::{self, Mailbox, WorkerHooks, Workers, queued, unless_abandoned};
+use quark_core::host::{self, Mailbox, Workers, queued, unless_abandoned};
 use quark_core::{Handler, Request as CoreRequest};
 
 use crate::asyncio_bridge::{Bridge, LoopEvent};
 use crate::interpreter_state::{self, call_python};
 use crate::request::Request;
+use crate::shared_callable::SharedCallable;
+use crate::thread_setup::python_hooks;
 
 /// A handler as passed by `quark._handlers`: actor type or None, wrapper, and whether the wrapper starts a
 /// coroutine.
 pub(crate) type HandlerSpec = (Option<String>, Py<PyAny>, bool);
 
-/// The only reference to a Python callable, shared by everything that calls it. This lets the garbage collector
-/// find the reference through its owner and clear it.
-pub(crate) struct SharedCallable(Mutex<Option<Py<PyAny>>>);
-
 impl SharedCallable {
-    pub(crate) fn new(call: Py<PyAny>) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(Some(call))))
-    }
-
-    pub(crate) fn get(&self, py: Python<'_>) -> Option<Py<PyAny>> {
-        self.0.lock().expect("no panic while locked").as_ref().map(|call| call.clone_ref(py))
-    }
-
-    pub(crate) fn visit(&self, visit: &PyVisit<'_>) -> Result<(), PyTraverseError> {
-        // Cannot block: the lock is held only while cloning the reference, with the GIL, which this thread has.
-        match self.0.try_lock() {
-            Ok(call) => call.as_ref().map_or(Ok(()), |call| visit.call(call)),
-            Err(_) => Ok(()),
-        }
-    }
-
-    pub(crate) fn clear(&self) {
-        let call = self.0.lock().expect("no panic while locked").take();
-        drop(call);
-    }
-
     /// Returns the handler and the request for it. Drops the request, which answers it, if the caller or the
     /// handler is gone. At interpreter exit, it is neither handled nor answered.
     pub(crate) fn prepare(&self, py: Python<'_>, request: CoreRequest) -> Option<(Py<PyAny>, Py<Request>)> {
@@ -98,41 +72,6 @@ impl Handler for CoroutineHandler {
     fn handle(&self, request: CoreRequest) {
         self.mailbox.push(LoopEvent::StartHandler(self.callable.clone(), queued(request)));
     }
-}
-
-/// Keeps a Python thread state for the lifetime of each thread: creating one per request is slow, and with
-/// CPython before 3.12 may deadlock a child forked meanwhile. The GIL is taken once per batch.
-pub(crate) fn python_hooks() -> WorkerHooks {
-    WorkerHooks {
-        thread: |work| {
-            let _ = Python::try_attach(|py| {
-                if let Err(error) = begin_thread(py) {
-                    error.write_unraisable(py, None);
-                }
-                py.detach(work);
-            });
-        },
-        batch: |work| {
-            let _ = Python::try_attach(|_| work());
-        },
-        longest_batch: Duration::from_micros(200),
-    }
-}
-
-/// Installs trace and profile functions, as `threading` does in its threads.
-fn begin_thread(py: Python<'_>) -> PyResult<()> {
-    if interpreter_state::is_exiting() {
-        return Ok(());
-    }
-    let begin = py.import(intern!(py, "quark._handlers"))?.getattr(intern!(py, "begin_thread"))?;
-    call_python(&begin, ()).map(drop)
-}
-
-/// Gives handler threads the stack size that new threads of the program get.
-pub(crate) fn apply_stack_size(py: Python<'_>) -> PyResult<()> {
-    let size = py.import(intern!(py, "threading"))?.call_method0(intern!(py, "stack_size"))?;
-    host::set_stack_size(size.extract()?);
-    Ok(())
 }
 
 /// Threads of a synchronous handler. Each actor is assigned to one thread, so that its requests are handled in

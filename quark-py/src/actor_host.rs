@@ -19,10 +19,11 @@ use crate::args;
 use crate::async_or_blocking::{ResultSink, ReturnValue, begin};
 use crate::asyncio_bridge::{Bridge, CancelHandle, LoopEvent};
 use crate::errors::OrRaise as _;
-use crate::handler_threads::{SharedCallable, python_hooks};
 use crate::inherited_context::Scope;
 use crate::interpreter_state::{self, call_python};
 use crate::request::Request;
+use crate::shared_callable::SharedCallable;
+use crate::thread_setup::python_hooks;
 
 /// The most `def` turns of one type that run at the same time.
 const MAX_THREADS: usize = 32;
