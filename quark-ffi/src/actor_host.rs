@@ -1,4 +1,4 @@
-//! Runs the actors of one C type: passes their steps to the program's functions.
+//! Runs the actors of a type written in C: dispatches their turns to callbacks and owns their data.
 
 use std::convert::Infallible;
 use std::ffi::c_void;
@@ -21,7 +21,7 @@ use crate::turn::{TurnKind, quark_turn_t};
 pub(crate) struct ActorHost {
     functions: quark_actor_functions_t,
     user_data: UserDataPointer,
-    /// The version of the state's structure.
+    /// The schema version of the state.
     pub(crate) schema: u32,
     callbacks: Arc<CallbackHost>,
     executor: CallbackExecutor,
@@ -39,7 +39,7 @@ impl ActorHost {
         }
     }
 
-    /// Creates the object of an actor with its data.
+    /// Wraps the data pointer of a newly activated actor.
     pub(crate) fn object(&self, pointer: *mut c_void) -> ActorData {
         ActorData {
             pointer: UserDataPointer(pointer),
@@ -89,7 +89,7 @@ impl Host for ActorHost {
     }
 }
 
-/// Dispatches a step to its callback.
+/// Dispatches a turn to its callback.
 pub(crate) fn run_turn(
     functions: &quark_actor_functions_t,
     user_data: UserDataPointer,
@@ -106,8 +106,8 @@ pub(crate) fn run_turn(
     let is_start = matches!(turn.kind, TurnKind::Start);
     let turn = Box::into_raw(turn);
     let call = || {
-        // SAFETY: quark.h requires functions that may be called with this data, and which own the turn. The token keeps
-        // `user_data` alive, the turn the actor's data.
+        // SAFETY: quark.h requires functions that may be called with this data, and which own the turn. The
+        // token keeps `user_data` alive, and the turn keeps the actor's data alive.
         unsafe {
             match (reason, functions) {
                 (Some(reason), quark_actor_functions_t { deactivate: Some(end), .. }) => {
@@ -135,10 +135,10 @@ pub(crate) struct ActorData {
     uses: Mutex<DataUsage>,
 }
 
-/// Delays the finalizers of the silo until an idle actor's data was freed. A turn that the program keeps does not delay them,
-/// because the program may free the silo before it ends the turn.
+/// Delays the finalizers of the silo until an idle actor's data is freed. A turn that the program keeps does
+/// not delay them, because the program may free the silo before it ends the turn.
 struct DataUsage {
-    /// The functions and turns that use the data.
+    /// Number of functions and turns that use the data.
     running: usize,
     /// Held while `running` is 0.
     token: Option<CallbackToken>,

@@ -1,8 +1,9 @@
 //! The allocator of the library: the system allocator with a per-thread cache of small free blocks.
 //!
-//! Calls are processed in batches that allocate hundreds of blocks of one size and then free them. glibc caches 7
-//! blocks per size and thread; all others take several times as long. With the cache, `call_many` makes 1.17 × the calls.
-//! mimalloc was as fast, but uses locks, which may be held at a fork and never released in the child.
+//! Calls are processed in batches that allocate hundreds of blocks of one size and then free them. glibc
+//! caches 7 blocks per size and thread; further allocations take several times as long. The cache gives
+//! `call_many` 1.17 × the throughput. mimalloc was as fast, but uses locks, which may be held at a fork and
+//! never released in the child.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;

@@ -1,4 +1,5 @@
-//! Operations shared by silos and clients. The exported functions are in `silo` and `client`.
+//! Calls and view queries shared by silos and clients, and the handle that cancels a call. The exported
+//! wrappers are in `silo` and `client`.
 
 use std::ffi::{c_char, c_void};
 use std::future::IntoFuture as _;

@@ -36,14 +36,14 @@ pub(crate) enum CallbackTask {
         request: Request,
         token: CallbackToken,
     },
-    /// A step in the life of an actor.
+    /// An activation, turn or deactivation of an actor.
     Turn {
         functions: quark_actor_functions_t,
         user_data: UserDataPointer,
         turn: Box<quark_turn_t>,
         token: CallbackToken,
     },
-    /// The data of an actor that has ended.
+    /// Frees the data of a deactivated actor.
     FreeActor {
         free: unsafe extern "C" fn(*mut c_void),
         data: UserDataPointer,
@@ -54,7 +54,7 @@ pub(crate) enum CallbackTask {
         result: Result<Bytes>,
         token: CallToken,
     },
-    /// There are no more parts of an answer.
+    /// The end of a streamed reply.
     EndOfParts {
         callback: CallbackRef<ReplyFn>,
         token: CallbackToken,

@@ -40,7 +40,7 @@ pub(crate) struct CallbackHost {
     finalizers: Mutex<FinalizerState>,
 }
 
-/// The place where callbacks run.
+/// Runs callbacks on a thread pool or an event loop.
 pub(crate) enum CallbackExecutor {
     /// Threads of Quark.
     Threads(Workers<CallbackTask>),

@@ -1,4 +1,4 @@
-//! Clients.
+//! Clients: start, stop, calls and queries.
 
 use std::ffi::{CString, c_char, c_void};
 use std::ptr;

@@ -1,4 +1,4 @@
-//! Settings of silos, clients, memberships and transports.
+//! The config object and its general settings: membership, endpoints, timeouts and queue limits.
 
 use std::collections::BTreeMap;
 use std::ffi::c_char;
@@ -117,8 +117,8 @@ pub(crate) unsafe fn apply_setting(
     })
 }
 
-/// Changes a setting that exists once for each `key`, such as the placement of an actor type. An error of one key
-/// stays recorded when another one is set.
+/// Changes a setting that exists once for each `key`, such as the placement of an actor type. Errors are
+/// recorded per key.
 ///
 /// # Safety
 /// As [`apply_setting`]; `key` is NULL or a string.
@@ -239,7 +239,7 @@ pub unsafe extern "C" fn quark_config_set_advertise(
     }
 }
 
-/// Sets the endpoint of an HTTP server for probes, metrics and the page about the cluster, for example
+/// Sets the endpoint of an HTTP server for probes, metrics and the cluster's status page, for example
 /// `127.0.0.1:9464`. It has no TLS. Default none. See docs/MONITORING.md.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_http(
@@ -255,8 +255,9 @@ pub unsafe extern "C" fn quark_config_set_http(
     }
 }
 
-/// Changes the settings whose environment variables are set, such as `QUARK_MEMBERSHIP`; docs/CONFIGURATION.md lists
-/// them. `QUARK_SILO_ID` counts only if the config has no id. Setters that are called later take precedence.
+/// Changes the settings whose environment variables are set, such as `QUARK_MEMBERSHIP`;
+/// docs/CONFIGURATION.md lists them. `QUARK_SILO_ID` applies only if the config has no id. Setters that are
+/// called later take precedence.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_from_env(config: *mut quark_config_t) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live config.
@@ -363,8 +364,8 @@ pub unsafe extern "C" fn quark_config_set_ttl_ms(config: *mut quark_config_t, tt
     }
 }
 
-/// Sets the interval at which the row is rewritten, in milliseconds. Must be less than the TTL. Default
-/// 10,000.
+/// Sets the interval at which the silo's row in Redis is rewritten, in milliseconds. Must be less than the
+/// TTL. Default 10,000.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_heartbeat_ms(
     config: *mut quark_config_t,

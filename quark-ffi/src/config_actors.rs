@@ -1,4 +1,4 @@
-//! Actor types written in C: their functions and settings.
+//! Settings for actor types written in C: their callbacks, options and state store.
 
 use std::ffi::{c_char, c_void};
 use std::sync::Arc;
@@ -16,7 +16,8 @@ use crate::status::quark_status_t;
 use crate::turn::quark_turn_t;
 
 /// Starts an actor whose first request has arrived: creates its data, from `quark_turn_state` if a state was
-/// stored, and ends the turn with `quark_turn_activated`. `user_data` is that of the type.
+/// stored, and ends the turn with `quark_turn_activated`. `user_data` is the pointer given to
+/// `quark_config_set_actor`.
 pub type quark_activate_fn = Option<unsafe extern "C" fn(user_data: *mut c_void, turn: *mut quark_turn_t)>;
 
 /// Handles a request, a timer or a reminder of an actor. The function owns the turn and must end it with
@@ -24,16 +25,17 @@ pub type quark_activate_fn = Option<unsafe extern "C" fn(user_data: *mut c_void,
 /// data given to `quark_turn_activated`.
 pub type quark_turn_fn = Option<unsafe extern "C" fn(actor: *mut c_void, turn: *mut quark_turn_t)>;
 
-/// Deactivates an actor after its last turn; `reason` is a `QUARK_END_...` constant. May set a last state. Ends the
-/// turn with `quark_turn_reply`. The next request of the actor is handled afterwards, here or on another silo.
+/// Deactivates an actor after its last turn; `reason` is a `QUARK_END_...` constant. May set a final state.
+/// Ends the turn with `quark_turn_reply`. The next request of the actor is handled afterwards, here or on
+/// another silo.
 pub type quark_deactivate_fn =
     Option<unsafe extern "C" fn(actor: *mut c_void, turn: *mut quark_turn_t, reason: i32)>;
 
 /// The functions of an actor type. All but `request` may be NULL.
 ///
 /// An actor has one turn at a time: the next begins when the last has ended and its state is stored. Turns of
-/// different actors run at the same time, on different threads, unless the config has a loop. So functions need
-/// no lock for the data of their actor, but one for what actors share.
+/// different actors run at the same time, on different threads, unless the config has a loop. An actor's own
+/// data therefore needs no lock; data shared between actors does.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct quark_actor_functions_t {
@@ -44,11 +46,11 @@ pub struct quark_actor_functions_t {
     /// Deactivates an actor.
     pub deactivate: quark_deactivate_fn,
     /// Frees the data of an actor. Called once, when no function uses it any more. The next activation of the
-    /// actor may have begun; what that one needs is released in `deactivate`.
+    /// actor may have begun by then, so release any resources that it needs in `deactivate`.
     pub free: quark_finalizer_fn,
 }
 
-/// The actor had no call for its idle time, or deactivated itself.
+/// The actor reached its idle timeout, or deactivated itself.
 pub const QUARK_END_IDLE: i32 = 1;
 /// Another silo owns the actor.
 pub const QUARK_END_MOVED: i32 = 2;
@@ -61,9 +63,10 @@ pub const QUARK_END_DELETED: i32 = 5;
 
 /// After a failed turn, the next request starts the actor again from its stored state.
 pub const QUARK_ON_FAILURE_RESUME: i32 = 0;
-/// The same, but with a backoff of 1 s to 30 s after three failures within a minute.
+/// As `QUARK_ON_FAILURE_RESUME`, but with a backoff of 1 s to 30 s after three failures within a minute.
 pub const QUARK_ON_FAILURE_RESTART: i32 = 1;
-/// The same, and requests that wait for the actor are refused.
+/// After a failed turn, queued requests are refused. The next request starts the actor again from its stored
+/// state.
 pub const QUARK_ON_FAILURE_STOP: i32 = 2;
 
 /// Maximum of `quark_config_set_actor_threads`.
@@ -148,9 +151,9 @@ pub unsafe extern "C" fn quark_config_set_actor_idle_ms(
     }
 }
 
-/// Sets how long a turn may take, in milliseconds. Default 5 minutes. If calls wait for the actor, a turn is given up some
-/// seconds after that, as it is when its silo leaves: the next request starts the actor again, and what the turn does later is
-/// neither stored nor answered.
+/// Sets how long a turn may take, in milliseconds. Default 5 minutes. If calls wait for the actor, the turn
+/// is abandoned a few seconds after the timeout. It is also abandoned when its silo leaves. The next request
+/// then starts the actor again; later changes and the reply of the abandoned turn are discarded.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_actor_turn_timeout_ms(
     config: *mut quark_config_t,
@@ -202,7 +205,7 @@ pub unsafe extern "C" fn quark_config_set_actor_mailbox(
     }
 }
 
-/// Sets the consequence of failed turns, a `QUARK_ON_FAILURE_...` constant. Default `QUARK_ON_FAILURE_RESUME`.
+/// Sets the policy for failed turns, a `QUARK_ON_FAILURE_...` constant. Default `QUARK_ON_FAILURE_RESUME`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_actor_on_failure(
     config: *mut quark_config_t,
@@ -223,9 +226,10 @@ pub unsafe extern "C" fn quark_config_set_actor_on_failure(
     }
 }
 
-/// Sets the name of the encoding of arguments, results and states, and the version of the state's structure. Both
-/// are stored with each state. Requests that name another encoding are refused. Defaults `raw` and 1. Actors that
-/// programs in other languages call or run too have `json`: the arguments are then an array such as `["apple", 3]`.
+/// Sets the name of the encoding of arguments, results and states, and the schema version of the state. Both
+/// are stored with each state. Requests that name another encoding are refused. Defaults `raw` and 1. Use
+/// `json` for actors that other languages also call or host: the arguments are then an array such as
+/// `["apple", 3]`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_actor_encoding(
     config: *mut quark_config_t,
@@ -266,9 +270,9 @@ pub unsafe extern "C" fn quark_config_set_actor_default_state(
 
 /// Describes a method, for `quark actors` and other tools. `signature` is free text such as `(item, quantity)`.
 ///
-/// With `interleaved`, requests for the method neither take nor wait for a turn: the request function runs beside
-/// others of the same actor, which then have to lock what they share. It sees the state as last stored, and
-/// cannot set it.
+/// With `interleaved`, requests for the method neither take nor wait for a turn: the request function runs
+/// concurrently with other functions of the same actor, so shared data needs a lock. The method sees the last
+/// stored state and cannot set it.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_actor_method(
     config: *mut quark_config_t,
@@ -294,8 +298,9 @@ pub unsafe extern "C" fn quark_config_set_actor_method(
     }
 }
 
-/// Names the actor that is told of failed turns, by one-way calls of its method `on_child_failure` with the
-/// arguments `["Type/id", "message"]`. Without `supervisor_id`, it has the id of the actor that failed.
+/// Sets the supervisor: the actor that is notified of failed turns, by one-way calls of its method
+/// `on_child_failure` with the arguments `["Type/id", "message"]`. Without `supervisor_id`, the supervisor
+/// has the id of the actor that failed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_actor_supervisor(
     config: *mut quark_config_t,
@@ -315,8 +320,8 @@ pub unsafe extern "C" fn quark_config_set_actor_supervisor(
     }
 }
 
-/// Sets how many functions of the type may run at once: 1 to 1,024, default 32. Turns that have returned and end
-/// later do not count. No effect with a loop.
+/// Sets how many functions of the type may run at once: 1 to 1,024, default 32. An open turn whose function
+/// has returned does not count. No effect with a loop.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_actor_threads(
     config: *mut quark_config_t,

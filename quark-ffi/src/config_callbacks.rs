@@ -1,4 +1,4 @@
-//! Setters for the callbacks of a config.
+//! Settings for callbacks: handlers, events and credentials, and the threads or loop that run them.
 
 use std::ffi::{c_char, c_void};
 
@@ -199,9 +199,10 @@ pub unsafe extern "C" fn quark_config_set_callback_threads(
 /// instead of on threads of Quark: one at a time and in order. `quark_config_set_callback_threads` then has
 /// no effect. NULL reverts this. The program still owns the loop. Log callbacks have a thread of their own.
 ///
-/// On the loop's thread, use the `_async` functions: a blocking call delays callbacks, and one to the silo itself times out. The
-/// `_stop` and `_free` functions run callbacks that are due while they wait; call them on the loop's thread. To stop without
-/// waiting, call `quark_silo_stop` in a callback, and go on until `quark_silo_is_running` is false.
+/// On the loop's thread, use the `_async` functions: a blocking call delays callbacks, and times out if it
+/// targets the calling silo. The `_stop` and `_free` functions run callbacks that are due while they wait;
+/// call them on the loop's thread. To stop without waiting, call `quark_silo_stop` in a callback, and keep
+/// running the loop until `quark_silo_is_running` is false.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_loop(
     config: *mut quark_config_t,

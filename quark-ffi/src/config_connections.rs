@@ -26,7 +26,7 @@ pub unsafe extern "C" fn quark_config_set_transport(
 }
 
 /// Enables TLS 1.3 and disables plaintext. All arguments are paths of PEM files: `authority` has the trusted
-/// CA certificates, `certificate` the own certificate followed by intermediate ones, if any, and `key` its
+/// CA certificates, `certificate` this process's certificate followed by any intermediates, and `key` its
 /// private key.
 ///
 /// A silo's certificate identifies it by the URI `quark://<cluster>/silo/<id>`; see SECURITY.md.

@@ -1,4 +1,4 @@
-//! Explanations of an actor's owner, and the rings of a view.
+//! Explains which silo owns an actor and why.
 
 use std::ffi::c_char;
 use std::ptr;

@@ -17,8 +17,8 @@ pub struct quark_context_t(RequestScope);
 /// The callback of `quark_context_run`.
 pub type quark_work_fn = Option<unsafe extern "C" fn(user_data: *mut c_void)>;
 
-/// Captures the context of the callback that runs on this thread; NULL outside of one and in a batch handler. Free it
-/// with `quark_context_free`.
+/// Captures the context of the callback that runs on this thread; NULL outside of callbacks and in a batch
+/// handler. Free it with `quark_context_free`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_context_current() -> *mut quark_context_t {
     boundary::value_or(ptr::null_mut(), || {
@@ -27,8 +27,8 @@ pub unsafe extern "C" fn quark_context_current() -> *mut quark_context_t {
     })
 }
 
-/// Copies a context and replaces its trace with that of one of the program's spans. `context` may be NULL. `traceparent` and
-/// `tracestate` are the W3C Trace Context headers; the latter may be empty.
+/// Copies a context and makes a span of the program the parent of its calls. `context` may be NULL.
+/// `traceparent` and `tracestate` are the W3C Trace Context headers; the latter may be empty.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_context_with_trace(
     context: *const quark_context_t,

@@ -1,4 +1,4 @@
-//! Membership without a silo.
+//! Membership without a silo, and the delivery of membership events to callbacks.
 
 use std::ffi::c_char;
 use std::ptr;
@@ -16,7 +16,7 @@ use crate::status::{quark_error_t, quark_status_t};
 use crate::stop_and_free::CoreHandle;
 use crate::strings::c_string;
 
-/// Membership of a cluster without a silo. Lets a program with its own transport take part, or only observes.
+/// Membership of a cluster without a silo. Lets a program with its own transport join or observe the cluster.
 /// Thread-safe until `quark_membership_free`.
 pub struct quark_membership_t {
     handle: CoreHandle<Membership>,

@@ -47,8 +47,9 @@ unsafe fn begin(
     Ok(())
 }
 
-/// Calls an actor whose handler answers in parts, with `quark_request_send_part`. Never blocks. `timeout_ms` is the time
-/// until the first part (0: the default timeout). Errors that are not known at once come with the first part.
+/// Calls an actor whose handler answers in parts, with `quark_request_send_part`. Never blocks. `timeout_ms`
+/// limits the wait for the first part (0: the default timeout). Errors that are not known at once come with
+/// the first part.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_call_parts(
     silo: *const quark_silo_t,
@@ -92,7 +93,7 @@ pub unsafe extern "C" fn quark_client_call_parts(
 
 /// Waits for the next part, which you own; NULL after the last one. Blocks.
 ///
-/// Errors: any status code. After the first part, the message tells how many came.
+/// Errors: any status code. After the first part, the message includes the number of parts received.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_parts_next(
     parts: *const quark_parts_t,
@@ -113,8 +114,8 @@ pub unsafe extern "C" fn quark_parts_next(
     }
 }
 
-/// Asks for the next part without waiting. `callback` gets it on a callback thread, or an error; after the last part, both
-/// are NULL. Ask again after that.
+/// Asks for the next part without waiting. `callback` gets it on a callback thread, or an error; after the
+/// last part, both are NULL. Wait for the callback before asking for another part.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_parts_next_async(
     parts: *const quark_parts_t,
@@ -157,11 +158,11 @@ pub unsafe extern "C" fn quark_parts_free(parts: *mut quark_parts_t) {
     });
 }
 
-/// Sends a part of the answer, before the reply, which ends it. The part is copied. Blocks while the caller reads more
-/// slowly. Works for the request of a turn, too.
+/// Sends one part of a streamed answer; the reply ends the stream. The part is copied. Blocks if the caller
+/// falls behind. Works for the request of a turn, too.
 ///
-/// Errors: `QUARK_CANCELLED` if the caller reads no more; `QUARK_INVALID_ARGUMENT`, also if it waits for a single reply;
-/// `QUARK_PAYLOAD_TOO_LARGE`.
+/// Errors: `QUARK_CANCELLED` if the caller has stopped reading; `QUARK_INVALID_ARGUMENT`, also if the caller
+/// expects a single reply; `QUARK_PAYLOAD_TOO_LARGE`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_request_send_part(
     request: *const quark_request_t,
@@ -182,8 +183,8 @@ pub unsafe extern "C" fn quark_request_send_part(
     }
 }
 
-/// The same as `quark_request_send_part`, without blocking. `callback` gets an empty reply when there is room for the next
-/// part, or the error. `silo` is the one that got the request; it runs the callback.
+/// The same as `quark_request_send_part`, without blocking. `callback` gets an empty reply when there is room
+/// for the next part, or the error. `silo` must be the silo that received the request; it runs the callback.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_request_send_part_async(
     request: *const quark_request_t,

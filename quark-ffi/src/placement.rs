@@ -67,8 +67,8 @@ pub unsafe extern "C" fn quark_config_set_placement(
     }
 }
 
-/// Sets a callback that chooses the silo for each call to actors of a type. Of this function and
-/// `quark_config_set_placement`, the later call for a type counts.
+/// Sets a callback that chooses the silo for each call to actors of a type. If `quark_config_set_placement`
+/// is also called for the type, the later call wins.
 ///
 /// The callback runs inside the call, on the calling thread, so several threads may run it at once. If the
 /// chosen silo leaves before the request was sent, the callback runs once more, on a callback thread. It

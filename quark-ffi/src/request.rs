@@ -1,4 +1,4 @@
-//! Received requests.
+//! Received requests: their fields, and the functions that answer them.
 
 use std::ffi::c_char;
 use std::ptr;
@@ -17,8 +17,8 @@ use crate::{boundary, pointer};
 /// consumed.
 pub struct quark_request_t {
     pub(crate) request: Request,
-    /// Allocated when a string is read for the first time. In a box of their own, so that a request fits into
-    /// the small blocks that the allocator caches.
+    /// Allocated when a string is read for the first time. Boxed, so that a request fits into the small
+    /// blocks that the allocator caches.
     strings: OnceBox<RequestStrings>,
 }
 
@@ -166,7 +166,7 @@ pub unsafe extern "C" fn quark_request_is_abandoned(request: *const quark_reques
     })
 }
 
-/// Returns whether the request is one-way. A reply to such a request is discarded, which is no error.
+/// Returns whether the request is one-way. A reply to such a request is discarded, without an error.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_request_is_one_way(request: *const quark_request_t) -> bool {
     boundary::value_or(false, || {

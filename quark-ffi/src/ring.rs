@@ -1,4 +1,4 @@
-//! The hash ring, usable without a silo.
+//! Hash rings, built by the program or copied from a view, and the hash functions.
 
 use std::ffi::{CString, c_char};
 use std::ptr;

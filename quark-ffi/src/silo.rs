@@ -1,4 +1,4 @@
-//! Silos.
+//! Silos: start, stop, calls and queries.
 
 use std::ffi::{CString, c_char, c_void};
 use std::ptr;
@@ -181,7 +181,7 @@ pub unsafe extern "C" fn quark_silo_call(
 /// callback set with `quark_config_set_ending_batch_callback`, together with `user_data`.
 ///
 /// `call` may be NULL. Else it receives a handle that can cancel the call and must be freed, or NULL if an
-/// argument is invalid. The callback may run before it is written.
+/// argument is invalid. The callback may run before `call` is written.
 ///
 /// Errors, after which no callback is called: `QUARK_INVALID_ARGUMENT` if `silo` is NULL or there is no
 /// callback; `QUARK_NOT_RUNNING` in a forked child.
@@ -309,8 +309,8 @@ pub unsafe extern "C" fn quark_silo_http_endpoint(silo: *const quark_silo_t) -> 
     })
 }
 
-/// Waits until the silo sees another one that serves requests, for at most `timeout_ms` (0: the default timeout). Use it
-/// where a program or test has to know that a new silo gets its part of the actors.
+/// Waits until the silo `silo_id` is active in this silo's view, for at most `timeout_ms` (0: the default
+/// timeout). Use it where a program or test has to know that a new silo gets its part of the actors.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_TIMEOUT`, `QUARK_NOT_RUNNING`.
 #[unsafe(no_mangle)]

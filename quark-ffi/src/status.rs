@@ -59,7 +59,7 @@ pub const QUARK_INCOMPATIBLE: quark_status_t = 20;
 pub const QUARK_REENTRANT: quark_status_t = 21;
 /// The actor could not start; the message has the reason.
 pub const QUARK_ACTIVATION_FAILED: quark_status_t = 22;
-/// Another object of the actor stored its state first; nothing of this turn is stored.
+/// Another activation of the actor stored its state first; nothing of this turn is stored.
 pub const QUARK_CONFLICT: quark_status_t = 23;
 /// The store for the states of actors is unreachable, slow, full or unusable.
 pub const QUARK_STORAGE_UNAVAILABLE: quark_status_t = 24;
@@ -134,7 +134,8 @@ pub unsafe extern "C" fn quark_error_view_version(error: *const quark_error_t) -
     })
 }
 
-/// Returns the data that an actor added for programs; usually empty. Valid until `quark_error_free`.
+/// Returns the machine-readable data that an actor attached to the error; usually empty. Valid until
+/// `quark_error_free`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_error_data(error: *const quark_error_t) -> quark_bytes_view_t {
     boundary::value_or(quark_bytes_view_t::EMPTY, || {

@@ -74,8 +74,8 @@ impl<T: Stoppable> CoreHandle<T> {
         self.host.wait(waiter)
     }
 
-    /// Ends without notifying the cluster, then waits for callbacks and finalizers. Inside one of its own
-    /// callbacks, returns at once and does this after the callback has returned.
+    /// Drops the object without notifying the cluster, then waits for callbacks and finalizers. Inside one of
+    /// its own callbacks, returns at once and does this after the callback has returned.
     pub(crate) fn free(self) {
         let Ok(runtime) = host::handle() else {
             // A forked child has none of the threads to wait for.

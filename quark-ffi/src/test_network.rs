@@ -10,9 +10,9 @@ use crate::boundary;
 use crate::pointer::{self, Out};
 use crate::status::{quark_error_t, quark_status_t};
 
-/// A network between silos and clients of this process, for tests. Those with the membership `memory://NAME` that start
-/// later use it. It can be cut and delayed, and its clock can be moved. `quark_silo_free` without a stop kills a silo.
-/// Thread-safe until `quark_test_network_free`.
+/// A network between silos and clients of this process, for tests. Silos and clients use it if they start
+/// after its creation with the membership `memory://NAME`. Tests can partition it, delay messages and advance
+/// its clock. `quark_silo_free` without a stop kills a silo. Thread-safe until `quark_test_network_free`.
 pub struct quark_test_network_t {
     name: String,
     simulated: SimulatedNetwork,
@@ -38,7 +38,7 @@ pub unsafe extern "C" fn quark_test_network_new(
     }
 }
 
-/// Frees a network. Silos that use it go on. NULL is allowed.
+/// Frees a network. Silos that use it keep running. NULL is allowed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_test_network_free(network: *mut quark_test_network_t) {
     boundary::value_or((), || {
@@ -123,9 +123,9 @@ pub unsafe extern "C" fn quark_test_network_delay(
     })
 }
 
-/// Moves the clock of the network's actors, as if that time passed: timers, reminders, idle timeouts and deferred saves that
-/// become due run at their time, one after the other. Returns when the last has ended. Timeouts of calls are not
-/// affected. Call it on another thread than `quark_loop_run`.
+/// Advances the clock of the network's actors, as if that time passed: timers, reminders, idle timeouts and
+/// deferred saves that become due run at their time, one after the other. Returns when the last has ended.
+/// Timeouts of calls are not affected. Call it on a thread that does not run `quark_loop_run`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_test_network_advance(
     network: *const quark_test_network_t,

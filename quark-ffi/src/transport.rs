@@ -35,8 +35,8 @@ impl Handler for NoHandler {
     }
 }
 
-/// Creates a transport with the config's id, cluster, listen address, handler, default timeout, TLS, networks
-/// and limits; other settings are ignored. Does nothing before `quark_transport_start`.
+/// Creates a transport with the config's id, cluster, listen address, handler, default timeout, TLS,
+/// protocols and limits; other settings are ignored. Does nothing before `quark_transport_start`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_transport_new(
     config: *const quark_config_t,
@@ -125,7 +125,7 @@ pub unsafe extern "C" fn quark_transport_free(transport: *mut quark_transport_t)
 }
 
 /// Registers a silo's endpoint (`host:port`) and links to it. The silo is assumed to support the same
-/// networks as this transport. If linking fails, the silo stays registered and later sends try again. Blocks
+/// protocols as this transport. If linking fails, the silo stays registered and later sends try again. Blocks
 /// for at most 3 seconds.
 ///
 /// Errors: `QUARK_UNREACHABLE`, `QUARK_INCOMPATIBLE`, `QUARK_NOT_RUNNING`.

@@ -1,4 +1,4 @@
-//! Turns of actors, as their functions get them.
+//! The turn object passed to an actor's callbacks, and its accessors.
 
 use std::cell::OnceCell;
 use std::ffi::c_char;
@@ -19,28 +19,28 @@ use crate::request::quark_request_t;
 use crate::strings::LazyCString;
 
 /// A turn of an actor, or its start or end. Its owner must end it exactly once, with `quark_turn_reply`,
-/// `quark_turn_activated`, `quark_turn_refuse`, `quark_turn_fail` or `quark_turn_free`, and must not use it
-/// afterwards. It may be passed to another thread, but only one thread may use it at a time. Everything obtained
-/// from it is valid until it has ended.
+/// `quark_turn_activated`, `quark_turn_refuse`, `quark_turn_reject`, `quark_turn_fail` or `quark_turn_free`,
+/// and must not use it afterwards. It may be passed to another thread, but only one thread may use it at a
+/// time. Everything obtained from it is valid until it has ended.
 pub struct quark_turn_t {
     pub(crate) job: Job<ActorHost>,
     pub(crate) kind: TurnKind,
     actor_id: LazyCString,
     method_name: LazyCString,
     reminder: LazyCString,
-    /// The state as stored, once it was read.
+    /// The stored state, cached on first use.
     stored: OnceCell<Option<StoredState>>,
     /// The state set by the turn.
     pub(crate) state: Option<Bytes>,
     /// The last state saved during the turn.
     saved: Option<Bytes>,
-    /// True once the save in progress has succeeded.
+    /// The outcome of the save in progress, set when it ends: true for success.
     pub(crate) saving: Option<Arc<OnceLock<bool>>>,
     pub(crate) changes: TurnChanges,
     pub(crate) data_use: Option<DataUse>,
 }
 
-/// The step that the program has to perform.
+/// The kind of work that the program has to do.
 pub(crate) enum TurnKind {
     Start,
     Request { request: quark_request_t, interleaved: bool },
@@ -131,12 +131,12 @@ impl quark_turn_t {
         drop(job);
     }
 
-    /// Ends the start of an actor.
+    /// Completes an activation.
     pub(crate) fn activated(self: Box<Self>, object: ActorData) {
         run(self.job.started(object, self.changes));
     }
 
-    /// Ends the turn without a change.
+    /// Fails the turn and discards its changes.
     pub(crate) fn fail(self: Box<Self>, failure: Failure) {
         let Self { job, kind, data_use, .. } = *self;
         drop(data_use);
@@ -271,8 +271,9 @@ pub unsafe extern "C" fn quark_turn_reminder(
     }
 }
 
-/// Returns whether the actor has a state. `state` gets it, as this turn has set it or as it was stored last, and
-/// `schema` the version of its structure. Both may be NULL. The view is valid until the turn sets another state.
+/// Returns whether the actor has a state. `state` receives the state set by this turn, or else the last
+/// stored state; `schema` receives its schema version. Both may be NULL. The view is valid until the turn
+/// sets another state.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_state(
     turn: *const quark_turn_t,

@@ -19,7 +19,7 @@ use crate::turn::{TurnKind, quark_turn_t};
 
 impl quark_turn_t {
     /// # Errors
-    /// `INVALID_ARGUMENT` if nothing can change here.
+    /// `INVALID_ARGUMENT` in an activation, a deactivation or an interleaved method.
     fn check_changeable(&self, function: &str) -> Result<()> {
         let problem = match self.kind {
             TurnKind::Request { interleaved: false, .. } | TurnKind::Timer(_) => return Ok(()),
@@ -60,7 +60,8 @@ unsafe fn change(
     }
 }
 
-/// Sets the state, which is stored before the reply leaves. It is copied. If the turn fails, the state is as before.
+/// Sets the state, which is stored before the reply is sent. It is copied. If the turn fails, the state is as
+/// before.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`, also in an interleaved method and in the start of an actor.
 #[unsafe(no_mangle)]
@@ -82,11 +83,12 @@ pub unsafe extern "C" fn quark_turn_set_state(
     }
 }
 
-/// Stores the state and the reminders that the turn has set, now. The turn goes on; if it fails later, the actor
-/// returns to this state. If the state cannot be stored, the turn goes on with the one before. Blocks.
+/// Immediately stores the state and the reminders that the turn has set. The turn continues; if it fails
+/// later, the actor returns to this state. If the state cannot be stored, the turn continues with the
+/// previous state. Blocks.
 ///
-/// Errors: `QUARK_CONFLICT`, `QUARK_STORAGE_UNAVAILABLE`, `QUARK_PAYLOAD_TOO_LARGE`, `QUARK_HANDLER_FAILED` (the turn
-/// was given up), and `QUARK_INVALID_ARGUMENT` outside of turns.
+/// Errors: `QUARK_CONFLICT`, `QUARK_STORAGE_UNAVAILABLE`, `QUARK_PAYLOAD_TOO_LARGE`, `QUARK_HANDLER_FAILED`
+/// (the turn was abandoned), and `QUARK_INVALID_ARGUMENT` outside of turns.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_save(
     turn: *mut quark_turn_t,
@@ -106,8 +108,8 @@ pub unsafe extern "C" fn quark_turn_save(
     }
 }
 
-/// The same as `quark_turn_save`, without waiting. `callback` gets the outcome, as that of a call with an empty reply.
-/// Until then, the turn must neither end nor be used.
+/// The same as `quark_turn_save`, without waiting. `callback` gets an empty reply or the error. Until then,
+/// the turn must neither end nor be used.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_save_async(
     turn: *mut quark_turn_t,
@@ -132,9 +134,9 @@ pub unsafe extern "C" fn quark_turn_save_async(
     }
 }
 
-/// Calls a method of the actor every `every_us` microseconds, as a turn, from the end of this turn until the actor
-/// ends. Replaces the method's timer. While one call waits for its turn, further ones are left out. Only with
-/// `keep_alive` does a timer keep the actor from being idle.
+/// Calls a method of the actor every `every_us` microseconds, as a turn, from the end of this turn until the
+/// actor ends. Replaces the method's timer. Ticks are skipped while an earlier tick is queued. A timer
+/// prevents the idle timeout only with `keep_alive`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_set_timer(
     turn: *mut quark_turn_t,
@@ -172,9 +174,9 @@ pub unsafe extern "C" fn quark_turn_cancel_timer(
     }
 }
 
-/// Calls a method of the actor after `after_ms`, and then every `every_ms` if that is not 0. The reminder is stored with
-/// the turn and calls the actor even if that has ended or moved, or its silo was killed. It replaces the one with the
-/// same `name`, which is the method's if it is NULL. `arguments` are copied.
+/// Calls a method of the actor after `after_ms`, and then every `every_ms` if that is not 0. The reminder is
+/// stored with the turn and fires even if the actor was deactivated or moved, or its silo was killed. It
+/// replaces any reminder with the same `name`; NULL stands for the method's name. `arguments` are copied.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`, also without `quark_config_set_storage`.
 #[unsafe(no_mangle)]

@@ -28,7 +28,7 @@ unsafe fn consume(turn: *mut quark_turn_t) -> Result<Box<quark_turn_t>> {
 
 /// Completes an activation. `actor` is passed to the type's functions, and may be NULL. Any thread; never blocks.
 ///
-/// Errors: `QUARK_INVALID_ARGUMENT` if the turn is no start; it then fails, and `actor` stays yours.
+/// Errors: `QUARK_INVALID_ARGUMENT` if the turn is not an activation; it then fails, and `actor` stays yours.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_activated(turn: *mut quark_turn_t, actor: *mut c_void) -> quark_status_t {
     boundary::status(|| {
@@ -70,9 +70,9 @@ pub unsafe extern "C" fn quark_turn_reply(
     })
 }
 
-/// Ends a turn with a refusal, not a failure: nothing that it set is stored, and the actor goes on with its data,
-/// which must be as before the turn. The caller gets `QUARK_HANDLER_FAILED` with this message and `data`, for programs.
-/// Both are copied. Any thread; never blocks.
+/// Ends a turn with a refusal, not a failure: nothing that it set is stored, and the actor keeps its data,
+/// which the turn must have left unchanged. The caller gets `QUARK_HANDLER_FAILED` with this message and the
+/// machine-readable `data`. Both are copied. Any thread; never blocks.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`, in which case the turn fails.
 #[unsafe(no_mangle)]

@@ -25,11 +25,11 @@ use crate::request::Request;
 use crate::shared_callable::SharedCallable;
 use crate::thread_setup::python_hooks;
 
-/// The most `def` turns of one type that run at the same time.
+/// Maximum number of concurrent `def` turns per actor type.
 const MAX_THREADS: usize = 32;
 
-/// An actor type as passed by `quark._actors`: its name, the function that starts jobs, whether that needs an event loop, and
-/// the settings.
+/// An actor type as passed by `quark._actors`: its name, the function that starts jobs, whether the function
+/// needs an event loop, and the settings.
 pub(crate) type ActorSpec = (String, Py<PyAny>, bool, Py<PyDict>);
 
 /// An actor type of a silo that has not started.
@@ -134,7 +134,7 @@ fn run_on_thread((start, task): (Arc<SharedCallable>, ActorTask)) {
 }
 
 impl ActorTask {
-    /// Returns the call, if the step is a method.
+    /// Returns the request, if the task is a method call.
     pub(crate) fn request(&self) -> Option<&quark_core::Request> {
         match self {
             Self::Job(job) => job.request(),
@@ -142,7 +142,7 @@ impl ActorTask {
         }
     }
 
-    /// Takes the call out of a step that will not run.
+    /// Takes the request out of a task that will not run.
     pub(crate) fn into_request(self) -> Option<quark_core::Request> {
         match self {
             Self::Job(mut job) => match job.take_work()? {
@@ -153,7 +153,7 @@ impl ActorTask {
         }
     }
 
-    /// Returns the function that runs the job, and the job for it. At interpreter exit, nothing runs any more.
+    /// Returns the function that runs the job, and its argument. At interpreter exit, nothing runs any more.
     pub(crate) fn prepare(self, py: Python<'_>, start: &SharedCallable) -> Option<(Py<PyAny>, Py<Job>)> {
         if interpreter_state::is_exiting() {
             std::mem::forget(self);
@@ -163,15 +163,15 @@ impl ActorTask {
     }
 }
 
-/// One step in the life of an actor.
+/// One step of an actor: its activation, a method call, a turn or its deactivation.
 #[pyclass(frozen, module = "quark")]
 pub(crate) struct Job {
     /// `None` once the step has ended.
     job: Mutex<Option<CoreJob<PythonHost>>>,
     turns: Option<Turns<PythonHost>>,
-    /// The context for calls, if the step is no method.
+    /// The context for calls, unless the step is a method call.
     scope: Option<RequestScope>,
-    /// The call, if the step is a method.
+    /// The request, if the step is a method call.
     #[pyo3(get)]
     request: Option<Py<Request>>,
     /// True if that method is interleaved.
@@ -272,7 +272,7 @@ impl Job {
     }
 }
 
-/// Returns the function that completes an operation once a state was stored, or could not be.
+/// Returns the function that completes an operation with the result of a save.
 fn stored(completion: ResultSink) -> impl FnOnce(quark_core::Result<()>) + Send + 'static {
     move |stored| completion.complete(stored.map(|()| ReturnValue::Nothing))
 }
@@ -312,14 +312,14 @@ impl Job {
         self.with(|job| job.on_cancel(move || mailbox.push(LoopEvent::CancelTask(cancel))));
     }
 
-    /// Returns the context for calls made in a start, an end, a timer's turn, or the turn that the method
-    /// called by `request` took.
+    /// Returns the context for calls made in an activation, a deactivation, a timer's turn, or a turn taken
+    /// by the interleaved method that handles `request`.
     #[pyo3(name = "scope")]
     fn new_scope(slf: Py<Self>, request: Option<Py<Request>>) -> Scope {
         Scope::new(slf, request)
     }
 
-    /// Ends the step. Returns the actor's next one, to be run at once.
+    /// Ends the step. Returns the actor's next job, to be run at once.
     #[pyo3(signature = (object = None, reply = None, state = None, end = None))]
     fn finish(
         &self,
@@ -350,7 +350,8 @@ impl Job {
         Ok(Self::next(py, next))
     }
 
-    /// Ends the turn that an interleaved method took, and waits until its state is stored. The actor goes on by itself.
+    /// Ends the turn that an interleaved method took, and waits until its state is stored. The actor's next
+    /// job is scheduled, not returned.
     #[pyo3(signature = (bridge, state, end))]
     fn finish_turn<'py>(
         &self,
@@ -369,7 +370,7 @@ impl Job {
         })
     }
 
-    /// Stores the state during a turn, and waits for that.
+    /// Stores the state during a turn, and waits until it is stored.
     fn save<'py>(
         &self,
         py: Python<'py>,
@@ -388,7 +389,7 @@ impl Job {
         })
     }
 
-    /// Ends a step that failed. `code` is that of the error, if it is not `HANDLER_FAILED`.
+    /// Ends a step that failed. `code` is the error code, by default `HANDLER_FAILED`.
     #[pyo3(signature = (message, data = None, changed = false, refusal = false, code = None))]
     fn fail(
         &self,
@@ -466,7 +467,7 @@ impl Job {
         self.changes.lock().expect("no panic while locked").has_reminders()
     }
 
-    /// Asks for a turn, for an interleaved method. It comes as a job with this ticket.
+    /// Requests a turn for an interleaved method. The turn arrives as a job with this ticket.
     fn ask_turn(&self, ticket: Py<PyAny>) {
         if let Some(turns) = &self.turns {
             turns.ask(ticket);

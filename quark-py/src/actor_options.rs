@@ -48,7 +48,7 @@ pub(crate) fn options(settings: &Bound<'_, PyDict>) -> PyResult<Options> {
     Ok(options)
 }
 
-/// Asks the program which actor to tell of a failure.
+/// Asks the program for the supervisor of a failed actor.
 fn supervisor(find: &SharedCallable, id: &str) -> Option<(Text, Text)> {
     Python::try_attach(|py| {
         let found = call_python(find.get(py)?.bind(py), (id,)).and_then(|found| found.extract());

@@ -87,7 +87,7 @@ pub(crate) fn duration(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Duratio
         .map_err(|_| raise(value.py(), &Error::invalid(name, seconds, problem)))
 }
 
-/// Converts a time in seconds that may be years, or 0.
+/// Like [`duration`], but not capped at the maximum timeout.
 pub(crate) fn time_span(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Duration> {
     let seconds = seconds(name, value, "a number of seconds")?;
     let problem = "must be 0 or a positive, finite number of seconds";

@@ -1,4 +1,4 @@
-//! Runs operations that take time, either as a future of an event loop or by blocking the calling thread.
+//! Runs asynchronous operations, either as a future of an event loop or by blocking the calling thread.
 
 use std::collections::HashSet;
 use std::sync::Arc;

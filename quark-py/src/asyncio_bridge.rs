@@ -219,7 +219,7 @@ impl Bridge {
         ran
     }
 
-    /// Lets the loop drive the runtime while it [waits](Self::wait). `descriptor` is that of its epoll.
+    /// Lets the loop drive the runtime while it [waits](Self::wait). `descriptor` is the loop's epoll.
     fn attach_epoll(&self, descriptor: RawFd) -> PyResult<()> {
         let _ = self.loop_wait.set(LoopWait::new(self.mailbox.clone(), epoll::watch(descriptor)?));
         Ok(())
@@ -279,9 +279,9 @@ impl Bridge {
         self.has_unstarted_tasks.load(Ordering::Relaxed) || self.notifies_when_started.load(Ordering::Relaxed)
     }
 
-    /// Schedules a callback that runs after the tasks just created have begun. Handlers started by calls from the
-    /// loop itself do without it, because each call would need a callback. They count as unstarted until other
-    /// events arrive.
+    /// Schedules a callback that runs after the tasks just created have begun. Handlers started by calls from
+    /// the loop itself skip this, because each call would need a callback. They count as unstarted until
+    /// other events arrive.
     fn notify_when_started(slf: &Bound<'_, Self>) -> PyResult<()> {
         let (this, py) = (slf.get(), slf.py());
         if this.notifies_when_started.swap(true, Ordering::Relaxed) {

@@ -132,7 +132,7 @@ impl Caller {
         })
     }
 
-    /// Calls an actor, and returns the parts of the answer. With `or_whole`, it may also come in one piece, as the reply.
+    /// Calls an actor, and returns the parts of the answer. With `or_whole`, a single reply is accepted too.
     #[pyo3(signature = (message, timeout, current, or_whole = false))]
     fn call_parts<'py>(
         &self,
@@ -183,8 +183,8 @@ impl Caller {
         })
     }
 
-    /// Sends a one-way request. Returns None if it was queued immediately. It has to wait if there is no link or
-    /// the queue is full.
+    /// Sends a one-way request. Returns None if it was queued immediately. Waits if there is no link or the
+    /// queue is full.
     fn notify<'py>(
         &self,
         py: Python<'py>,

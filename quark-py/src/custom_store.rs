@@ -1,4 +1,4 @@
-//! A store written in Python. Its methods may block, so they run on worker threads, by way of `quark.storage`.
+//! A store written in Python. Its methods may block, so they run on worker threads, through `quark.storage`.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -15,7 +15,7 @@ use crate::interpreter_state::{self, call_python};
 use crate::shared_callable::SharedCallable;
 use crate::thread_setup::python_hooks;
 
-/// The most operations that run at the same time.
+/// Maximum number of concurrent operations.
 const MAX_THREADS: usize = 32;
 /// The time limit of an operation.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(20);
@@ -62,7 +62,7 @@ impl CustomStore {
         }
     }
 
-    /// Calls a method of the store. After an error, a write may have been stored or not.
+    /// Calls a method of the store. After an error, a write may or may not have been stored.
     fn call<A, T>(&self, method: &'static str, arguments: A) -> BoxFuture<'static, Result<T>>
     where
         A: for<'py> IntoPyObject<'py, Target = PyTuple> + Send + 'static,

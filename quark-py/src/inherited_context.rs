@@ -6,12 +6,12 @@ use quark_core::host::RequestScope;
 use crate::actor_host::Job;
 use crate::request::Request;
 
-/// The context of an actor's start or end, of a timer's turn, or of a turn that an interleaved method takes.
-/// All other code has that of the request that it handles.
+/// The context of an actor's activation or deactivation, of a timer's turn, or of a turn that an interleaved
+/// method takes. All other code uses the context of its request.
 #[pyclass(frozen, module = "quark")]
 pub(crate) struct Scope {
     job: Py<Job>,
-    /// The call of the interleaved method.
+    /// The request of the interleaved method.
     #[pyo3(get)]
     request: Option<Py<Request>>,
 }

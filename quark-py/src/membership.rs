@@ -62,8 +62,7 @@ impl Membership {
         run(py, bridge, async move { membership.stop().await.map(|()| ReturnValue::Nothing) })
     }
 
-    /// Returns the latest view, as a base for [`next_view`](Self::next_view). Calls may still use the previous
-    /// one.
+    /// Returns the latest view, as a base for [`next_view`](Self::next_view).
     fn latest_view<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let view = self.0.watch().borrow().clone();
         version_and_silos(py, &view)

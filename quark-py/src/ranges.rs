@@ -11,7 +11,7 @@ use crate::args;
 /// For pickle: the class and its argument.
 type PickledRanges<'py> = (Bound<'py, PyAny>, (Vec<(u32, u32)>,));
 
-/// A set of ring positions: sorted ranges that neither overlap nor touch.
+/// A set of ring positions: sorted ranges (first, last) that neither overlap nor touch.
 #[pyclass(frozen, eq, sequence, module = "quark")]
 #[derive(PartialEq)]
 pub(crate) struct HashRanges(pub(crate) quark_core::HashRanges);

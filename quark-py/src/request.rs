@@ -30,14 +30,14 @@ impl Request {
         Self(Mutex::new(request), due)
     }
 
-    /// Returns the context for the handler's calls. `turn` is that of the turn which an interleaved method
-    /// took.
+    /// Returns the context for the handler's calls. `turn` is the context of a turn taken by an interleaved
+    /// method.
     pub(crate) fn call_context(&self, turn: Option<&RequestScope>) -> RequestScope {
         self.with(|request| turn.map_or_else(|| RequestScope::of(request), |turn| turn.within(request)))
     }
 
     /// Fails a request whose handler could not be started. Otherwise the request would fail only when it is
-    /// dropped, and the exception, which refers to it, may exist for long.
+    /// dropped, and the exception, which refers to it, may be long-lived.
     pub(crate) fn fail_unstarted(&self, raised: &PyErr) {
         // Before locking: the conversion runs Python code, which may access the request.
         let message = raised.to_string();
@@ -47,12 +47,12 @@ impl Request {
         }
     }
 
-    /// Replies; an answered request stays as it is.
+    /// Replies, unless the request is already answered.
     pub(crate) fn reply(&self, payload: Bytes) {
         let _ = self.0.lock().expect("no panic while a request is locked").reply(payload);
     }
 
-    /// Answers with any error.
+    /// Answers with an error of any kind.
     pub(crate) fn refuse(&self, error: Error) {
         host::refuse_in_place(&mut self.0.lock().expect("no panic while a request is locked"), error);
     }
@@ -164,7 +164,7 @@ impl Request {
         self.with(CoreRequest::is_one_way)
     }
 
-    /// The reminder that has called this method of an actor, if one has.
+    /// The reminder that triggered this call, if any.
     #[getter]
     fn reminder<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
         let Some(DueCall { reminder, due, missed }) = &self.1 else { return Ok(None) };
@@ -172,8 +172,11 @@ impl Request {
         py.import("quark._types")?.getattr("_reminder")?.call1((reminder.as_str(), due, missed)).map(Some)
     }
 
-    /// Sends a part of the answer, before the reply: ``await request.send_part(data)``, or without ``await`` in ``def`` handlers.
-    /// Waits if the caller reads more slowly.
+    /// Sends a part of the answer, before the reply: ``await request.send_part(data)``, or without ``await``
+    /// in ``def`` handlers. Waits if the caller falls behind.
+    ///
+    /// Raises :class:`quark.CallCancelledError` if the caller has stopped reading, and
+    /// :class:`quark.InvalidArgumentError` if it waits for a single reply.
     fn send_part<'py>(slf: Bound<'py, Self>, part: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
         slf.py().import("quark._parts")?.getattr("send_part")?.call1((slf, part))
     }
@@ -189,7 +192,7 @@ impl Request {
         self.with(CoreRequest::parts).and_then(|parts| parts.push(part)).or_raise(py)
     }
 
-    /// Waits until the caller has read enough of the parts before.
+    /// Waits until the caller has read enough of the earlier parts.
     fn _room<'py>(
         &self,
         py: Python<'py>,
@@ -199,7 +202,7 @@ impl Request {
         run(py, bridge, async move { parts.room().await.map(|()| ReturnValue::Nothing) })
     }
 
-    /// Waits until the caller reads no more parts.
+    /// Waits until the caller stops reading parts.
     fn _closed<'py>(
         &self,
         py: Python<'py>,
@@ -212,8 +215,8 @@ impl Request {
         })
     }
 
-    /// Replies with a bytes-like object. If `bridge` is that of the event loop running on this thread, a caller
-    /// on the same loop gets the reply immediately.
+    /// Replies with a bytes-like object. If `bridge` belongs to the event loop running on this thread, a
+    /// caller on the same loop gets the reply immediately.
     #[pyo3(signature = (payload, bridge = None))]
     fn _reply<'py>(
         &self,

@@ -44,7 +44,8 @@ impl HashRing {
         Self::default()
     }
 
-    /// Adds a silo with this number of points. Returns False, without any effect, if it is already on the ring.
+    /// Adds a silo with this number of points (default 150). Returns False, without any effect, if it is
+    /// already on the ring.
     #[pyo3(signature = (silo_id, virtual_nodes=None))]
     fn add(
         &self,
@@ -123,7 +124,8 @@ impl HashRing {
         Ok(HashRanges(self.snapshot().ranges(args::borrowed_text("silo_id", silo_id)?)))
     }
 
-    /// Returns the silos that would own a key if its owner left, then if that one left too, and so on.
+    /// Returns the silos that would own a key if its owner left, then if that one left too, and so on
+    /// (default 3).
     #[pyo3(signature = (key, count=None))]
     fn next_owners(&self, key: &Bound<'_, PyAny>, count: Option<&Bound<'_, PyAny>>) -> PyResult<Vec<String>> {
         let key = args::borrowed_text("key", key)?;

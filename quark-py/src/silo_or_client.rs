@@ -64,12 +64,12 @@ pub(crate) struct SiloOrClient {
     config: Mutex<Option<(SiloConfig, usize)>>,
     /// Actor type, handler, and whether it is a coroutine function.
     handlers: Vec<(Option<String>, Arc<SharedCallable>, bool)>,
-    /// The classes of actors.
+    /// The actor classes.
     actors: Vec<PythonActors>,
     storage: Option<StorageUrl>,
-    /// The program's own store, instead of a URL.
+    /// A store written in Python, used instead of a URL.
     custom_store: Option<Arc<SharedCallable>>,
-    /// The largest state of an actor, in bytes.
+    /// Maximum size of an actor's state, in bytes.
     max_state: usize,
     /// Placement functions.
     policies: Vec<Arc<PythonPolicy>>,

@@ -73,7 +73,7 @@ impl Network {
         self.simulated.network.reset(one, other);
     }
 
-    /// Moves the clock; see `quark.testing.Cluster.advance`.
+    /// Advances the clock; see `quark.testing.Cluster.advance`.
     fn advance<'py>(
         &self,
         py: Python<'py>,

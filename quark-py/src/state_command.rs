@@ -1,4 +1,4 @@
-//! `quark._quark.Store`: the store of the states of actors, for the command `quark state`.
+//! `quark._quark.Store`: access to stored states and reminders, for the command `quark state`.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -12,7 +12,7 @@ use quark_core::{Error, ErrorKind, Result, host};
 
 use crate::errors::OrRaise as _;
 
-/// The most records or reminders that a list returns.
+/// Maximum number of records or reminders per page.
 const PAGE_SIZE: usize = 1_000;
 
 /// Type, id, tag, encoding, schema, time in Unix seconds, silo and data.
@@ -51,12 +51,12 @@ fn reminder_row(py: Python<'_>, (actor, reminder): (ActorKey, Reminder)) -> Remi
     )
 }
 
-/// Returns the part of a store that keeps reminders, which all stores of a URL have.
+/// Returns the store's reminder interface. Every store opened from a URL has one.
 fn reminders(store: &dyn storage::Store) -> Result<&dyn ReminderStore> {
     store.reminders().ok_or_else(|| Error::new(ErrorKind::StorageUnavailable, "it keeps no reminders"))
 }
 
-/// The store of a URL. All methods block.
+/// A store opened from a URL. All methods block.
 #[pyclass(frozen)]
 pub(crate) struct Store(Arc<dyn storage::Store>);
 
@@ -80,7 +80,7 @@ impl Store {
         storage::open_with(&url, cluster, options).or_raise(py).map(Self)
     }
 
-    /// Returns the next records after an actor, or the first ones. An empty list is the end.
+    /// Returns the page of records that follows `after`, or the first page. An empty list marks the end.
     fn list<'py>(
         &self,
         py: Python<'py>,
@@ -103,7 +103,7 @@ impl Store {
         Ok(found.map(|record| row(py, (actor, record))))
     }
 
-    /// Writes a record over the one with the tag `over`. Returns false if that is not the stored one.
+    /// Writes a record if the stored tag is `over`; returns false otherwise.
     #[expect(clippy::too_many_arguments, reason = "the fields of a record")]
     fn save(
         &self,
@@ -120,12 +120,12 @@ impl Store {
         Self::run(py, self.0.save(ActorKey::new(actor_type, actor_id), over.map(Tag), record))
     }
 
-    /// Deletes the record with the tag `over`. Returns false if that is not the stored one.
+    /// Deletes the record if its tag is `over`; returns false otherwise.
     fn delete(&self, py: Python<'_>, actor_type: &str, actor_id: &str, over: u64) -> PyResult<bool> {
         Self::run(py, self.0.delete(ActorKey::new(actor_type, actor_id), Tag(over)))
     }
 
-    /// Returns the next reminders after one, or the first ones. An empty list is the end.
+    /// Returns the page of reminders that follows `after`, or the first page. An empty list marks the end.
     fn reminders<'py>(
         &self,
         py: Python<'py>,
@@ -138,8 +138,8 @@ impl Store {
         Ok(found.into_iter().map(|found| reminder_row(py, found)).collect())
     }
 
-    /// Sets a reminder, and writes the actor's record again with it. Returns `None` if the actor has no
-    /// record, and false if the reminder exists and `replace` is not set.
+    /// Sets a reminder, rewriting the actor's record in the same operation. Returns `None` if the actor has
+    /// no record, and false if the reminder exists and `replace` is not set.
     #[expect(clippy::too_many_arguments, reason = "the fields of a reminder")]
     fn set_reminder(
         &self,
@@ -182,7 +182,7 @@ impl Store {
         })
     }
 
-    /// Lets a reminder that was set aside be called again. Returns false if there is none with this name.
+    /// Re-enables a reminder that was set aside. Returns false if there is none with this name.
     fn retry(&self, py: Python<'_>, actor_type: &str, actor_id: &str, name: &str) -> PyResult<bool> {
         let actor = ActorKey::new(actor_type, actor_id);
         let store = reminders(&*self.0).or_raise(py)?;

@@ -36,7 +36,7 @@ fn begin_thread(py: Python<'_>) -> PyResult<()> {
     call_python(&begin, ()).map(drop)
 }
 
-/// Gives handler threads the stack size that new threads of the program get.
+/// Gives worker threads the stack size that new threads of the program get.
 pub(crate) fn apply_stack_size(py: Python<'_>) -> PyResult<()> {
     let size = py.import(intern!(py, "threading"))?.call_method0(intern!(py, "stack_size"))?;
     host::set_stack_size(size.extract()?);

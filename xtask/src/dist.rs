@@ -70,7 +70,7 @@ fn build() -> Result<PathBuf> {
     // In one build, because each selection of packages compiles the dependencies with other features.
     build.args(["--package", "quark-ffi", "--package", "quark-certs"]);
     let flags = format!("{}\u{1f}--print=native-static-libs", portable_flags());
-    // A build folder of its own lets the wheel be built at the same time.
+    // A separate target directory lets the wheel be built at the same time.
     let folder = target().join("libquark");
     build.env("CARGO_TARGET_DIR", &folder);
     let output = process::run_quietly(build.env_remove("RUSTFLAGS").env("CARGO_ENCODED_RUSTFLAGS", flags))?;

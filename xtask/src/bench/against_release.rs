@@ -1,5 +1,6 @@
-//! `bench --released`: measures the goals' figures in turns with the released version. Ratios to other software change
-//! with the machine, so only this comparison shows whether Quark has become slower.
+//! `bench --released`: measures the goals' figures, alternating between the current and the released version.
+//! Ratios to other software change with the machine, so only this comparison shows whether Quark has become
+//! slower.
 
 use super::goals::{self, CPU, P50, P99, RATE, US_PER_MSG};
 use super::measure::{Timing, measure};

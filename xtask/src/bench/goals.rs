@@ -29,8 +29,8 @@ enum Baseline {
     Nothing,
     /// The same figure of a peer.
     Peer(MeasurementId),
-    /// No reference. Because machines differ, a second row shows the figure scaled to the machine on which the
-    /// goal was set. A figure of a peer tells how much faster that machine was.
+    /// An absolute figure. Because machines differ, a second row shows the figure scaled to the machine on
+    /// which the goal was set. A figure of a peer tells how much faster that machine was.
     Calibration(Calibration),
 }
 
@@ -100,8 +100,8 @@ const TONIC_CPU: Calibration = Calibration { peer: RAW_TONIC, load: None, figure
 const ASYNCIO_CPU: Calibration = Calibration { peer: ASYNCIO_TCP, load: None, figure: CPU, reference: 0.48 };
 const ASYNCIO_P99: Calibration =
     Calibration { peer: ASYNCIO_TCP, load: None, figure: P99, reference: 1400.0 };
-/// The speed of an interpreter depends on caches and memory, which MD5 does not measure. The load is depth 256,
-/// because at depth 1 the peer mostly measures wake-ups, which a call to the own silo does not need.
+/// The speed of an interpreter depends on caches and memory, which MD5 does not measure. The load is depth
+/// 256, because at depth 1 the peer mostly measures wake-ups, which a local call does not need.
 const ASYNCIO_TIME: Calibration =
     Calibration { peer: ASYNCIO_CALIBRATION, load: Some(DEPTH_256), figure: US_PER_MSG, reference: 4.81 };
 

@@ -20,7 +20,7 @@ pub(super) struct Timing {
 /// The time allowed for starting and stopping on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A process that is ended on drop.
+/// A process that is stopped on drop.
 pub(super) struct ChildGuard(Child);
 
 impl Drop for ChildGuard {

@@ -10,7 +10,7 @@ use super::{programs, publish, report, write_output};
 use crate::process::{self, Result, step, target};
 use crate::python::{Needs, Profile, Venv};
 
-/// The limit for a million calls on a busy machine.
+/// The time limit for a million calls on a busy machine.
 const LIMIT: Duration = Duration::from_secs(300);
 
 pub(super) fn run(quick: bool, publishing: bool) -> Result<()> {

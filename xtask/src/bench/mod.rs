@@ -1,4 +1,4 @@
-//! `bench`: measures Quark and comparable software, between new processes, in one run.
+//! `bench`: measures Quark and comparable software, in fresh processes, in one run.
 //!
 //! Absolute figures vary between machines and over time. Ratios within a run are stable to about 15 %.
 //!
@@ -223,7 +223,7 @@ fn write_output(name: &str, text: &str) -> Result<()> {
     Ok(())
 }
 
-/// Prints the remaining copies of a large payload between two Python programs.
+/// Prints how often a large payload is copied between two Python programs.
 fn count_copies() -> Result<()> {
     let venv = Venv::ready(Needs::Tests)?;
     venv.install_wheel(Profile::Dist)?;

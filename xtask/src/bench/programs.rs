@@ -56,7 +56,7 @@ pub(super) struct Drivers {
     isolated: Option<Network>,
     /// A Redis for the stores of actors, and its URL.
     redis: Option<(ChildGuard, String)>,
-    /// The measurements that are impossible here: the driver, the beginning of its argument SUBJECT, and the
+    /// Measurements that cannot run on this machine: the driver, a prefix of its SUBJECT argument, and the
     /// reason.
     missing: Vec<(Driver, &'static str, String)>,
 }

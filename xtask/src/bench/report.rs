@@ -62,7 +62,7 @@ pub(crate) fn thousands(number: f64) -> String {
     text
 }
 
-/// Formats a number with its significant digits.
+/// Formats a number with two decimals if it is below 10, else with none.
 fn short(number: f64) -> String {
     if number < 10.0 { format!("{number:.2}") } else { thousands(number) }
 }
@@ -95,8 +95,7 @@ pub(crate) fn background_load() -> String {
     format!("{:.0} % busy in the second before it{remark}", 100.0 * busy)
 }
 
-/// Times of all cores since the start of the machine: user, nice, system, idle, I/O wait, two kinds of
-/// interrupts, and steal.
+/// Times of all cores since boot: user, nice, system, idle, I/O wait, two kinds of interrupts, and steal.
 fn processor_times() -> Vec<u64> {
     let text = std::fs::read_to_string("/proc/stat").unwrap_or_default();
     let fields = text.lines().next().unwrap_or_default().split_whitespace().skip(1).take(8);

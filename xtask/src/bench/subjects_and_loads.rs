@@ -40,7 +40,7 @@ pub(super) struct Subject {
     pub(super) max_depth: usize,
     /// Included in quick runs.
     pub(super) quick: bool,
-    /// Not compared with the others; only shows the machine's speed in the same minutes.
+    /// Not compared with the others; only shows the machine's speed during the same rounds.
     pub(super) is_calibration: bool,
 }
 

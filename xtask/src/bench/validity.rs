@@ -1,4 +1,4 @@
-//! Decides whether a run counts, or the machine was too busy.
+//! Rejects runs during which the machine was too busy.
 
 use super::results::Results;
 use super::subjects_and_loads::{RAW_TONIC, TOKIO_TCP};
