@@ -66,7 +66,7 @@ const fn calibrated(
     Goal { what, figure, of, baseline: Baseline::Calibration(calibration), bound }
 }
 
-const DEPTH_256: &str = "depth 256";
+const DEEP: &str = "depth 256";
 const ONE_CORE: &str = "depth 1, one core";
 const LARGE: &str = "1 MiB, depth 8";
 const KEYS: &str = "10,000 keys";
@@ -103,53 +103,29 @@ const ASYNCIO_P99: Calibration =
 /// The speed of an interpreter depends on caches and memory, which MD5 does not measure. The load is depth
 /// 256, because at depth 1 the peer mostly measures wake-ups, which a local call does not need.
 const ASYNCIO_TIME: Calibration =
-    Calibration { peer: ASYNCIO_CALIBRATION, load: Some(DEPTH_256), figure: US_PER_MSG, reference: 4.81 };
+    Calibration { peer: ASYNCIO_CALIBRATION, load: Some(DEEP), figure: US_PER_MSG, reference: 4.81 };
 
 const GOALS: &[Goal] = &[
-    ratio(
-        "Rust, depth 256: raw tonic on one thread",
-        RATE,
-        (RUST, DEPTH_256),
-        (RAW_TONIC, DEPTH_256),
-        AtLeast(1.0),
-    ),
-    ratio(
-        "C, depth 256: raw tonic on one thread",
-        RATE,
-        (C, DEPTH_256),
-        (RAW_TONIC, DEPTH_256),
-        AtLeast(1.0),
-    ),
-    ratio("Rust, depth 256: ZeroMQ in C", RATE, (RUST, DEPTH_256), (ZEROMQ_C, DEPTH_256), AtLeast(1.0)),
-    ratio("C, depth 256: ZeroMQ in C", RATE, (C, DEPTH_256), (ZEROMQ_C, DEPTH_256), AtLeast(1.0)),
+    ratio("Rust, depth 256: raw tonic on one thread", RATE, (RUST, DEEP), (RAW_TONIC, DEEP), AtLeast(1.0)),
+    ratio("C, depth 256: raw tonic on one thread", RATE, (C, DEEP), (RAW_TONIC, DEEP), AtLeast(1.0)),
+    ratio("Rust, depth 256: ZeroMQ in C", RATE, (RUST, DEEP), (ZEROMQ_C, DEEP), AtLeast(1.0)),
+    ratio("C, depth 256: ZeroMQ in C", RATE, (C, DEEP), (ZEROMQ_C, DEEP), AtLeast(1.0)),
     // ZeroMQ's caller has no future per request either.
     ratio(
         "Rust, no future per request: ZeroMQ in C",
         RATE,
-        (NO_FUTURE, DEPTH_256),
-        (ZEROMQ_C, DEPTH_256),
+        (NO_FUTURE, DEEP),
+        (ZEROMQ_C, DEEP),
         AtLeast(1.0),
     ),
-    ratio("C, batches: ZeroMQ in C", RATE, (BATCHES, DEPTH_256), (ZEROMQ_C, DEPTH_256), AtLeast(1.0)),
-    ratio("Rust, depth 256: ractor_cluster", RATE, (RUST, DEPTH_256), (RACTOR, DEPTH_256), AtLeast(3.0)),
-    ratio("C, depth 256: ractor_cluster", RATE, (C, DEPTH_256), (RACTOR, DEPTH_256), AtLeast(3.0)),
-    ratio("C, depth 256: CAF", RATE, (C, DEPTH_256), (CAF, DEPTH_256), AtLeast(6.0)),
-    ratio("C, depth 256: gRPC C++", RATE, (C, DEPTH_256), (GRPC_CPP, DEPTH_256), AtLeast(6.0)),
-    ratio(
-        "Rust, no future per request: raw tonic",
-        RATE,
-        (NO_FUTURE, DEPTH_256),
-        (RAW_TONIC, DEPTH_256),
-        AtLeast(1.3),
-    ),
-    ratio("C, batches: raw tonic", RATE, (BATCHES, DEPTH_256), (RAW_TONIC, DEPTH_256), AtLeast(1.3)),
-    ratio(
-        "Rust over TLS, depth 256: without",
-        RATE,
-        ("Quark, Rust, TLS", DEPTH_256),
-        (RUST, DEPTH_256),
-        AtLeast(0.75),
-    ),
+    ratio("C, batches: ZeroMQ in C", RATE, (BATCHES, DEEP), (ZEROMQ_C, DEEP), AtLeast(1.0)),
+    ratio("Rust, depth 256: ractor_cluster", RATE, (RUST, DEEP), (RACTOR, DEEP), AtLeast(3.0)),
+    ratio("C, depth 256: ractor_cluster", RATE, (C, DEEP), (RACTOR, DEEP), AtLeast(3.0)),
+    ratio("C, depth 256: CAF", RATE, (C, DEEP), (CAF, DEEP), AtLeast(6.0)),
+    ratio("C, depth 256: gRPC C++", RATE, (C, DEEP), (GRPC_CPP, DEEP), AtLeast(6.0)),
+    ratio("Rust, no future per request: raw tonic", RATE, (NO_FUTURE, DEEP), (RAW_TONIC, DEEP), AtLeast(1.3)),
+    ratio("C, batches: raw tonic", RATE, (BATCHES, DEEP), (RAW_TONIC, DEEP), AtLeast(1.3)),
+    ratio("Rust over TLS, depth 256: without", RATE, ("Quark, Rust, TLS", DEEP), (RUST, DEEP), AtLeast(0.75)),
     ratio(
         "Rust, depth 1, one core, p50: raw tonic",
         P50,
@@ -158,31 +134,19 @@ const GOALS: &[Goal] = &[
         AtMost(1.25),
     ),
     ratio("C, depth 1, one core, p50: raw tonic", P50, (C, ONE_CORE), (RAW_TONIC, ONE_CORE), AtMost(1.6)),
-    ratio(
-        "Python def, depth 256: asyncio TCP",
-        RATE,
-        (DEF, DEPTH_256),
-        (ASYNCIO_TCP, DEPTH_256),
-        AtLeast(0.8),
-    ),
+    ratio("Python def, depth 256: asyncio TCP", RATE, (DEF, DEEP), (ASYNCIO_TCP, DEEP), AtLeast(0.8)),
     ratio(
         "Python async def, depth 256: asyncio TCP with tasks",
         RATE,
-        (ASYNC, DEPTH_256),
-        (TASKS, DEPTH_256),
+        (ASYNC, DEEP),
+        (TASKS, DEEP),
         AtLeast(0.7),
     ),
-    ratio(
-        "Python def, depth 256: pyzmq asyncio",
-        RATE,
-        (DEF, DEPTH_256),
-        ("pyzmq asyncio", DEPTH_256),
-        AtLeast(5.0),
-    ),
-    ratio("Python def, depth 256: grpc.aio", RATE, (DEF, DEPTH_256), ("grpc.aio", DEPTH_256), AtLeast(10.0)),
-    ratio("Python def, depth 256: Ray", RATE, (DEF, DEPTH_256), (RAY, DEPTH_256), AtLeast(40.0)),
-    calibrated("Python def, depth 256, p99, µs", P99, (DEF, DEPTH_256), ASYNCIO_P99, AtMost(3000.0)),
-    calibrated("Python async def, depth 256, p99, µs", P99, (ASYNC, DEPTH_256), ASYNCIO_P99, AtMost(3000.0)),
+    ratio("Python def, depth 256: pyzmq asyncio", RATE, (DEF, DEEP), ("pyzmq asyncio", DEEP), AtLeast(5.0)),
+    ratio("Python def, depth 256: grpc.aio", RATE, (DEF, DEEP), ("grpc.aio", DEEP), AtLeast(10.0)),
+    ratio("Python def, depth 256: Ray", RATE, (DEF, DEEP), (RAY, DEEP), AtLeast(40.0)),
+    calibrated("Python def, depth 256, p99, µs", P99, (DEF, DEEP), ASYNCIO_P99, AtMost(3000.0)),
+    calibrated("Python async def, depth 256, p99, µs", P99, (ASYNC, DEEP), ASYNCIO_P99, AtMost(3000.0)),
     ratio(
         "Python def, depth 1, one core, p50: asyncio TCP",
         P50,
@@ -207,25 +171,13 @@ const GOALS: &[Goal] = &[
     ratio(
         "C calls Python: Python def",
         RATE,
-        ("Quark, C calls Python (def)", DEPTH_256),
-        (DEF, DEPTH_256),
+        ("Quark, C calls Python (def)", DEEP),
+        (DEF, DEEP),
         AtLeast(0.9),
     ),
-    ratio(
-        "Python calls C: Python def",
-        RATE,
-        ("Quark, Python calls C", DEPTH_256),
-        (DEF, DEPTH_256),
-        AtLeast(0.9),
-    ),
+    ratio("Python calls C: Python def", RATE, ("Quark, Python calls C", DEEP), (DEF, DEEP), AtLeast(0.9)),
     calibrated("own silo, Rust, p50, µs", P50, (OWN_RUST, "depth 1"), MD5_TIME, AtMost(1.0)),
-    calibrated(
-        "own silo, Rust, depth 256, µs for each",
-        US_PER_MSG,
-        (OWN_RUST, DEPTH_256),
-        MD5_TIME,
-        AtMost(1.0),
-    ),
+    calibrated("own silo, Rust, depth 256, µs for each", US_PER_MSG, (OWN_RUST, DEEP), MD5_TIME, AtMost(1.0)),
     calibrated(
         "own silo, Python async def, p50, µs",
         P50,
@@ -236,7 +188,7 @@ const GOALS: &[Goal] = &[
     calibrated(
         "own silo, Python async def, depth 256, µs for each",
         US_PER_MSG,
-        (OWN_ASYNC, DEPTH_256),
+        (OWN_ASYNC, DEEP),
         ASYNCIO_TIME,
         AtMost(10.0),
     ),
@@ -244,11 +196,11 @@ const GOALS: &[Goal] = &[
     calibrated(
         "own silo, Python def, depth 256, µs for each",
         US_PER_MSG,
-        (OWN_DEF, DEPTH_256),
+        (OWN_DEF, DEEP),
         ASYNCIO_TIME,
         AtMost(10.0),
     ),
-    calibrated("own silo, C, depth 256, µs for each", US_PER_MSG, (OWN_C, DEPTH_256), MD5_TIME, AtMost(1.5)),
+    calibrated("own silo, C, depth 256, µs for each", US_PER_MSG, (OWN_C, DEEP), MD5_TIME, AtMost(1.5)),
     ratio("Rust, 1 MiB: raw tonic", RATE, (RUST, LARGE), (RAW_TONIC, LARGE), AtLeast(0.9)),
     ratio("C, 1 MiB: raw tonic", RATE, (C, LARGE), (RAW_TONIC, LARGE), AtLeast(0.9)),
     ratio("Python def, 1 MiB: raw tonic", RATE, (DEF, LARGE), (RAW_TONIC, LARGE), AtLeast(0.6)),
@@ -331,18 +283,18 @@ const GOALS: &[Goal] = &[
     ratio(
         "parts in Python: one-way calls",
         RATE,
-        (PYTHON_PARTS, DEPTH_256),
-        ("one-way calls, Python", DEPTH_256),
+        (PYTHON_PARTS, DEEP),
+        ("one-way calls, Python", DEEP),
         AtLeast(0.7),
     ),
     absolute("a silo in or out at 1,000, µs", US_PER_MSG, ("a silo in or out", "1,000 silos"), AtMost(300.0)),
-    calibrated("CPU, Rust, depth 256, s per 100,000", CPU, (RUST, DEPTH_256), TONIC_CPU, AtMost(0.25)),
-    calibrated("CPU, C, depth 256, s per 100,000", CPU, (C, DEPTH_256), TONIC_CPU, AtMost(0.25)),
-    calibrated("CPU, Python def, depth 256, s per 100,000", CPU, (DEF, DEPTH_256), ASYNCIO_CPU, AtMost(1.0)),
+    calibrated("CPU, Rust, depth 256, s per 100,000", CPU, (RUST, DEEP), TONIC_CPU, AtMost(0.25)),
+    calibrated("CPU, C, depth 256, s per 100,000", CPU, (C, DEEP), TONIC_CPU, AtMost(0.25)),
+    calibrated("CPU, Python def, depth 256, s per 100,000", CPU, (DEF, DEEP), ASYNCIO_CPU, AtMost(1.0)),
     calibrated(
         "CPU, Python async def, depth 256, s per 100,000",
         CPU,
-        (ASYNC, DEPTH_256),
+        (ASYNC, DEEP),
         ASYNCIO_CPU,
         AtMost(1.0),
     ),
@@ -354,7 +306,7 @@ const NOT_MEASURED_NOTE: &str = "Not in this run: memory, which `cargo xtask ben
 /// The measurements that are needed for the goals and to validate the run.
 pub(super) fn measurement_ids() -> Vec<MeasurementId> {
     let of_goals = GOALS.iter().flat_map(|goal| [Some(goal.of), goal.peer()]).flatten();
-    of_goals.chain([(TOKIO_TCP, DEPTH_256)]).collect()
+    of_goals.chain([(TOKIO_TCP, DEEP)]).collect()
 }
 
 /// The figures of Quark in the goals for handlers and the ring, which the released version has too. A figure that
@@ -454,7 +406,7 @@ mod tests {
         let run = |rate: u32| {
             let mut all = Results::default();
             for (subject, rate) in [(RUST, rate), (RAW_TONIC, 100)] {
-                all.add(subject, DEPTH_256, parse_figures(&format!("{{\"msgs_per_s\": {rate}}}")));
+                all.add(subject, DEEP, parse_figures(&format!("{{\"msgs_per_s\": {rate}}}")));
             }
             all
         };
@@ -473,7 +425,7 @@ mod tests {
         let mut all = Results::default();
         // This machine is half as fast as the one on which the goals were set.
         for (subject, seconds) in [(RUST, 0.48), (RAW_TONIC, 0.40)] {
-            all.add(subject, DEPTH_256, parse_figures(&format!("{{\"cpu_s_per_100k\": {seconds}}}")));
+            all.add(subject, DEEP, parse_figures(&format!("{{\"cpu_s_per_100k\": {seconds}}}")));
         }
         let table = table(&[all]);
         let rows: Vec<_> = table.lines().filter(|row| row.contains("≤ 0.25")).collect();

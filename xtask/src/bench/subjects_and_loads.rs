@@ -142,7 +142,7 @@ const BY_PAYLOAD: &[Load] = &[
 ];
 const ALONE: &[Load] =
     &[Load::new("depth 1", 1, 64).also_quick(), Load::new("depth 256", 256, 64).also_quick()];
-const DEPTH_256: &[Load] = &[Load::new("depth 256", 256, 64).also_quick()];
+const DEEP: &[Load] = &[Load::new("depth 256", 256, 64).also_quick()];
 const LOOKUPS: &[Load] = &[Load::new("10,000 keys", 1, 64).also_quick()];
 const CHANGES: &[Load] = &[Load::new("1,000 silos", 1, 64).also_quick()];
 const BESIDE: &[Load] = &[Load::new("depth 16", 16, 64).also_quick()];
@@ -296,7 +296,7 @@ pub(super) const GROUPS: &[Group] = &[
     Group {
         title: "One-way, 64 B, in windows of 256 that end with a call",
         baselines: &["one-way, Rust"],
-        loads: DEPTH_256,
+        loads: DEEP,
         subjects: &[
             Subject::echo("one-way, Rust", Driver::Rust, "quark", "one-way"),
             Subject::echo("one-way, C", Driver::C, "callbacks", "one-way"),
@@ -306,7 +306,7 @@ pub(super) const GROUPS: &[Group] = &[
     Group {
         title: "Messages in one direction, 64 B",
         baselines: &["a stream of raw tonic"],
-        loads: DEPTH_256,
+        loads: DEEP,
         subjects: &[
             Subject::echo("a stream of raw tonic", Driver::Rust, "tonic", "tonic-parts"),
             Subject::echo("parts of one answer, Rust", Driver::Rust, "quark", "parts"),
@@ -318,7 +318,7 @@ pub(super) const GROUPS: &[Group] = &[
     Group {
         title: "Many actors and silos, 64 B",
         baselines: &["1,000 actors, Rust"],
-        loads: DEPTH_256,
+        loads: DEEP,
         subjects: &[
             Subject::echo("1,000 actors, Rust", Driver::Rust, "quark", "quark").over(1, 1000),
             Subject::echo("1,000 actors, C", Driver::C, "callbacks", "callbacks").over(1, 1000),
@@ -449,7 +449,7 @@ pub(super) const GROWTH: &[Group] = &[
     Group {
         title: "More live actors in one silo",
         baselines: &["1,000 actors"],
-        loads: DEPTH_256,
+        loads: DEEP,
         subjects: &[
             actors("1 actor", 1, 1),
             actors("10 actors", 1, 10),
@@ -463,7 +463,7 @@ pub(super) const GROWTH: &[Group] = &[
     Group {
         title: "1,000 actors on more silos",
         baselines: &["1 silo"],
-        loads: DEPTH_256,
+        loads: DEEP,
         subjects: &[
             actors("1 silo", 1, 1000),
             actors("3 silos", 3, 1000),
