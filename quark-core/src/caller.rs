@@ -40,6 +40,7 @@ impl Caller {
     /// let reply = silo.call(("Counter", "42"), "increment", "1").timeout(std::time::Duration::from_secs(5)).await?;
     /// # Ok(()) }
     /// ```
+    #[inline]
     pub fn call(&self, actor: impl Into<Actor>, method: impl Into<Text>, payload: impl Into<Bytes>) -> Call {
         self.call_message(Message::new(actor, method, payload))
     }
@@ -256,6 +257,7 @@ pub struct Message {
 impl Message {
     /// Creates a message to an actor.
     #[must_use]
+    #[inline]
     pub fn new(actor: impl Into<Actor>, method: impl Into<Text>, payload: impl Into<Bytes>) -> Self {
         Self { envelope: PooledEnvelope::request(actor.into(), method.into(), payload.into()), timeout: None }
     }

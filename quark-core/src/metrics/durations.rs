@@ -209,6 +209,7 @@ pub(crate) struct Stopwatch {
 }
 
 impl Stopwatch {
+    #[inline]
     pub(crate) fn begin(durations: &Arc<Durations>, first: &Text, second: &Text, now: Instant) -> Self {
         let slot = durations.slot_for(first, second);
         let is_new = matches!(slot, HistogramSlot::New);

@@ -31,6 +31,7 @@ struct StartedRequests {
 }
 
 impl HandlerActivity {
+    #[inline]
     pub(crate) fn new(metrics: Arc<SiloMetrics>) -> Self {
         Self { load: HandlerLoad::default(), started: Box::default(), metrics }
     }
@@ -77,6 +78,7 @@ struct AdmissionDetails {
 impl Admission {
     /// # Errors
     /// The limit that the request would exceed.
+    #[inline]
     pub(crate) fn new(
         activity: &Arc<HandlerActivity>,
         request: &Envelope,
@@ -126,6 +128,7 @@ impl Admission {
     }
 
     /// Records that the request was answered.
+    #[inline]
     pub(crate) fn end(mut self, error: Option<&Error>) {
         if let Some(span) = self.details.as_mut().and_then(|details| details.span.take()) {
             span.end(error);

@@ -1,7 +1,8 @@
 //! Runs an async Rust function as a [`Handler`]. Its result, or its panic, answers the request.
 
+use std::any::Any;
 use std::hash::{BuildHasher as _, RandomState};
-use std::panic::AssertUnwindSafe;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
@@ -72,14 +73,28 @@ where
     let end = RequestEnd { responder: request.take_responder(), admission: request.take_admission() };
     let context = inherited_context::RequestContext::of(&request);
     let function = function.clone();
-    let work = async move { function(request).await.map(Into::into) };
-    let mut work = Box::pin(context.scope(AssertUnwindSafe(work).catch_unwind()));
-    match work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(ended) => end.finish(ended),
-        Poll::Pending => {
-            tokio::spawn(async move { end.finish(work.await) });
+    let mut work = Box::pin(context.scope(async move { function(request).await.map(Into::into) }));
+    match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(&mut Context::from_waker(Waker::noop())))) {
+        Ok(Poll::Ready(result)) => end.finish(result),
+        Ok(Poll::Pending) => {
+            tokio::spawn(async move {
+                end.finish(AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(panicked))
+            });
         }
+        Err(panic) => end.finish(panicked(panic)),
     }
+}
+
+/// Logs the panic of a handler, and returns the error for its caller.
+#[cold]
+fn panicked(panic: Box<dyn Any + Send>) -> Result<Bytes> {
+    let text = match panic.downcast::<String>() {
+        Ok(text) => *text,
+        Err(panic) => panic.downcast_ref::<&str>().copied().unwrap_or("(no message)").to_owned(),
+    };
+    let message = format!("the handler panicked: {text}");
+    tracing::error!(target: HANDLER, %message, "handler panicked");
+    Err(Error::new(ErrorKind::HandlerFailed, message))
 }
 
 /// Ends a request when its function has returned.
@@ -91,16 +106,8 @@ struct RequestEnd {
 }
 
 impl RequestEnd {
-    fn finish(self, ended: std::thread::Result<Result<Bytes>>) {
-        let result = ended.unwrap_or_else(|panic| {
-            let text = panic
-                .downcast_ref::<&str>()
-                .copied()
-                .or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-            let message = format!("the handler panicked: {}", text.unwrap_or("(no message)"));
-            tracing::error!(target: HANDLER, %message, "handler panicked");
-            Err(Error::new(ErrorKind::HandlerFailed, message))
-        });
+    #[inline]
+    fn finish(self, result: Result<Bytes>) {
         if let Some(admission) = self.admission {
             admission.end(result.as_ref().err());
         }

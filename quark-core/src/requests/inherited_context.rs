@@ -34,6 +34,7 @@ tokio::task_local! {
 }
 
 impl RequestContext {
+    #[inline]
     pub(crate) fn of(request: &Request) -> Self {
         let awaited = !request.is_one_way() && !request.is_answered();
         let (envelope, turn) = (request.envelope(), request.turn());

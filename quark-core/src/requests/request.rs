@@ -55,6 +55,7 @@ const _: () = assert!(size_of::<RequestState>() <= 120);
 
 impl Request {
     /// Creates a request. `awaited` is false if no response may be sent.
+    #[inline]
     pub(crate) fn new(
         envelope: PooledEnvelope,
         deadline: Instant,
@@ -122,6 +123,7 @@ impl Request {
         (self.0.envelope.hop_count > 0).then(|| self.0.reply_route.sink.silo())
     }
 
+    #[inline]
     pub(crate) fn set_admission(&mut self, mut admission: Admission) {
         admission.begin_span(&mut self.0.envelope);
         self.0.admission = Some(admission);
@@ -301,6 +303,7 @@ impl Request {
     }
 
     /// Same as [`start`](Self::start), for a request that moves to another queue.
+    #[inline]
     pub(crate) fn dequeue(&mut self, now: Instant) -> bool {
         if !self.is_abandoned_by(now) {
             self.0.queued = false;
@@ -377,6 +380,7 @@ impl Request {
     }
 
     /// Takes the right to respond, after which the request itself cannot be answered.
+    #[inline]
     pub(crate) fn take_responder(&mut self) -> Option<Responder> {
         if std::mem::replace(&mut self.0.responder_taken, true) {
             return None;
@@ -386,6 +390,7 @@ impl Request {
     }
 
     /// Creates the response without its payload.
+    #[inline]
     fn response_head(&self) -> PooledEnvelope {
         let request = &self.0.envelope;
         let mut head = PooledEnvelope::default();

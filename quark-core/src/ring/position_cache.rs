@@ -10,7 +10,8 @@ const ENTRIES: usize = 8 * 1024;
 
 /// A lock-free, direct-mapped cache.
 struct PositionCache {
-    hash_keys: RandomState,
+    id_hasher: RandomState,
+    type_hasher: foldhash::quality::RandomState,
     entries: Box<[CacheEntry]>,
 }
 
@@ -26,18 +27,19 @@ const PRESENT: u64 = 1 << 32;
 
 impl PositionCache {
     fn new() -> Self {
-        Self { hash_keys: RandomState::new(), entries: (0..ENTRIES).map(|_| CacheEntry::default()).collect() }
+        Self {
+            id_hasher: RandomState::new(),
+            type_hasher: foldhash::quality::RandomState::default(),
+            entries: (0..ENTRIES).map(|_| CacheEntry::default()).collect(),
+        }
     }
 
-    /// Returns a 64-bit hash with a random secret per process, so that collisions are negligible and cannot be
-    /// constructed.
+    /// Returns a 64-bit hash with random secrets, so that collisions are negligible. Ids may come from end users, who
+    /// cannot construct collisions of SipHash. Types come from programs, and get a faster hash.
     fn key(&self, actor_type: &str, actor_id: &str) -> u64 {
-        let mut hasher = self.hash_keys.build_hasher();
-        hasher.write(actor_type.as_bytes());
-        // Separator; this byte never occurs in UTF-8.
-        hasher.write_u8(0xFF);
+        let mut hasher = self.id_hasher.build_hasher();
         hasher.write(actor_id.as_bytes());
-        hasher.finish()
+        hasher.finish() ^ self.type_hasher.hash_one(actor_type)
     }
 
     fn get(&self, actor_type: &str, actor_id: &str, compute: impl FnOnce() -> u32) -> u32 {

@@ -177,6 +177,7 @@ impl CallTable {
     }
 
     /// The message id of a call whose sender did not choose one.
+    #[inline]
     pub(crate) fn message_id(&self, ticket: Ticket) -> Text {
         self.ids.id(ticket.to_bits())
     }
@@ -202,6 +203,7 @@ impl CallTable {
     }
 
     /// Removes a call; `None` if it has ended.
+    #[inline]
     pub(crate) fn remove(&mut self, ticket: Ticket) -> Option<CallRecord> {
         let slot = self.slots.get_mut(ticket.slot as usize)?;
         if slot.generation != ticket.generation {

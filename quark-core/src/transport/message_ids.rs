@@ -7,7 +7,6 @@ use std::collections::HashMap;
 
 use crate::types::envelope::Text;
 use crate::types::error::{Error, Result};
-use crate::types::names::name_from_utf8;
 
 /// Characters needed for 64 bits. Two such numbers fit into a [`Text`] without a heap allocation.
 const DIGITS: usize = 11;
@@ -44,7 +43,8 @@ impl MessageIds {
         let mut id = [0; 2 * DIGITS];
         id[..DIGITS].copy_from_slice(&self.prefix);
         id[DIGITS..].copy_from_slice(&encode_digits(call));
-        name_from_utf8(&id).expect("digits are ASCII").into()
+        // SAFETY: all digits are from `ALPHABET`, which is ASCII.
+        unsafe { str::from_utf8_unchecked(&id) }.into()
     }
 
     /// The number of the call; `None` if the id was neither generated here nor added as a custom id.

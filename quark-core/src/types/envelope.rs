@@ -211,6 +211,7 @@ impl Envelope {
     }
 
     /// Completes a response that has only ids and names so far.
+    #[inline]
     pub(crate) fn set_result(&mut self, result: Result<Bytes>) {
         self.timestamp = unix_millis();
         self.kind = EnvelopeKind::Response;
@@ -238,6 +239,7 @@ impl Envelope {
     }
 
     /// Same as [`into_result`](Self::into_result), moving the result out of the envelope.
+    #[inline]
     pub(crate) fn take_result(&mut self) -> Result<Bytes> {
         if !self.is_error {
             return Ok(std::mem::take(&mut self.response_payload));
@@ -289,6 +291,7 @@ pub struct Actor {
 }
 
 impl<T: Into<Text>, I: Into<Text>> From<(T, I)> for Actor {
+    #[inline]
     fn from((actor_type, actor_id): (T, I)) -> Self {
         Self { actor_type: actor_type.into(), actor_id: actor_id.into() }
     }

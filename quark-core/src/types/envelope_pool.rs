@@ -63,6 +63,7 @@ pub(crate) struct PooledEnvelope(Option<Box<Envelope>>);
 
 impl PooledEnvelope {
     /// Creates a request in place; see [`Envelope::request`].
+    #[inline]
     pub(crate) fn request(actor: Actor, method_name: Text, payload: Bytes) -> Self {
         let mut pooled = Self::default();
         let request = &mut *pooled;
@@ -84,12 +85,14 @@ impl PooledEnvelope {
     ///
     /// # Errors
     /// The error that the response carries.
+    #[inline]
     pub(crate) fn into_result(mut self) -> Result<Bytes> {
         self.take_result()
     }
 }
 
 impl Default for PooledEnvelope {
+    #[inline]
     fn default() -> Self {
         Self(Some(take_box().unwrap_or_default()))
     }

@@ -107,6 +107,7 @@ pub fn name_from_utf8(bytes: &[u8]) -> Result<&str, Utf8Error> {
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` with `argument` and the shortened value.
+#[inline]
 pub(crate) fn check_name(argument: &str, value: &str, max: usize) -> Result<()> {
     if value.is_empty() {
         return Err(Error::invalid(argument, value, "must not be empty"));
@@ -119,10 +120,23 @@ pub(crate) fn check_name(argument: &str, value: &str, max: usize) -> Result<()> 
         ));
     }
     // The test of the bytes is faster, and enough for ASCII.
-    if !value.bytes().all(|byte| matches!(byte, b' '..=b'~')) && value.chars().any(char::is_control) {
+    if !is_printable_ascii(value.as_bytes()) && value.chars().any(char::is_control) {
         return Err(Error::invalid(argument, value, "must not contain control characters"));
     }
     Ok(())
+}
+
+/// Tests four bytes at a time, because each call has three names.
+fn is_printable_ascii(bytes: &[u8]) -> bool {
+    let is_printable = |four: &[u8; 4]| {
+        let four = u32::from_ne_bytes(*four);
+        // A byte's top bit is set in the first term if it is below a space, and in the others if it is above a tilde.
+        (four.wrapping_sub(0x2020_2020) | four.wrapping_add(0x0101_0101) | four) & 0x8080_8080 == 0
+    };
+    match bytes.last_chunk() {
+        Some(last) => is_printable(last) && bytes.as_chunks().0.iter().all(is_printable),
+        None => bytes.iter().all(|byte| is_printable(&[*byte; 4])),
+    }
 }
 
 /// Validates a zone and labels. They are compared literally, so a trailing line break, as read from a file, would make
@@ -177,6 +191,18 @@ pub fn check_cluster(name: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_byte_is_tested_in_every_position() {
+        for (length, byte) in (1..10).flat_map(|length| (0..=u8::MAX).map(move |byte| (length, byte))) {
+            for (position, filler) in (0..length).flat_map(|position| [(position, b' '), (position, b'~')]) {
+                let mut bytes = vec![filler; length];
+                bytes[position] = byte;
+                assert_eq!(is_printable_ascii(&bytes), matches!(byte, b' '..=b'~'), "{bytes:?}");
+                assert_eq!(name_from_utf8(&bytes), str::from_utf8(&bytes));
+            }
+        }
+    }
 
     #[test]
     fn any_character_but_control_is_allowed() {
