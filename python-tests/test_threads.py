@@ -46,6 +46,10 @@ def test_a_handler_has_as_much_stack_as_the_programs_own_threads():
     ends_well(COMMON + "threading.stack_size(256 << 20)\nDEPTH = 90000" + NESTED)
 
 
+def test_a_start_leaves_the_stack_size_of_the_program_alone():
+    ends_well(COMMON + "threading.stack_size(16 << 20)\nDEPTH = 2" + NESTED + "assert threading.stack_size() == 16 << 20")
+
+
 def test_a_request_is_refused_at_once_if_no_thread_can_be_created():
     """There is no memory for a stack of the given size."""
     ends_well(

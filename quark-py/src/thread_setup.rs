@@ -38,7 +38,10 @@ fn begin_thread(py: Python<'_>) -> PyResult<()> {
 
 /// Gives worker threads the stack size that new threads of the program get.
 pub(crate) fn apply_stack_size(py: Python<'_>) -> PyResult<()> {
-    let size = py.import(intern!(py, "threading"))?.call_method0(intern!(py, "stack_size"))?;
-    host::set_stack_size(size.extract()?);
+    let stack_size = py.import(intern!(py, "threading"))?.getattr(intern!(py, "stack_size"))?;
+    // Without an argument, the function also resets the size.
+    let size: usize = stack_size.call0()?.extract()?;
+    stack_size.call1((size,))?;
+    host::set_stack_size(size);
     Ok(())
 }
