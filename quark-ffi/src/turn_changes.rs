@@ -9,6 +9,7 @@ use bytes::Bytes;
 use quark_actors::host::Then;
 use quark_actors::{Schedule, Timer};
 use quark_core::{Error, ErrorKind, Result, host};
+use tokio::sync::oneshot;
 
 use crate::boundary;
 use crate::byte_buffers::quark_bytes_view_t;
@@ -121,14 +122,22 @@ pub unsafe extern "C" fn quark_turn_save_async(
         change(turn, ptr::null_mut(), |turn| {
             turn.check_changeable("quark_turn_save_async")?;
             let object = turn.object().ok_or_else(|| pointer::null_error("turn"))?;
+            let runtime = host::handle()?;
             let completion = object.callbacks().completion(callback, user_data)?;
             let outcome = Arc::new(OnceLock::new());
             let shared_outcome = outcome.clone();
+            let (sender, receiver) = oneshot::channel();
             turn.save(move |stored| {
                 let _ = shared_outcome.set(stored.is_ok());
-                completion.complete(stored.map(|()| Bytes::new()));
+                let _ = sender.send(stored);
             });
             turn.saving = Some(outcome);
+            // Last, because the callback may free the turn on another thread.
+            runtime.spawn(async move {
+                if let Ok(stored) = receiver.await {
+                    completion.complete(stored.map(|()| Bytes::new()));
+                }
+            });
             Ok(())
         })
     }
