@@ -136,6 +136,6 @@ async def test_the_time_is_that_of_the_cluster():
             times = [await silo.actor(Watch, "1").time() for silo in (here, there)]
             assert times[0] - times[1] > 24 * 3600
             assert quark.now() - before < timedelta(hours=1), "the test is in the other cluster"
-            await other.advance(days=2)
-            assert quark.now() - before > timedelta(days=2)
+            await other.advance(days=1000)
+            assert quark.now() - before > timedelta(days=1000)
     assert quark.now() - before < timedelta(hours=1)

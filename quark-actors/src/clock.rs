@@ -23,6 +23,9 @@ struct TestClock {
 }
 
 impl Clock {
+    /// The limit that bindings apply to [`advance`](Self::advance): 100 years.
+    pub const MAX_ADVANCE: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
+
     /// Creates a clock that can be advanced.
     #[must_use]
     pub fn for_tests() -> Self {

@@ -137,7 +137,7 @@ pub unsafe extern "C" fn quark_test_network_advance(
         boundary::status_and_error(error, || {
             let clock = pointer::borrow(network, "network")?.simulated.clock.clone();
             let time = Duration::from_millis(time_ms);
-            if time > MAX_ADVANCE {
+            if time > quark_actors::Clock::MAX_ADVANCE {
                 return Err(Error::invalid("time_ms", time_ms, "must be at most 100 years"));
             }
             host::run(async move {
@@ -147,8 +147,6 @@ pub unsafe extern "C" fn quark_test_network_advance(
         })
     }
 }
-
-const MAX_ADVANCE: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
 
 /// Returns the time by the network's clock, in Unix milliseconds; 0 for NULL.
 #[unsafe(no_mangle)]

@@ -3,13 +3,14 @@
 use std::time::{Duration, SystemTime};
 
 use pyo3::prelude::*;
+use quark_actors::Clock;
 use quark_actors::host::SimulatedNetwork;
-use quark_core::host;
+use quark_core::{Error, host};
 
 use crate::args;
 use crate::async_or_blocking::{ReturnValue, run};
 use crate::asyncio_bridge::Bridge;
-use crate::errors::OrRaise as _;
+use crate::errors::{OrRaise as _, raise};
 
 /// Returns the time in Unix seconds, by the clock of a simulated network if there is one with this name.
 #[pyfunction]
@@ -80,7 +81,10 @@ impl Network {
         bridge: Option<&Bound<'py, Bridge>>,
         seconds: &Bound<'py, PyAny>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let (clock, by) = (self.simulated.clock.clone(), args::duration("seconds", seconds)?);
+        let (clock, by) = (self.simulated.clock.clone(), args::time_span("seconds", seconds)?);
+        if by > Clock::MAX_ADVANCE {
+            return Err(raise(py, &Error::invalid("seconds", by.as_secs_f64(), "must be at most 100 years")));
+        }
         run(py, bridge, async move {
             clock.advance(by).await;
             Ok(ReturnValue::Nothing)

@@ -110,7 +110,7 @@ impl World {
         let mut steps: Vec<Transition> = Vec::new();
         for (i, silo) in self.silos.iter().enumerate() {
             let mut add = |text: &str, is_spontaneous, world| {
-                steps.push((format!("{i} {text}"), is_spontaneous, world))
+                steps.push((format!("{i} {text}"), is_spontaneous, world));
             };
             if silo.status == Out {
                 let mut world = self.clone();
@@ -387,7 +387,7 @@ impl World {
                 ModelMessage::Handover(message) => in_message(message, *from == of, visit),
                 ModelMessage::Claim(number, _) if *from == of => visit(number),
                 ModelMessage::Reply(number, _) | ModelMessage::Answer(number, _) if *to == of => {
-                    visit(number)
+                    visit(number);
                 }
                 _ => {}
             }
