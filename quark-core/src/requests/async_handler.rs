@@ -78,7 +78,7 @@ where
         Ok(Poll::Ready(result)) => end.finish(result),
         Ok(Poll::Pending) => {
             tokio::spawn(async move {
-                end.finish(AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(panicked))
+                end.finish(AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(panicked));
             });
         }
         Err(panic) => end.finish(panicked(panic)),

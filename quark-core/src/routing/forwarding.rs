@@ -134,6 +134,9 @@ impl Router {
                     self.engine.calls().cancel(sent);
                 }
             }
+            Err(dispatch) if dispatch.envelope.one_way => {
+                self.engine.counters().one_way_refused.fetch_add(1, Ordering::Relaxed);
+            }
             Err(dispatch) => dispatch
                 .fail(Error::new(ErrorKind::Overloaded, format!("the queue to silo {} is full", owner.id))),
         }

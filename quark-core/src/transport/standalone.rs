@@ -15,6 +15,7 @@ use crate::requests::request::Request;
 use crate::silo_info::SiloInfo;
 use crate::silo_info::common_transport::Transports;
 use crate::telemetry::CounterValues;
+use crate::types::argument_checks::MAX_TIMEOUT;
 use crate::types::endpoint::Endpoint;
 use crate::types::envelope::Envelope;
 use crate::types::envelope_pool::PooledEnvelope;
@@ -118,7 +119,7 @@ impl Transport {
     /// `NOT_RUNNING`. Has no effect before the start or on a second call.
     pub async fn stop(&self, drain: Duration) {
         if self.engine.is_running() {
-            self.engine.drain(Instant::now() + drain).await;
+            self.engine.drain(Instant::now() + drain.min(MAX_TIMEOUT)).await;
             self.engine.stop().await;
         }
     }

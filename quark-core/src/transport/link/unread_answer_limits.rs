@@ -63,8 +63,10 @@ impl Link {
         {
             let message =
                 format!("the caller reads its answers too slowly: {} bytes wait", state.answer_bytes);
-            let error = Error::new(ErrorKind::Overloaded, message).with_delivered(Delivered::Yes);
-            response.respond(Err(error.with_retryable(false)));
+            // A returned request has reached no handler.
+            let delivered = if response.returned { Delivered::No } else { Delivered::Yes };
+            let error = Error::new(ErrorKind::Overloaded, message).with_delivered(delivered);
+            response.respond(Err(error.with_retryable(delivered == Delivered::No)));
         }
     }
 
