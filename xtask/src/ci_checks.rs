@@ -84,13 +84,20 @@ fn lints() -> Result<()> {
     })
 }
 
-/// Lints the crates that have optional features, without these features.
+/// Lints each combination of optional features, except the complete one, which `lints` covers.
 fn features() -> Result<()> {
+    let packages: [(_, &[_]); 2] = [
+        ("quark-core", &["", "redis", "gossip", "http3", "redis,gossip", "redis,http3", "gossip,http3"]),
+        ("quark-actors", &["", "redis", "sqlite"]),
+    ];
     step("features", || {
-        ["quark-core", "quark-actors"].iter().try_for_each(|package| {
+        for (package, combinations) in packages {
             let clippy = ["clippy", "--quiet", "--locked", "--no-default-features", "--package", package];
-            process::run(checker(&clippy)?.args(["--", "-D", "warnings"]))
-        })
+            for features in combinations {
+                process::run(checker(&clippy)?.args(["--features", features, "--", "-D", "warnings"]))?;
+            }
+        }
+        Ok(())
     })
 }
 
