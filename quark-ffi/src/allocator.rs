@@ -14,11 +14,13 @@ use std::ptr;
 #[global_allocator]
 static ALLOCATOR: CachingAllocator = CachingAllocator;
 
-/// Size classes are multiples of this many bytes. Also the alignment of cached blocks.
+/// The smallest size class, in bytes. The classes are those of glibc, so rounding up to them wastes nothing.
+const SMALLEST_CLASS: usize = 24;
+/// The step between size classes, in bytes. Also the alignment of cached blocks.
 const GRANULARITY: usize = 16;
 /// Number of size classes; larger blocks are not cached.
 const SIZE_CLASSES: usize = 8;
-/// Cached blocks per size class and thread. All classes together hold at most 144 KiB.
+/// Cached blocks per size class and thread. All classes together hold at most 160 KiB.
 const MAX_FREE_BLOCKS: usize = 256;
 
 /// The system allocator with a per-thread cache of small free blocks.
@@ -70,13 +72,14 @@ impl Drop for CacheCleanup {
 /// The size class for a layout, or `None` if such blocks are not cached. Depends on the layout only, so that
 /// `alloc` and `dealloc` agree.
 fn size_class(layout: Layout) -> Option<usize> {
-    let size = layout.size().wrapping_sub(1) / GRANULARITY;
+    let size = layout.size().saturating_sub(SMALLEST_CLASS).div_ceil(GRANULARITY);
     (size < SIZE_CLASSES && layout.align() <= GRANULARITY).then_some(size)
 }
 
 /// The layout with which blocks of a size class are requested from the system.
 fn class_layout(size: usize) -> Layout {
-    Layout::from_size_align((size + 1) * GRANULARITY, GRANULARITY).expect("a small size and a power of two")
+    Layout::from_size_align(SMALLEST_CLASS + size * GRANULARITY, GRANULARITY)
+        .expect("a small size and a power of two")
 }
 
 impl FreeList {
@@ -227,11 +230,11 @@ mod tests {
     fn freed_blocks_are_reused_up_to_the_cache_limit() {
         std::thread::spawn(|| {
             let mut first = allocate_and_free(MAX_FREE_BLOCKS, 100);
-            let mut again = allocate_and_free(MAX_FREE_BLOCKS, 112);
+            let mut again = allocate_and_free(MAX_FREE_BLOCKS, 104);
             first.sort_unstable();
             again.sort_unstable();
-            assert_eq!(first, again, "100 and 112 bytes share a size class");
-            assert_eq!((cached_blocks(100), cached_blocks(96)), (MAX_FREE_BLOCKS, 0));
+            assert_eq!(first, again, "100 and 104 bytes share a size class");
+            assert_eq!((cached_blocks(100), cached_blocks(88)), (MAX_FREE_BLOCKS, 0));
             allocate_and_free(3 * MAX_FREE_BLOCKS, 100);
             assert_eq!(cached_blocks(100), MAX_FREE_BLOCKS);
         })
@@ -242,10 +245,10 @@ mod tests {
     #[test]
     fn large_or_overaligned_blocks_are_not_cached() {
         assert_eq!(size_class(layout(1)), Some(0));
-        assert_eq!(size_class(layout(16)), Some(0));
-        assert_eq!(size_class(layout(17)), Some(1));
-        assert_eq!(size_class(layout(SIZE_CLASSES * GRANULARITY)), Some(SIZE_CLASSES - 1));
-        assert_eq!(size_class(layout(SIZE_CLASSES * GRANULARITY + 1)), None);
+        assert_eq!(size_class(layout(24)), Some(0));
+        assert_eq!(size_class(layout(25)), Some(1));
+        assert_eq!(size_class(layout(136)), Some(SIZE_CLASSES - 1));
+        assert_eq!(size_class(layout(137)), None);
         assert_eq!(size_class(Layout::from_size_align(16, 32).unwrap()), None);
     }
 
@@ -253,7 +256,7 @@ mod tests {
     fn realloc_keeps_the_content() {
         // SAFETY: the block is used and freed with its current layout.
         unsafe {
-            let sizes = [5, 16, 17, 120, 128, 129, 5000, 20_000, 130, 128, 64, 3];
+            let sizes = [5, 24, 25, 128, 136, 137, 5000, 20_000, 138, 136, 64, 3];
             let mut block = CachingAllocator.alloc(layout(sizes[0]));
             for (old, new) in sizes.into_iter().zip(sizes.into_iter().skip(1)) {
                 block.write_bytes(old as u8, old);
