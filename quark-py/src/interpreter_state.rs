@@ -53,8 +53,7 @@ pub(crate) fn check_exit() -> quark_core::Result<()> {
     if !is_exiting() || EXIT_THREAD.get() != Some(&std::thread::current().id()) {
         return Ok(());
     }
-    let message =
-        "the interpreter ends; what is to call then has to be registered with atexit after `import quark`";
+    let message = "the interpreter ends; to make calls at exit, register your function with atexit after `import quark`";
     Err(Error::new(ErrorKind::NotRunning, message))
 }
 

@@ -13,7 +13,6 @@ mod lead_worker;
 mod log_queue;
 mod runtime;
 mod runtime_driver;
-mod sigpipe;
 
 pub use crate::process::signal_masks::SignalMask;
 pub use crate::process::threads::{set_stack_size, start as start_thread};

@@ -98,8 +98,7 @@ pub enum Polled<T, F> {
     Pending(Pin<Box<F>>),
 }
 
-/// Polls a future once on this thread. If it completes, this saves two switches between threads. Not for futures that
-/// write to sockets, because SIGPIPE is not blocked here.
+/// Polls a future once on this thread. If it completes, this saves two switches between threads.
 ///
 /// # Errors
 /// `NOT_RUNNING` in a forked child.

@@ -11,11 +11,9 @@ use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 
-use nix::sys::signalfd::{SfdFlags, SignalFd};
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::Notify;
 
-use super::sigpipe::{SigpipeGuard, sigpipe};
 use crate::process::{signal_masks, threads};
 use crate::types::error::{Error, ErrorKind, Result};
 use crate::wakeups::{self, Wake};
@@ -46,8 +44,6 @@ pub(super) struct Driver {
     io_thread_wakeup: Condvar,
     /// Asks the I/O thread to stop driving.
     io_thread_yield: Notify,
-    /// Collects SIGPIPE signals that were raised on driving threads.
-    sigpipe_fd: SignalFd,
 }
 
 impl Driver {
@@ -60,11 +56,8 @@ impl Driver {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         // Applies to threads for blocking tasks, which also run the program's callback for credentials.
         runtime.thread_stack_size(threads::program_stack_size()).on_thread_start(signal_masks::block_signals);
-        let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
-        let sigpipe_fd = SignalFd::with_flags(&sigpipe(), flags).map_err(|error| failed(error.into()))?;
         let driver = Arc::new(Self {
             runtime: runtime.enable_all().build().map_err(failed)?,
-            sigpipe_fd,
             state: Mutex::new(DriverState {
                 current: CurrentDriver::Nobody,
                 io_thread_requested: true,
@@ -184,7 +177,6 @@ impl Drop for DriveGuard<'_> {
 impl DriveGuard<'_> {
     /// Drives the runtime until the future `is_over` completes, and returns its output. The runtime polls the future.
     pub(super) fn drive_until<T>(self, is_over: impl Future<Output = T>) -> T {
-        let _sigpipe = SigpipeGuard::block(&self.0.sigpipe_fd);
         wakeups::set_driving(true);
         // If this thread drives within a batch, wake-ups by the runtime must not wait for the end of that batch.
         wakeups::outside_batch(|| self.0.runtime.block_on(is_over))
@@ -209,48 +201,5 @@ impl DriveGuard<'_> {
             cx.waker().wake_by_ref();
             again.replace(true)
         });
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use nix::sys::signal::{SigSet, Signal, raise};
-
-    use super::*;
-
-    fn is_blocked() -> bool {
-        SigSet::thread_get_mask().unwrap().contains(Signal::SIGPIPE)
-    }
-
-    #[test]
-    fn sigpipe_is_blocked_and_discarded_while_a_thread_drives() {
-        let driver = Driver::start().unwrap();
-        let drive = |work: &dyn Fn()| {
-            let begun = std::time::Instant::now();
-            // Retries until the I/O thread has started and then yielded.
-            struct Nothing;
-            impl Wake for Nothing {
-                fn wake(&self) {}
-            }
-            loop {
-                if let Some(guard) = driver.acquire(Arc::new(Nothing)) {
-                    return guard.drive_once(work);
-                }
-                assert!(begun.elapsed().as_secs() < 30, "the thread never got to drive");
-                std::thread::yield_now();
-            }
-        };
-        drive(&|| {
-            assert!(is_blocked());
-            raise(Signal::SIGPIPE).unwrap();
-            assert!(driver.sigpipe_fd.read_signal().unwrap().is_some(), "the signal is pending");
-            raise(Signal::SIGPIPE).unwrap();
-        });
-        assert!(!is_blocked());
-        assert!(driver.sigpipe_fd.read_signal().unwrap().is_none());
-        signal_masks::block_signals();
-        drive(&|| raise(Signal::SIGPIPE).unwrap());
-        assert!(is_blocked(), "the thread blocked SIGPIPE before it drove");
-        assert!(driver.sigpipe_fd.read_signal().unwrap().is_none(), "the signal would reach the program");
     }
 }

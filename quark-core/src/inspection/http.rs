@@ -21,6 +21,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use super::ClusterWatch;
 use crate::caller::Caller;
 use crate::metrics;
+use crate::process::sigpipe::NoSigpipe;
 use crate::routing::router::Router;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, ErrorKind, Result};
@@ -102,7 +103,7 @@ async fn serve(socket: TcpStream, from: SocketAddr, router: Weak<Router>, watch:
     let mut server = http1::Builder::new();
     server.timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT).max_buf_size(16 * 1024);
     // Connection errors are caused by the client, and ignored.
-    let _ = server.serve_connection(TokioIo::new(socket), answer).await;
+    let _ = server.serve_connection(TokioIo::new(NoSigpipe(socket)), answer).await;
 }
 
 type HttpResponse = Response<Full<Bytes>>;

@@ -1,5 +1,6 @@
-//! The operating system process: forks, threads and signal masks.
+//! The operating system process: forks, threads and signals.
 
 pub(crate) mod fork;
 pub(crate) mod signal_masks;
+pub(crate) mod sigpipe;
 pub(crate) mod threads;

@@ -16,7 +16,7 @@ pub(crate) fn block_signals() {
     SIGNALS_BLOCKED.set(blockable().thread_block().is_ok());
 }
 
-/// Returns true if signals, including SIGPIPE, are permanently blocked on this thread.
+/// Returns true if signals are permanently blocked on this thread.
 pub(crate) fn are_signals_blocked() -> bool {
     SIGNALS_BLOCKED.get()
 }
@@ -63,13 +63,9 @@ impl SignalMask {
         {
             return signals;
         }
-        let Some(mut signals) = main_thread_mask() else {
+        let Some(signals) = main_thread_mask() else {
             return cached.map_or(self.0, |(_, signals)| signals);
         };
-        // The main thread may run an event loop that blocks SIGPIPE while it drives the runtime.
-        if !self.0.contains(Signal::SIGPIPE) {
-            signals.remove(Signal::SIGPIPE);
-        }
         CACHED.set(Some((now, signals)));
         signals
     }

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::pem;
+use crate::process::sigpipe::NoSigpipe;
 
 /// Performs the handshakes.
 pub(crate) struct HostnameConnector(TlsConnector);
@@ -22,7 +22,7 @@ impl HostnameConnector {
         connector(ca, certificate).map(Self)
     }
 
-    pub(crate) async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+    pub(crate) async fn connect(&self, host: &str, stream: NoSigpipe) -> io::Result<TlsStream<NoSigpipe>> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         self.0.connect(name, stream).await
     }

@@ -44,8 +44,7 @@ static void on_ended(void *user_data, quark_bytes_t *reply, quark_error_t *error
     count(&ended);
 }
 
-/* Returns true if the threads of Quark block SIGPIPE. Otherwise a write to a closed connection would end a program that
- * does not handle the signal. */
+/* Returns true if the threads of Quark block SIGPIPE, as they do all signals that are meant for the program. */
 static bool sigpipe_is_blocked(void) {
     DIR *tasks = opendir("/proc/self/task");
     CHECK(tasks != NULL);

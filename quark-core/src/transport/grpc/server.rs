@@ -22,6 +22,7 @@ use super::headers_and_status::{PROTOCOL, read_hello, status_from_error, write_h
 use super::oversized_messages::LimitedBody;
 use super::tcp_socket::GrpcSocket;
 use super::{FRAME_BYTES, GrpcSettings, PATH, health_check};
+use crate::process::sigpipe::NoSigpipe;
 use crate::telemetry::{LINK, LogThrottle};
 use crate::tls::{Credentials, Proof};
 use crate::transport::carrier::{Accept, Inbound};
@@ -88,6 +89,7 @@ impl Handshake for TlsHandshake {
     type PeerIdentity = Proof;
 
     async fn handshake(&self, socket: TcpStream) -> io::Result<(GrpcSocket, Proof)> {
+        let socket = NoSigpipe(socket);
         let Some(credentials) = &self.0 else { return Ok((GrpcSocket::plain(socket), Proof::Plaintext)) };
         match credentials.accept(socket).await {
             Ok((stream, proof)) => Ok((GrpcSocket::tls(stream), proof)),

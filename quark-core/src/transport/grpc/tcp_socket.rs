@@ -10,6 +10,7 @@ use tokio::net::TcpStream;
 
 use super::keep_alive::set_keepalive;
 use super::{GrpcSettings, plaintext_permission};
+use crate::process::sigpipe::NoSigpipe;
 use crate::tls::{self, HandshakeError, TlsStream};
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, ErrorKind};
@@ -24,8 +25,8 @@ pub(super) struct GrpcSocket {
 }
 
 enum SocketStream {
-    Plain(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
+    Plain(NoSigpipe),
+    Tls(Box<TlsStream<NoSigpipe>>),
 }
 
 /// The TLS error with which the peer closed the connection, if any. HTTP/2 only reports that it was closed.
@@ -40,11 +41,11 @@ impl TlsRefusal {
 }
 
 impl GrpcSocket {
-    pub(super) fn plain(stream: TcpStream) -> Self {
+    pub(super) fn plain(stream: NoSigpipe) -> Self {
         Self::new(SocketStream::Plain(stream))
     }
 
-    pub(super) fn tls(stream: TlsStream<TcpStream>) -> Self {
+    pub(super) fn tls(stream: TlsStream<NoSigpipe>) -> Self {
         Self::new(SocketStream::Tls(Box::new(stream)))
     }
 
@@ -89,6 +90,7 @@ pub(super) async fn open(
     // A failure here only costs latency.
     let _ = stream.set_nodelay(true);
     set_keepalive(&stream, settings);
+    let stream = NoSigpipe(stream);
     match &settings.tls {
         None => Ok(GrpcSocket::plain(stream)),
         Some(credentials) => {

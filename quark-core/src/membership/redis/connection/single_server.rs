@@ -14,6 +14,7 @@ use super::super::store_error::{StoreError, StoreResult};
 use super::RESPONSE_TIMEOUT;
 use crate::membership::RedisUrl;
 use crate::membership::url::redis::Login;
+use crate::process::sigpipe::NoSigpipe;
 use crate::tls::HostnameConnector;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, Result};
@@ -72,6 +73,7 @@ impl RedisDialer {
         // Discards unsent commands when the connection is dropped. Otherwise the system would deliver them after an
         // outage, later than commands of the next connection.
         tcp.set_zero_linger()?;
+        let tcp = NoSigpipe(tcp);
         let Some(tls) = &self.tls else { return Ok(Box::new(tcp)) };
         Ok(Box::new(tls.connect(server.host(), tcp).await?))
     }
