@@ -16,10 +16,9 @@ pub struct MembershipConfig {
     pub ttl: Duration,
     /// Interval between heartbeats, which rewrite the row. Default 10 s.
     pub heartbeat: Duration,
-    /// Time for which a silo's row must be missing before the silo is evicted, provided that it does not answer.
-    /// Default 15 s.
+    /// How long the row of an unresponsive silo must be missing before the silo is evicted. Default 15 s.
     pub missing_row_grace: Duration,
-    /// Timeout for a start, which then fails with `MEMBERSHIP_UNAVAILABLE`. Default 10 s.
+    /// Time after which a start fails with `MEMBERSHIP_UNAVAILABLE`. Default 10 s.
     pub start_timeout: Duration,
     /// Timeout for a probe of a silo's endpoint. Default 2 s.
     pub probe_timeout: Duration,
@@ -28,7 +27,7 @@ pub struct MembershipConfig {
     pub min_silos: usize,
     /// Interval between gossip rounds. Default 250 ms.
     pub gossip_interval: Duration,
-    /// Allows gossip beyond this machine. Its datagrams are neither encrypted nor signed. Default false.
+    /// Allows gossip beyond this machine. Gossip datagrams are neither encrypted nor signed. Default false.
     pub allow_plaintext: bool,
     /// Supplies the credentials for Redis if the URL has none. Default none.
     pub redis_credentials: Option<RedisCredentials>,

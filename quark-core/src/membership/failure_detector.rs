@@ -1,5 +1,5 @@
-//! Decides which silos are members of the cluster. A pure state machine, shared by Redis and gossip. Its input is
-//! *rows*: the details that each silo publishes, in a Redis key or through gossip.
+//! Decides which silos are members of the cluster. A state machine, shared by Redis and gossip. Its input is *rows*:
+//! the details that each silo publishes, in a Redis key or through gossip.
 //!
 //! There is no clock and no I/O. The provider passes rows, messages and probe results together with the current time,
 //! and carries out the resulting [`Action`]s. An empty, unavailable or slow Redis is no evidence against a
@@ -157,7 +157,7 @@ impl FailureDetector {
         self.changed = true;
     }
 
-    /// The next `count` peers after `id` in the order of ids, which wraps around.
+    /// The next `count` peers after `id` in id order, wrapping around at the end.
     pub(super) fn next_members(&self, id: Option<&SiloId>, count: usize) -> Vec<SiloId> {
         let from = id.map_or(Bound::Unbounded, Bound::Excluded);
         let after = self.members.range::<SiloId, _>((from, Bound::Unbounded));

@@ -173,7 +173,8 @@ impl GossipMembership {
     }
 }
 
-/// Used as the incarnation, because it grows with each start unless the clock is set back.
+/// The Unix time in milliseconds. Used as the incarnation, because it grows with each start unless the clock is set
+/// back.
 fn unix_millis() -> u64 {
     let since = SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
@@ -187,7 +188,7 @@ impl Provider for GossipMembership {
     fn announce(&self, update: SiloUpdate) -> ProviderFuture<'_> {
         Box::pin(async move {
             if let Some((_, local, commands)) = self.update_local(update)? {
-                // The agent publishes it, because only the agent knows the current incarnation.
+                // The agent publishes the update, because only the agent knows the current incarnation.
                 let (done, done_receiver) = oneshot::channel();
                 let _ = commands.send(GossipAgentCommand::UpdateLocal(local, done)).await;
                 let _ = done_receiver.await;

@@ -1,7 +1,7 @@
-//! Decides if the local silo is isolated: Redis or gossip has an outage, and less than half of the last view
-//! answers probes. Pure.
+//! Decides whether the local silo is isolated: Redis or gossip has an outage, and less than half of the last view
+//! answers probes. No I/O or clocks.
 //!
-//! The local silo counts as answering. If exactly half answers, the half with the smallest id continues.
+//! The local silo counts as answering. If exactly half answers, the half with the smallest id keeps serving.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,8 +16,8 @@ pub(super) struct Isolation {
 
 /// Lifetime of an answer: three rounds of probes.
 const ANSWER_VALIDITY: Duration = Duration::from_secs(6);
-/// Minimum duration of an outage before the local silo can count as isolated. All silos are probed from its
-/// start, and a probe may take two seconds.
+/// Minimum duration of an outage before the local silo can count as isolated. Probing of all silos begins with the
+/// outage, and a probe may take two seconds.
 const MIN_STORE_OUTAGE: Duration = Duration::from_millis(2_500);
 
 impl Isolation {
@@ -67,7 +67,7 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    /// The result after a long outage.
+    /// Returns true if the local silo is isolated after a long outage.
     fn is_isolated_with(local_id: &str, view: &[&str], answering: &[&str]) -> bool {
         let id = |id: &&str| id.parse::<SiloId>().unwrap();
         let mut isolation = Isolation::default();

@@ -38,7 +38,7 @@ struct MemoryCluster {
 
 type SubscriberId = u64;
 
-/// All silos after a change, and its version.
+/// The version number of a change, and all silos after it.
 type VersionedSilos = (u64, Vec<Arc<SiloInfo>>);
 
 struct Subscriber {

@@ -14,7 +14,8 @@ pub(super) fn available_silos(view: &View) -> usize {
     view.silos().filter(|silo| matches!(silo.status, SiloStatus::Joining | SiloStatus::Active)).count()
 }
 
-/// Updates the health of a silo that waits. Returns false if the view has enough silos.
+/// Reports in the health that the local silo is waiting for more silos. Returns false, and reports nothing, if there
+/// are enough.
 pub(super) fn report_waiting(min_silos: usize, available: usize, views: &ViewPublisher) -> bool {
     let waits = available < min_silos;
     if waits {
@@ -24,7 +25,7 @@ pub(super) fn report_waiting(min_silos: usize, available: usize, views: &ViewPub
     waits
 }
 
-/// Waits for the other silos, then makes the local one active.
+/// Waits for the other silos, then makes the local silo active.
 pub(super) async fn activate_with_min_silos(
     min_silos: usize,
     views: ViewPublisher,

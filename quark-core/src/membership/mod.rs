@@ -93,7 +93,7 @@ enum MembershipPhase {
 struct MembershipSession {
     /// `None` for a client.
     silo: Option<SiloId>,
-    /// Updates the drained ranges. Started by the first drain; dropping the set aborts the task.
+    /// Updates the ranges that the draining silo keeps. Started by the first drain; dropping the set aborts the task.
     drain_updates: Option<JoinSet<()>>,
     /// Waits for `min_silos`.
     _waiting: JoinSet<()>,
@@ -220,10 +220,10 @@ impl Membership {
         Ok(incarnation)
     }
 
-    /// Leaves the cluster and ends all tasks. Has no effect before the start or after another stop.
+    /// Leaves the cluster and ends all tasks. Has no effect before the start or if already stopped.
     ///
     /// # Errors
-    /// The error of Redis if the leave could not be announced. The other silos then detect the failure.
+    /// `MEMBERSHIP_UNAVAILABLE` if the leave could not be announced in Redis. The other silos then detect the failure.
     pub async fn stop(&self) -> Result<()> {
         {
             let mut lifecycle = self.lifecycle.lock().expect("no panic while locked");
@@ -281,7 +281,7 @@ impl Membership {
         self.views.lease.is_valid()
     }
 
-    /// Notifies of each loss and each recovery of the lease.
+    /// Returns a receiver that is notified of each loss and each recovery of the lease.
     pub(crate) fn watch_lease(&self) -> watch::Receiver<serving_lease::LeaseState> {
         self.views.lease.watch()
     }
@@ -301,7 +301,7 @@ impl Membership {
         self.views.health()
     }
 
-    /// Sets or clears the problem of an actor type of this silo, which the health reports.
+    /// Sets or clears a problem with one of this silo's actor types. The problem appears in the health.
     pub(crate) fn set_actor_problem(&self, actor_type: &str, reason: Option<String>) {
         self.views.set_actor_problem(actor_type, reason);
     }

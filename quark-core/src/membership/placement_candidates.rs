@@ -1,5 +1,5 @@
-//! Candidates for placement policies that ignore the ring. Computed once for each view, so that a choice is an index
-//! operation.
+//! Candidates for placement policies that ignore the ring. Computed once for each view, so that choosing a silo only
+//! takes an array lookup.
 
 use std::collections::{HashMap, HashSet};
 
@@ -7,7 +7,7 @@ use crate::ring::HashRing;
 use crate::silo_info::SiloInfo;
 use crate::types::names::SiloId;
 
-/// The silos that serve an actor type, without draining ones. If all of them drain, all are candidates.
+/// The silos that serve an actor type, except draining silos. If all are draining, all are candidates.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Candidates {
     /// Sorted by id.
@@ -35,7 +35,7 @@ impl Candidates {
         Self { all, by_zone, zones }
     }
 
-    /// Number of zones on the ring. All silos without a zone count as one.
+    /// Number of zones on the ring. Silos without a zone together count as one zone.
     pub(crate) fn zone_count(&self) -> usize {
         self.zones
     }

@@ -20,12 +20,12 @@ use crate::types::names::SiloId;
 /// Number of silos that the local silo probes regularly: those that follow it in the order of ids.
 const PROBED_SUCCESSORS: usize = 2;
 const MAX_CONCURRENT_PROBES: usize = 64;
-/// The longest time between two rounds of probes.
+/// Maximum interval between two rounds of probes.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The part named in [`Health::Degraded`] if members do not answer.
 const UNRESPONSIVE_PART: &str = "silos";
-/// Maximum number of silent members that the reason names.
+/// Maximum number of unresponsive members that are named in the health.
 const MAX_NAMED_SILOS: usize = 3;
 
 /// Results that arrive later than this after the probe's deadline are discarded and the probe is repeated, because the
@@ -193,8 +193,8 @@ impl Monitor {
         }
     }
 
-    /// Probes the silos that are due. During an outage of Redis or gossip, probes all members, because only
-    /// they can show if the local silo is isolated.
+    /// Probes the silos that are due. During an outage of Redis or gossip, probes all members, because only their
+    /// answers show whether the local silo is isolated.
     pub(super) fn start_probe_round(&mut self, store_available: bool) {
         self.detector.probe_successors(PROBED_SUCCESSORS);
         self.detector.recheck_suspects(self.now());
@@ -220,8 +220,8 @@ impl Monitor {
         self.detector.silos().map(|silo| silo.silo_id.clone()).collect()
     }
 
-    /// Computes the health. `outage` describes an outage of Redis or gossip: the part that the health names,
-    /// the reason and the start.
+    /// Computes the health. `outage` describes an outage of Redis or gossip: the name of the affected part, the reason,
+    /// and when the outage began.
     pub(super) fn health(&mut self, outage: Option<(&str, &str, SystemTime)>) -> Health {
         let now = self.now();
         self.isolation.set_store_available(now, outage.is_none());

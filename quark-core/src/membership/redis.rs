@@ -1,7 +1,7 @@
 //! Provider for `redis://`: silos find each other through rows in Redis. Other programs depend on the keys, so their
 //! names and contents must not change.
 //!
-//! This file contains the start of a silo and the handle that controls its agent.
+//! This file contains the handle that controls the agent.
 //!
 //! - `agent`: the task that runs as long as the silo. It sends heartbeats, feeds the failure detector and carries out
 //!   its actions.

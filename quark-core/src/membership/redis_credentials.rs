@@ -1,4 +1,4 @@
-//! Credentials for Redis that are requested for each connection, because they can change.
+//! Redis credentials that can change and are therefore requested for each connection.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ type CredentialsFn = dyn Fn() -> Result<(Option<String>, String)> + Send + Sync;
 #[derive(Clone)]
 pub struct RedisCredentials {
     supply: Arc<CredentialsFn>,
-    /// Serializes calls, so that a callback that never returns blocks a single thread.
+    /// Serializes calls, so that a callback that never returns blocks only one thread.
     call_lock: Arc<Mutex<()>>,
 }
 
 impl RedisCredentials {
-    /// `supply` returns the user, `None` for `default`, and the password. Its error becomes the reason for the failed
-    /// connection.
+    /// `supply` returns the user (`None` for the default user) and the password. Its error becomes the reason for the
+    /// failed connection.
     pub fn new(supply: impl Fn() -> Result<(Option<String>, String)> + Send + Sync + 'static) -> Self {
         Self { supply: Arc::new(supply), call_lock: Arc::default() }
     }

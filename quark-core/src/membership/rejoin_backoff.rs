@@ -9,7 +9,7 @@ use crate::types::backoff::Backoff;
 /// An evicted silo rejoins at once. Further evictions increase the delay up to this limit, because peers may be unable
 /// to reach the silo.
 const MAX_REJOIN_DELAY: Duration = Duration::from_secs(30);
-/// Membership without an eviction for this long resets the delay.
+/// The delay is reset once the silo has stayed a member for this long.
 const REJOIN_DELAY_RESET: Duration = Duration::from_secs(60);
 
 pub(super) struct RejoinBackoff {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-/// Shorter than the eviction of a stopped silo, which takes two probes of two seconds.
+/// Shorter than the time needed to evict a suspended silo: two probes of two seconds each.
 const LEASE_DURATION: Duration = Duration::from_secs(3);
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
 /// The value of `expires_at` before the first grant or renewal. It never changes for clients and for providers that
@@ -76,7 +76,7 @@ impl Lease {
     }
 
     /// Returns a receiver that is notified of each loss and each new grant. A lease that expired during a suspension is
-    /// noticed when the process continues.
+    /// noticed when the process resumes.
     pub(super) fn watch(&self) -> watch::Receiver<LeaseState> {
         self.state.subscribe()
     }

@@ -41,7 +41,7 @@ impl StaticMembership {
     }
 
     fn publish(&self, session: &StaticSession) {
-        // The list does not contain the actor types of the others, so they are assumed to be those of this silo.
+        // The list does not contain the actor types of the other silos, so they are assumed to match this silo's.
         let like_local = |other: &Arc<SiloInfo>| match &session.local {
             Some(local) if !local.actors.is_empty() => {
                 let (actors, storage) = (local.actors.clone(), local.storage.clone());

@@ -1,4 +1,4 @@
-//! Silos that follow an actor's owner: its next owners, and the silos for its replicas. Pure.
+//! Silos that follow an actor's owner: its next owners, and the silos for its replicas. No I/O or clocks.
 
 use std::collections::HashSet;
 
@@ -7,7 +7,7 @@ use crate::ring::hash_actor;
 use crate::types::names::SiloId;
 
 impl View {
-    /// The silos that would own an actor if its owner left, then if that one left too, and so on. Returns at most
+    /// The silos that would own an actor if its owner left, then if the new owner left too, and so on. Returns up to
     /// `most` silos in the order of the ring, regardless of zones. Draining silos come last, except those that keep
     /// this actor.
     ///
@@ -18,9 +18,9 @@ impl View {
         next.into_iter().cloned().collect()
     }
 
-    /// The owner of an actor and the silos after it, at most `most`, for replicas of its state. The result is spread
-    /// over zones: first one silo of each zone (silos without a zone count as one zone), then the others, both in the
-    /// order of the ring. Draining silos are left out, except the owner.
+    /// Up to `most` silos for replicas of an actor's state: its owner and the silos after it. The result is spread over
+    /// zones: first one silo of each zone (silos without a zone count as one zone), then the others, both in the order
+    /// of the ring. Draining silos are left out, except the owner.
     ///
     /// Zones do not affect ownership: if the owner leaves, the actor moves to the first of
     /// [`next_owners`](Self::next_owners).

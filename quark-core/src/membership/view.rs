@@ -1,4 +1,4 @@
-//! An immutable snapshot of the cluster and the hash rings derived from it. Pure.
+//! An immutable snapshot of the cluster and the hash rings derived from it. No I/O or clocks.
 //!
 //! Events are computed as the difference of two views, so they never contradict the view.
 
@@ -196,7 +196,7 @@ struct ServingSilos {
 }
 
 impl ServingSilos {
-    /// Derives the ring of `silos` from this one. `actor_type` is `None` for all undeclared types.
+    /// Derives the ring of `silos` from the current ring. `actor_type` is `None` for all undeclared types.
     fn next<'a>(&self, actor_type: Option<&str>, silos: impl Iterator<Item = &'a SiloInfo> + Clone) -> Self {
         let weights = silos.clone().map(|info| (info.silo_id.clone(), info.virtual_nodes));
         let mut ring = self.ring.with_exactly(weights);

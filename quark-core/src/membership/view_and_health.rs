@@ -12,8 +12,7 @@ use super::{MembershipEvent, View};
 use crate::silo_info::SiloInfo;
 use crate::types::health::Health;
 
-/// Publishes views, health and the state of the lease. Assigns the versions of views, so that they increase by one for
-/// any provider.
+/// Publishes views, health and the state of the lease. Numbers the views consecutively, regardless of the provider.
 #[derive(Clone)]
 pub(crate) struct ViewPublisher {
     pub(super) views: watch::Sender<Arc<View>>,
@@ -23,7 +22,7 @@ pub(crate) struct ViewPublisher {
     pub(super) incarnation: Arc<AtomicU64>,
 }
 
-/// The inputs of the health.
+/// The inputs from which the health is computed.
 #[derive(Default)]
 struct HealthInputs {
     provider: Health,

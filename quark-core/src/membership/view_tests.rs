@@ -141,7 +141,7 @@ proptest! {
             let other = cluster.view_of_another_observer(round);
             for actor_type in TYPES {
                 let ring = settled.ring(actor_type);
-                // The reaction of draining silos moves nothing.
+                // Reducing the ranges that draining silos keep changes no owner.
                 prop_assert!(after.ring(actor_type).moves(ring).is_empty(), "{step:?}, {actor_type}");
                 prop_assert!(ring.moves(other.ring(actor_type)).is_empty(), "{step:?}, {actor_type}");
                 for actor in 0..5 {

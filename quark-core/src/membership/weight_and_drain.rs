@@ -17,7 +17,7 @@ pub(crate) enum SiloUpdate {
     Activate,
     VirtualNodes(u32),
     Drain(Option<Drain>),
-    /// Reduces the ranges that a draining silo keeps. Has no effect on others.
+    /// Reduces the ranges that a draining silo keeps. Has no effect if the silo is not draining.
     ReduceDrain(Drain),
 }
 
@@ -68,7 +68,7 @@ impl Membership {
     /// Drains the local silo: it keeps the hash ranges that it owns now and gets no new ones. The local view contains
     /// the change when this returns; other silos follow. Draining twice has no effect, and a restart ends the drain.
     ///
-    /// Ranges of silos that leave go to the next silo on the ring that does not drain. A silo that joins takes its
+    /// Ranges of silos that leave go to the next silo on the ring that is not draining. A silo that joins takes its
     /// share of this silo's ranges as usual. Placement policies that ignore the ring do not choose a draining silo as
     /// long as there are others. Original silos do not know about draining and send as before; their requests are
     /// forwarded.
@@ -97,8 +97,8 @@ impl Membership {
         provider.announce(SiloUpdate::Drain(Some(view.owned_by(&local_id)))).await
     }
 
-    /// Ends a [`drain`](Self::drain): the silo gets its full share of the ring again. Has no effect if it does not
-    /// drain.
+    /// Ends a [`drain`](Self::drain): the silo gets its full share of the ring again. Has no effect if it is not
+    /// draining.
     ///
     /// # Errors
     /// - `NOT_RUNNING` if no silo is running.
@@ -131,8 +131,8 @@ pub(super) fn unsupported_weight(virtual_nodes: u32, other: &SiloInfo) -> Error 
     Error::new(ErrorKind::Incompatible, message)
 }
 
-/// Reduces the ranges that a draining silo keeps whenever another silo takes some of them over. They do not come back
-/// when that silo leaves.
+/// Reduces the ranges that a draining silo keeps whenever another silo takes some of them over. The ranges do not come
+/// back when the other silo leaves.
 async fn reduce_drain_with_views(local_id: SiloId, views: ViewPublisher, provider: Weak<dyn Provider>) {
     let mut views = views.views.subscribe();
     loop {

@@ -13,7 +13,7 @@ pub struct Transports {
     http3: bool,
 }
 
-/// Names, in the order in which they are written.
+/// The names of the transports in settings and rows.
 const HTTP2: &str = "http2";
 const HTTP3: &str = "http3";
 

@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use crate::ring::{HashRange, HashRanges};
 
-/// Announces that a silo drains: it keeps the hash ranges that it owned when the drain began and gets no new
-/// ones. Cheap to clone.
+/// Announces that a silo is draining: it keeps the hash ranges that it owned when the drain began and gets no new ones.
+/// Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Drain {
     /// For the types that some silo declares.
@@ -62,8 +62,8 @@ impl Drain {
         parts.map(|(ranges, types)| DrainEntry { types, ranges }).collect::<Vec<_>>()
     }
 
-    /// Parses the `draining` member. Returns `None` if it is not an array. Skips entries that cannot be parsed and
-    /// repeated types.
+    /// Parses the `draining` member. Returns `None` if it is not an array. Skips repeated types and entries that cannot
+    /// be parsed.
     pub(crate) fn from_json(json: &Value) -> Option<Self> {
         let mut drain = Self::default();
         let mut others = None;

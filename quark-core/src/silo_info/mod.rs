@@ -65,7 +65,7 @@ pub struct SiloInfo {
     pub endpoint: Endpoint,
     /// The lifecycle state.
     pub status: SiloStatus,
-    /// Time of the last heartbeat, by the silo's own clock. Informational only.
+    /// Timestamp of the last heartbeat, according to the silo's own clock. Informational only.
     pub last_heartbeat: OffsetDateTime,
     /// Distinguishes restarts under the same id: a later start has a higher number. 0 if not announced.
     pub incarnation: u64,
@@ -73,7 +73,8 @@ pub struct SiloInfo {
     pub virtual_nodes: u32,
     /// The actor types that it serves; `None` means all.
     pub actor_types: Option<Vec<String>>,
-    /// The actor types that it runs as actors. Their rings contain only silos that run them.
+    /// The actor types that it runs as actors rather than with plain handlers. The ring of such a type contains only
+    /// the silos that list it here.
     pub actors: Vec<String>,
     /// The id of the store for actor state; `None` if the silo has no store.
     pub storage: Option<String>,
@@ -126,7 +127,7 @@ impl SiloInfo {
         self.actor_types.as_ref().is_none_or(|types| types.iter().any(|t| t == actor_type))
     }
 
-    /// Returns true if the silo drains: it keeps its actors and gets no new ones.
+    /// Returns true if the silo is draining: it keeps its actors and gets no new ones.
     #[must_use]
     pub fn is_draining(&self) -> bool {
         self.drain.is_some()

@@ -10,7 +10,8 @@ use crate::silo_info::SiloInfo;
 pub(super) struct Member {
     pub(super) info: Arc<SiloInfo>,
     pub(super) absence: Option<RowAbsence>,
-    /// A message said that the silo left. The silo's row decides, because any client can publish such a message.
+    /// A message said that the silo left. The silo's row must confirm that, because any Redis client can publish such a
+    /// message.
     pub(super) leave_announced: bool,
     pub(super) probing: bool,
     /// Consecutive probes that timed out.

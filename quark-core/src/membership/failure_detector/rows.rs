@@ -9,7 +9,7 @@ use super::{Action, FailureDetector, SiloRow};
 use crate::silo_info::{SiloInfo, SiloStatus};
 use crate::types::names::SiloId;
 
-/// The first and the last read that found no row.
+/// The timestamps of the first and the last read that found no row.
 #[derive(Clone, Copy)]
 pub(super) struct RowAbsence {
     pub(super) since: Duration,
@@ -39,7 +39,7 @@ impl FailureDetector {
         }
     }
 
-    /// Handles the read of a row.
+    /// Handles the result of reading one row.
     pub(in crate::membership) fn observe_row(&mut self, now: Duration, id: &SiloId, row: SiloRow) {
         match row {
             SiloRow::Readable(info) if self.is_local(id) => self.observe_own_row(info),
@@ -102,8 +102,8 @@ impl FailureDetector {
             return self.remove(now, &info.silo_id);
         }
         if info.incarnation < member.info.incarnation {
-            // A late write of an earlier incarnation. The later one overwrites it with its next heartbeat. If
-            // it does not, Redis has lost the incarnation counter, and the row is correct.
+            // A late write of an earlier incarnation. The later incarnation overwrites the row with its next heartbeat.
+            // If that does not happen, Redis has lost the incarnation counter, and the row is correct.
             self.suspects.insert(info.silo_id.clone());
             if now < member.record_absence(now, self.missing_row_grace) + self.missing_row_grace {
                 return self.request_probe(&info.silo_id);

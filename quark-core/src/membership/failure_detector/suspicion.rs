@@ -1,6 +1,5 @@
 //! Decides when a silo that does not answer is evicted: when a second silo confirms the failure, or when the silo's row
-//! is missing too. If no silo is left to confirm it, the times of the last writes to Redis are the
-//! confirmation.
+//! is missing too. If no peer is left to confirm the failure, the silo is evicted once it stops writing to Redis.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -21,8 +20,8 @@ const MAX_CONFIRMING_SILOS: usize = 16;
 /// Number of consecutive timeouts that count as a failed probe, because a single one may be a short delay. One refused
 /// connection is enough.
 const TIMEOUTS_TO_FAIL: u32 = 2;
-/// If no peer is left to confirm a failure: the time within which a silo that refuses connections must write
-/// to Redis to remain a member.
+/// How soon a silo that refuses connections must write to Redis to remain a member. Applies only if no peer is left to
+/// confirm the failure.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay before an unresponsive silo degrades the health. Most such silos are evicted sooner.
 const HEALTH_REPORT_DELAY: Duration = Duration::from_secs(1);
@@ -33,8 +32,8 @@ impl FailureDetector {
         self.local.is_some() && !self.is_evicted
     }
 
-    /// Handles a peer's suspicion against the silo `id`. Only clients and the closest [`MAX_CONFIRMING_SILOS`]
-    /// predecessors of that silo react.
+    /// Handles a peer's suspicion of the silo `id`. Only clients and the closest [`MAX_CONFIRMING_SILOS`] predecessors
+    /// of that silo react.
     pub(in crate::membership) fn on_peer_suspicion(&mut self, id: &SiloId, incarnation: u64) {
         let Some(local) = &self.local else { return self.suspect(id, incarnation) };
         // Original silos receive no suspicions and do not vote.
@@ -170,11 +169,11 @@ impl FailureDetector {
         self.alone_since
     }
 
-    /// Evicts failed silos if no peer is left to confirm the failures. Their last writes to Redis are the
+    /// Evicts failed silos if no peer is left to confirm the failures. The absence of writes to Redis serves as
     /// confirmation instead: `ages` contains the time since the last write of each silo.
     ///
     /// Live silos write at least every `max_write_interval`, and at once when they are suspected. `max_write_interval`
-    /// is `None` if Redis has not been reachable for that long, because then `ages` may be out of date.
+    /// is `None` if the connection to Redis is younger than that interval, because then `ages` may be out of date.
     pub(in crate::membership) fn confirm_by_store(
         &mut self,
         now: Duration,

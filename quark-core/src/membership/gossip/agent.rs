@@ -1,5 +1,5 @@
-//! The background task of the gossip provider. It passes the gossip state to the failure detector, carries out its
-//! actions and publishes views.
+//! The background task of the gossip provider. It passes the gossip state to the failure detector, carries out the
+//! detector's actions and publishes views.
 //!
 //! Silos publish their suspicions and evictions themselves, because there is no Redis. Without a quorum no
 //! silo is treated as missing, because the local one may be isolated.
@@ -64,7 +64,7 @@ pub(super) struct GossipAgent {
     failed_since: Option<SystemTime>,
     restart_delays: Backoff,
     restart_at: Instant,
-    /// Start of the latest contact with a quorum, while the lease is expired.
+    /// When a quorum began to answer again. Set only while the lease is expired.
     quorum_since: Option<Instant>,
 }
 

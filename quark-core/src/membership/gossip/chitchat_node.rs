@@ -1,7 +1,6 @@
-//! The interface to chitchat: the state of peers, publication of the local silo's state, and the choice of peers to
-//! contact.
+//! The interface to chitchat: starts and stops it, reads the state of peers, and publishes the state of the local silo.
 //!
-//! Only this file, `udp_socket` and `message_filter` use chitchat's types. Membership decisions are made elsewhere.
+//! Membership decisions are made elsewhere.
 
 use std::collections::{HashMap, HashSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -35,7 +34,7 @@ const MAX_DIRECT_CONTACTS: usize = 64;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which silent silos are contacted, because they may return after a network partition.
 const SILENT_RETENTION: Duration = Duration::from_secs(3_600);
-/// Maximum number of silent silos that are contacted.
+/// Maximum number of silent silos that are remembered.
 const MAX_SILENT: usize = 1_024;
 
 /// The local participant in gossip.
@@ -45,11 +44,11 @@ pub(super) struct GossipNode {
     config: MembershipConfig,
     chitchat: Mutex<Arc<ChitchatHandle>>,
     parsed: Mutex<ParsedSilos>,
-    /// Gossip addresses of silos that fell silent without leaving, with the time.
+    /// Gossip addresses of silos that fell silent without leaving, and when they did so.
     silent: Mutex<HashMap<SocketAddr, Instant>>,
 }
 
-/// Parsed details with chitchat's version of the value.
+/// The parsed details of each node, with the version number of the value that they were parsed from.
 type ParsedSilos = HashMap<ChitchatId, (Version, Option<Arc<SiloInfo>>)>;
 
 impl GossipNode {
@@ -65,7 +64,7 @@ impl GossipNode {
     }
 
     /// Starts gossip for a client. All clients use the same name and so occupy a single entry in the datagrams of
-    /// silos. Silos do not contact the address, but answer the requests of clients.
+    /// silos. The advertised address is a dummy: silos learn a client's real address from its requests.
     pub(super) async fn of_client(
         transport: Arc<BoundTransport>,
         config: MembershipConfig,
@@ -189,8 +188,8 @@ impl GossipNode {
     }
 
     /// Contacts nodes that chitchat itself does not contact. As long as no other silo is live, these are all seeds and
-    /// one silent silo. Otherwise at most one of them is chosen at random, so that each gets about one request per
-    /// round from the whole cluster.
+    /// one silent silo. Otherwise at most one seed or silent silo is chosen at random, so that each gets about one
+    /// request per round from the whole cluster.
     pub(super) fn contact_silent(&self, seeds: &GossipSeeds) {
         let mut addresses = seeds.addresses();
         let silent: Vec<_> = {
@@ -209,7 +208,7 @@ impl GossipNode {
         addresses.into_iter().for_each(|address| self.gossip_with(address));
     }
 
-    /// The number of names in each datagram and their size in bytes.
+    /// The number of node names in each datagram and their total size in bytes.
     pub(super) async fn name_sizes(&self) -> (usize, usize) {
         // Each name is followed by a heartbeat and two versions.
         let size = |id: &ChitchatId| id.serialized_len() + 24;
@@ -290,7 +289,7 @@ async fn start_chitchat(
         cluster_id: config.cluster.clone(),
         gossip_interval: config.gossip_interval,
         listen_addr: transport.address(),
-        // `seed_addresses` resolves them, because chitchat does so only once a minute.
+        // `seed_addresses` resolves the seeds, because chitchat does so only once a minute.
         seed_nodes: Vec::new(),
         failure_detector_config: failure_detector_config(config.gossip_interval),
         marked_for_deletion_grace_period: Duration::from_secs(3_600),
@@ -340,8 +339,8 @@ pub(super) fn parse_silo(id: &ChitchatId, json: &str) -> Option<Arc<SiloInfo>> {
 
 /// Chitchat's phi is the time since the last heartbeat divided by the mean interval, which is smoothed with five
 /// intervals of `initial_interval`. The real interval depends on the size of the cluster. With a window of two samples
-/// the smoothing dominates: in clusters of any size a silo fails after 10 to 12 gossip intervals of silence, which is
-/// 2.6 s to 3 s with the default of 250 ms. A silo that was suspended for 2 s does not fail.
+/// the smoothing dominates: in clusters of any size a silo counts as silent after 10 to 12 gossip intervals without a
+/// heartbeat, which is 2.6 s to 3 s with the default of 250 ms. A suspension of 2 s is tolerated.
 fn failure_detector_config(gossip_interval: Duration) -> FailureDetectorConfig {
     FailureDetectorConfig {
         phi_threshold: 7.0,

@@ -55,7 +55,8 @@ impl GossipMembership {
         }
     }
 
-    /// Contacts the seeds until a silo answers and the liveness of its peers is known. Returns true if a silo answered.
+    /// Contacts the seeds until a silo answers, then for up to four gossip rounds until its peers are known to be live.
+    /// Returns true if a silo answered.
     pub(super) async fn contact_seeds(
         &self,
         node: &GossipNode,

@@ -1,4 +1,4 @@
-//! The local gossip address: the one to listen on, and the one that is published to other silos.
+//! Chooses the gossip address to listen on and the address to advertise to other silos.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -1,8 +1,8 @@
-//! Converts the gossip state of all peers to input for the failure detector. Pure.
+//! Converts the gossip state of all peers to input for the failure detector. No I/O or clocks.
 //!
-//! The failure detector expects rows, as in Redis. Here a silo has a row as long as its heartbeat continues.
-//! Each silo publishes the incarnations that it suspects and those that it has evicted. The former are votes,
-//! the latter replace the incarnation counters in Redis.
+//! The failure detector expects rows, as in Redis. Here a silo has a row as long as its heartbeats arrive. Each silo
+//! publishes the incarnations that it suspects and those that it has evicted. Suspicions count as votes, and evictions
+//! replace the incarnation counters in Redis.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(super) struct GossipPeer {
     pub(super) id: SiloId,
     pub(super) generation: u64,
     pub(super) heartbeat: u64,
-    /// The heartbeat continues.
+    /// The peer's heartbeats are still arriving.
     pub(super) live: bool,
     /// The peer has published data, so more than its name is known.
     pub(super) has_data: bool,
@@ -35,7 +35,7 @@ pub(super) struct GossipPeer {
 /// The combined state of all peers.
 #[derive(Default)]
 pub(super) struct PeerReports {
-    /// The latest incarnation of each id. The flag is true if its heartbeat continues.
+    /// The latest incarnation of each id. The flag is true if its heartbeats are still arriving.
     silos: BTreeMap<SiloId, (Arc<SiloInfo>, bool)>,
     /// The silos that suspect each incarnation.
     votes: BTreeMap<SiloInstance, BTreeSet<SiloId>>,
@@ -69,7 +69,7 @@ impl PeerReports {
         }
     }
 
-    /// Marks an incarnation as ended. Peers can send any number, including the largest.
+    /// Marks an incarnation as ended. Peers can send any number, including `u64::MAX`.
     pub(super) fn mark_ended(&mut self, id: &SiloId, incarnation: u64) {
         self.raise_counter(id, incarnation.saturating_add(1));
     }
@@ -83,7 +83,7 @@ impl PeerReports {
         self.counters.get(id).copied().unwrap_or_default()
     }
 
-    /// Returns true if the silo's heartbeat continues.
+    /// Returns true if the silo's heartbeats are still arriving.
     pub(super) fn is_live(&self, id: &SiloId) -> bool {
         self.silos.get(id).is_some_and(|(_, live)| *live)
     }
@@ -97,8 +97,8 @@ impl PeerReports {
         self.votes.get(instance).map_or(0, |voters| voters.len() as u64)
     }
 
-    /// Rows for all known silos. The row of the local silo's id is that of another process with the same id, or else
-    /// missing, with the counter that shows if the local incarnation has ended.
+    /// Rows for all known silos. The local silo's id has a row only if another process uses that id. Otherwise the row
+    /// is reported as missing, and its counter shows whether the local incarnation has ended.
     ///
     /// Without a quorum, silos whose heartbeat has stopped are left out and not reported as missing, because the local
     /// silo may be the isolated one.

@@ -14,7 +14,7 @@ use crate::types::endpoint::Endpoint;
 const INITIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// Length of the initial period.
 const INITIAL_PERIOD: Duration = Duration::from_secs(60);
-/// Time between two later lookups.
+/// Time between two lookups after the initial period.
 const REGULAR_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The seeds of a silo or client.

@@ -44,7 +44,7 @@ impl GossipMembership {
         if let Some(highest) = predecessors.iter().map(last_incarnation).max()
             && highest >= node.generation()
         {
-            // The clock is behind that of the predecessor, but the local incarnation must be the later one.
+            // The local clock is behind the predecessor's, but the new incarnation must have the higher number.
             node.shut_down().await;
             node = self.start_node(&info.silo_id, highest.saturating_add(1), address, socket).await?;
             self.contact_seeds(&node, seeds, Instant::now() + FIRST_CONTACT_TIMEOUT).await;
@@ -81,7 +81,7 @@ impl GossipMembership {
         {
             return Ok(());
         }
-        // Another process may use the endpoint by now, so the heartbeat decides.
+        // Another process may use the endpoint by now, so only a new heartbeat proves that the predecessor is alive.
         let deadline = Instant::now() + LIVENESS_TIMEOUT;
         let mut ticks = tokio::time::interval(CONTACT_INTERVAL);
         while Instant::now() < deadline {

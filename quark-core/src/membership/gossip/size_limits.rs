@@ -4,10 +4,10 @@
 use crate::silo_info::SiloInfo;
 use crate::types::error::{Error, Result};
 
-/// Maximum size of a silo's details, and of all names together, in bytes. A datagram carries 65,507. Chitchat fails if
-/// the names alone fill it.
+/// Maximum size of a silo's details, and of all node names together, in bytes. A datagram carries 65,507. Chitchat
+/// fails if the names alone fill it.
 pub(super) const MAX_BYTES: usize = 64_000;
-/// Maximum number of incarnations per key, so that they fit into a datagram even with the longest ids.
+/// Maximum length of the lists of suspects and evictions, so that each fits into a datagram even with the longest ids.
 pub(super) const MAX_INSTANCES_PER_KEY: usize = 200;
 
 /// Checks that a silo's details fit into a datagram. Otherwise other silos would never see the silo.

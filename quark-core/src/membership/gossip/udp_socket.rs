@@ -1,5 +1,5 @@
-//! UDP sockets for chitchat that are bound before it starts, so that their port is known, and that survive errors.
-//! Chitchat ends after any receive error, and after some messages.
+//! UDP sockets for chitchat. They are bound before chitchat starts, so that their port is known. They also hide receive
+//! errors and certain malformed messages, either of which would stop chitchat.
 //!
 //! They wrap chitchat's own sockets, which encode the messages. `anyhow` appears only here, because chitchat's traits
 //! require it.
@@ -85,7 +85,7 @@ async fn bind_socket(address: SocketAddr) -> io::Result<(UdpSocket, SocketAddr)>
     })
 }
 
-/// Addresses that recently started an exchange. They include clients, which are in no list of members.
+/// Addresses that recently started an exchange. They include clients, which do not appear in any member list.
 #[derive(Clone, Default)]
 pub(super) struct RecentCallers(Arc<Mutex<HashMap<SocketAddr, Instant>>>);
 

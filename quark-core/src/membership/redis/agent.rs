@@ -1,9 +1,9 @@
 //! The background task of the Redis provider. It sends heartbeats, feeds the failure detector with rows, messages and
-//! probe results, carries out its actions, and publishes views.
+//! probe results, carries out the detector's actions, and publishes views.
 //!
 //! This file contains the event loop. The agent owns the connection and replaces it after any error, with backoff,
-//! because timeouts and read-only replicas do not recover on the same connection. The last view remains valid while
-//! Redis is unavailable. A silo that was evicted, or may have been, does not serve until it is a member again.
+//! because a connection that timed out or leads to a read-only replica does not recover. The last view remains valid
+//! while Redis is unavailable. A silo that was evicted, or may have been, does not serve until it is a member again.
 
 mod heartbeat;
 mod original_silos;
@@ -38,8 +38,7 @@ use crate::types::names::SiloId;
 /// Minimum and maximum delay after channel messages before more are handled. A single join is seen at once, and the
 /// start of a whole cluster results in few views instead of one per silo.
 const EVENT_DELAY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
-/// Within these limits the delay is this multiple of the time that reading the changes took, to relieve a
-/// busy Redis.
+/// The delay as a multiple of how long the last messages took to handle, to relieve a busy Redis.
 const EVENT_DELAY_FACTOR: u32 = 10;
 /// The part named in [`Health::Degraded`].
 const STORE_PART: &str = "membership store";
@@ -61,7 +60,7 @@ pub(super) struct RedisAgent<V: StoreBackend> {
     local: Option<SiloInfo>,
     monitor: Monitor,
     prober: Arc<dyn Prober>,
-    /// Another process that runs a later incarnation of the local silo's id, as far as known.
+    /// Another process that runs a later incarnation of the local silo's id, if one is known.
     replacement: Option<Arc<SiloInfo>>,
     channel_events: Arc<ChannelBuffer>,
     views: ViewPublisher,
@@ -70,9 +69,9 @@ pub(super) struct RedisAgent<V: StoreBackend> {
     synced_version: Option<i64>,
     /// A message said that rows have changed.
     has_unread_changes: bool,
-    /// The time at which channel messages were taken, until they have been handled.
+    /// When the current batch of channel messages was taken from the buffer. `None` once it has been handled.
     events_taken_at: Option<Instant>,
-    /// More messages are handled after this time.
+    /// The earliest moment to handle the next batch of messages.
     next_events_at: Instant,
     /// The local silo's row has changed and not been announced.
     is_announcement_pending: bool,
@@ -143,7 +142,7 @@ impl<V: StoreBackend> RedisAgent<V> {
     /// Runs until a stop or until the handle is dropped.
     pub(super) async fn run(mut self, mut commands: mpsc::Receiver<RedisAgentCommand>) {
         let mut next_heartbeat = Instant::now() + self.heartbeat_delay();
-        // The first scan starts at once, because no other silo may have scanned yet.
+        // The first scan starts at once, in case no other silo has scanned yet.
         let mut scans = interval(SCAN_INTERVAL);
         let (channel_events, lease) = (self.channel_events.clone(), self.views.lease().clone());
         loop {

@@ -1,5 +1,5 @@
-//! The change log in Redis: the silos that changed with each version. A silo that knows the rows of some
-//! version reads only those that changed since then. Pure.
+//! The change log in Redis: the silos that changed with each version. A silo that knows the rows of some version reads
+//! only those that changed since then. No I/O or clocks.
 //!
 //! Each record contains the versions before and after the change. Versions grow by random steps, so records form an
 //! unbroken chain only if none was lost. If the chain has a gap, because Redis was reset or a record was not
@@ -73,7 +73,7 @@ impl ChangeSet {
             }
             ids.insert(record.id);
         }
-        // A version below the known one means that Redis was replaced or emptied.
+        // A version below `since` means that Redis was replaced or emptied.
         let is_complete = after == version || (after > since && after > version);
         is_complete.then_some(Self { version: after, ids })
     }

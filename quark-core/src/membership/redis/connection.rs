@@ -30,7 +30,7 @@ use crate::types::error::{Error, Result};
 /// Timeout for connecting and for each command. The client's default of 500 ms would mistake short delays for an
 /// outage.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for one of several sentinels or nodes, after which the next one is tried or its data are left out.
+/// Timeout for one of several sentinels or nodes, after which that server is skipped.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct Connector(Arc<ConnectionSettings>);
@@ -200,8 +200,8 @@ impl CommandConnection {
         Ok(responses.into_iter().map(Value::extract_error).collect::<RedisResult<_>>()?)
     }
 
-    /// Reads strings. A missing key or another type is nil. The value is `None` if the cluster node that holds the key
-    /// does not answer in time, which does not affect the keys of other nodes.
+    /// Reads string values. A key that is missing or has another type yields nil. The value is `None` if the cluster
+    /// node that holds the key does not answer in time, which does not affect the keys of other nodes.
     pub(super) async fn strings(&self, keys: &[String]) -> StoreResult<Vec<Option<Value>>> {
         let cluster = match self {
             Self::Single(connection) => {

@@ -26,11 +26,11 @@ use crate::telemetry::MEMBERSHIP;
 use crate::types::error::{ErrorKind, Result};
 use crate::types::names::SiloId;
 
-/// Keys examined by one step of a scan.
+/// Approximate number of keys examined by one step of a scan.
 const SCAN_COUNT: usize = 1_000;
-/// Rows read by one command.
+/// Maximum number of rows read by one command.
 const MAX_ROWS_PER_COMMAND: usize = 256;
-/// Overdue silos checked by one heartbeat.
+/// Maximum number of overdue silos checked by one heartbeat.
 const MAX_OVERDUE: usize = 16;
 const VOTE_TTL: Duration = Duration::from_secs(6);
 /// Maximum number of ids whose unreadable rows are logged.
@@ -156,7 +156,7 @@ impl Subscription for RedisSubscription {
     }
 }
 
-/// Returns the name of a pipeline's first command, which stands for all of them in metrics.
+/// Returns the name of a pipeline's first command, which labels the whole pipeline in metrics.
 fn first_command(pipe: &Pipeline) -> String {
     let first = pipe.cmd_iter().next().and_then(|command| command.args_iter().next());
     match first {
@@ -165,7 +165,7 @@ fn first_command(pipe: &Pipeline) -> String {
     }
 }
 
-/// Milliseconds of Redis's clock.
+/// A timestamp from Redis's clock, in milliseconds.
 #[derive(Clone, Copy)]
 pub(super) struct RedisTime(i64);
 
@@ -307,7 +307,7 @@ impl MembershipStore for RedisMembershipStore {
         let (outcome, new_in_index): (Value, i64) = self.run(pipe).await?;
         Ok(match outcome {
             Value::Int(0) => WriteOutcome::Created,
-            // Silos that read the index while the entry was missing do not know this one.
+            // Silos that read the index while the entry was missing do not know this silo.
             Value::Int(_) if new_in_index > 0 => WriteOutcome::Created,
             Value::Int(_) => WriteOutcome::Refreshed,
             conflicting => WriteOutcome::Conflict(self.parse_row(&info.silo_id, &conflicting, 0)),
@@ -346,8 +346,8 @@ impl MembershipStore for RedisMembershipStore {
         match row {
             SiloRow::Readable(row) if row.incarnation != silo.incarnation => return Ok(()),
             SiloRow::Unreadable | SiloRow::Unavailable => return Ok(()),
-            // Of several silos that evict this one, only the first announces it. If that failed, the silo that removes
-            // the index entry announces it.
+            // If several peers evict the silo, only the first announces the leave. If it fails to, the peer that
+            // removes the index entry does.
             SiloRow::Missing { .. } if !was_raised => {
                 return if self.remove_index_entry(id).await? {
                     self.announce(Announcement::Leave, id).await

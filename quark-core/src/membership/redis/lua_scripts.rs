@@ -1,7 +1,7 @@
 //! Lua scripts for atomic operations. Each uses a single key, as a Redis Cluster requires.
 
 /// Writes a row unless it contains a later incarnation, or the same one at another endpoint. Returns the conflicting
-/// row, or 1 if the row contained this incarnation before, or 0. An unreadable row is overwritten.
+/// row, or 1 if the row already contained this incarnation, or 0 otherwise. An unreadable row is overwritten.
 pub(super) const WRITE_ROW: &str = "
 local row, again = redis.pcall('GET', KEYS[1]), 0
 if type(row) == 'string' then

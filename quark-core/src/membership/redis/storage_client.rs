@@ -9,7 +9,7 @@ use super::store_error::{StoreError, StoreResult};
 use crate::membership::{RedisCredentials, RedisUrl};
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
 
-/// Connects to the Redis of a URL: a single server, the primary that sentinels report, or a cluster.
+/// Connects to the Redis deployment that a URL names: a single server, the primary that sentinels report, or a cluster.
 pub struct RedisClient(Connector);
 
 impl RedisClient {
@@ -64,7 +64,7 @@ impl RedisConnection {
     /// Sends a command to each server that holds keys, and returns the results. Leaves out nodes that do not answer.
     ///
     /// # Errors
-    /// Those of [`run`](Self::run).
+    /// The same as for [`run`](Self::run).
     pub async fn run_on_all_servers(&self, command: RedisCommand) -> Result<Vec<RedisValue>> {
         values(self.0.query_all_servers(command.0).await)
     }

@@ -1,8 +1,8 @@
-//! The operations on the rows of silos that `agent` and `silo_id_claim` use. `keys_and_commands` implements
-//! them for Redis, the simulation has its own implementation, and both pass the tests in `store_contract_tests`.
+//! The interface through which `agent` and `silo_id_claim` access the rows of silos. `keys_and_commands` implements it
+//! for Redis, the simulation has its own implementation, and both pass the tests in `store_contract_tests`.
 //!
-//! A store, here, is Redis or its simulation. It makes no decisions. Its times are measured by its own clock,
-//! so clocks of different machines are never compared.
+//! A store, here, is Redis or its simulation. It makes no decisions. All its timestamps come from its own clock, so
+//! clocks of different machines are never compared.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -100,10 +100,10 @@ pub(super) trait MembershipStore: Clone + Send + Sync + 'static {
     /// Returns the silos in the index with the time since their last write, the most recent last.
     fn index(&self) -> impl Future<Output = StoreResult<Vec<(SiloId, Duration)>>> + Send;
 
-    /// Reads the rows of these silos, and the incarnation counters of those without one.
+    /// Reads the rows of these silos, and the incarnation counters of silos that have no row.
     fn rows(&self, ids: Vec<SiloId>) -> impl Future<Output = StoreResult<BTreeMap<SiloId, SiloRow>>> + Send;
 
-    /// Adds silos to the index, as seen now. Returns true if any of them is new.
+    /// Adds silos to the index with the current timestamp. Returns true if any of them is new.
     fn add_to_index(&self, ids: &[SiloId]) -> impl Future<Output = StoreResult<bool>> + Send;
 
     /// Removes silos from the index, raises the version and records the change, so that peers that still count such a
@@ -139,10 +139,10 @@ pub(super) struct StoreState<Time> {
     pub(super) own_row: SiloRow,
     /// The incarnation counter of the silo's id.
     pub(super) counter: u64,
-    /// The store's clock, which also provides the times in the index.
+    /// The store's clock, which also provides the timestamps in the index.
     pub(super) now: Time,
     pub(super) version: Option<i64>,
-    /// Silos in the index that have not written for a TTL.
+    /// Silos in the index that have not written within the last `ttl`.
     pub(super) overdue: Vec<SiloId>,
 }
 
@@ -152,7 +152,7 @@ pub(super) enum WriteOutcome {
     Refreshed,
     /// The row of this incarnation or its index entry is new.
     Created,
-    /// The row is that of another process and was not changed.
+    /// The row belongs to another process and was not changed.
     Conflict(SiloRow),
 }
 

@@ -228,7 +228,7 @@ async fn a_row_that_returns_to_the_index_counts_as_created(server: impl StoreBac
         ("created".to_owned(), "refreshed".to_owned())
     );
     store.remove_from_index(&[id("a")]).await.unwrap();
-    // Silos that read the index in the meantime do not know about this one.
+    // Silos that read the index in the meantime do not know about this silo.
     assert_eq!(
         (write(&store, &silo).await, write(&store, &silo).await),
         ("created".to_owned(), "refreshed".to_owned())

@@ -15,7 +15,7 @@ use crate::telemetry::MEMBERSHIP;
 use crate::types::backoff::Backoff;
 use crate::types::names::SiloId;
 
-/// Capacity for each kind of message. If it is exceeded, the agent reads the change log.
+/// Maximum number of buffered messages of each kind. If it is exceeded, the agent reads the change log.
 const MAX_IDS: usize = 1_024;
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 

@@ -38,7 +38,7 @@ pub enum MembershipUrl {
     Memory {
         /// The name.
         name: String,
-        /// Maximum delay of changes for each silo. Default 0.
+        /// Maximum delay before each silo sees a change. Default 0.
         lag: Duration,
     },
 }
@@ -53,7 +53,7 @@ impl FromStr for MembershipUrl {
     fn from_str(text: &str) -> Result<Self> {
         let (scheme, rest) =
             text.split_once("://").ok_or_else(|| Error::invalid("membership", redacted(text), FORMS))?;
-        // The error must not contain an invalid Redis URL, which may include a password.
+        // The error must not quote the text, which may be a mistyped Redis URL with a password.
         let invalid = |problem: &str| Error::invalid("membership", scheme_only(text), problem);
         match scheme {
             _ if SCHEMES.contains(&scheme) => RedisUrl::new("membership", text).map(Self::Redis),
@@ -68,7 +68,7 @@ impl FromStr for MembershipUrl {
     }
 }
 
-/// Returns true if the text contains only characters of a scheme.
+/// Returns true if the text contains only characters that are allowed in a URL scheme.
 fn is_scheme(text: &str) -> bool {
     text.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
 }

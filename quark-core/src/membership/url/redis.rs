@@ -243,7 +243,8 @@ impl QueryOptions {
         if value.is_empty() { Err(format!("{name}= is empty")) } else { Ok(Some(value)) }
     }
 
-    /// Refuses the content of a file, because paths appear in logs and errors, and the content may be a private key.
+    /// Takes an option that is a file path. Rejects the file's content in its place, because paths appear in logs and
+    /// errors, and the content may be a private key.
     fn take_path(&mut self, name: &str) -> Result<Option<PathBuf>, InvalidUrlReason> {
         match self.take(name)? {
             Some(value) if pem::is_content(&value) => {

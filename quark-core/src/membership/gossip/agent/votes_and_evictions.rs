@@ -1,4 +1,5 @@
-//! Publishes the incarnations that the local silo cannot reach, which are its votes, and those that it has evicted.
+//! Publishes the local silo's votes (the incarnations that it cannot reach) and evictions, and counts the votes of
+//! peers.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

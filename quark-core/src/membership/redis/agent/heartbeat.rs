@@ -12,10 +12,10 @@ use crate::membership::redis::store::{Announcement, MembershipStore, StoreBacken
 use crate::membership::redis::store_error::StoreError;
 use crate::types::names::SiloId;
 
-/// Rows that each heartbeat reads even if no change is known.
+/// Number of rows that each heartbeat reads even if no change is known.
 const ROWS_VERIFIED_PER_HEARTBEAT: usize = 8;
 
-/// The longest time between two writes of a live silo.
+/// Maximum interval between two writes of a live silo.
 pub(in crate::membership::redis) fn max_write_interval(config: &MembershipConfig) -> Duration {
     config.heartbeat.mul_f64(1.1)
 }
@@ -58,7 +58,7 @@ impl<V: StoreBackend> RedisAgent<V> {
         next
     }
 
-    /// Announces the local silo's row if that is due. Repeated until it succeeds.
+    /// Announces the local silo's row if an announcement is pending. It stays pending until it succeeds.
     async fn announce_row(&mut self, store: &V::Store) -> Result<(), StoreError> {
         let Some(local) = self
             .local
@@ -95,8 +95,8 @@ impl<V: StoreBackend> RedisAgent<V> {
         let local = local.clone();
         match self.await_store(store.write_row(&local, now, self.config.ttl)).await? {
             WriteOutcome::Refreshed => self.is_announcement_pending = is_announcement_pending,
-            // Redis lost the row, or the row contained an earlier incarnation. The other silos must learn
-            // about this one.
+            // Redis lost the row, or the row contained an earlier incarnation. The announcement stays pending, so that
+            // the other silos learn of this incarnation.
             WriteOutcome::Created => {}
             WriteOutcome::Conflict(conflicting) => {
                 self.is_announcement_pending = is_announcement_pending;
@@ -107,8 +107,8 @@ impl<V: StoreBackend> RedisAgent<V> {
         Ok(())
     }
 
-    /// Updates the index entries of overdue silos: refreshes those of silos with a row, which are original silos, and
-    /// removes those of former members without a row.
+    /// Updates overdue index entries. An entry is refreshed if the silo still has a row, as original silos do, and
+    /// removed if the silo has no row and is no longer a member.
     async fn refresh_index(
         &self,
         store: &V::Store,

@@ -19,13 +19,13 @@ use crate::types::names::SiloId;
 pub(super) const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 /// Pause between two steps of a scan, to limit the load on Redis regardless of the number of keys.
 const SCAN_PAUSE: Duration = Duration::from_millis(10);
-/// Steps of the scan for original silos at a start, if no native silo is running yet. The elected silo scans all keys
-/// later. The number is small, because a whole cluster may start at once.
+/// Maximum number of scan steps at startup, if no native silo is running yet. The elected silo scans all keys later.
+/// The number is small, because a whole cluster may start at once.
 const SCAN_STEPS: usize = 8;
-/// Steps of that scan if the silo must know about original silos.
+/// Maximum number of scan steps at startup for a silo with a custom weight, which must not overlook original silos.
 const EXHAUSTIVE_SCAN_STEPS: usize = 64;
 
-/// Number of index entries to check, the most recent ones. If native silos are running, at least one is among them.
+/// How many of the most recent index entries are checked. If native silos are running, at least one is among them.
 const RECENT_ENTRIES: usize = 8;
 
 impl<V: StoreBackend> RedisAgent<V> {
@@ -64,8 +64,8 @@ impl<V: StoreBackend> RedisAgent<V> {
 
 /// Finds original silos, which do not add themselves to the index.
 ///
-/// If a native silo is running, returns an empty list: the elected silo adds them to the index sooner or later, and
-/// their rows are read then. Otherwise, and always if `exhaustive`, also scans the keys.
+/// If a native silo is running, returns an empty list: the elected silo adds original silos to the index sooner or
+/// later, and their rows are read then. Otherwise, and always if `exhaustive`, also scans the keys.
 pub(in crate::membership::redis) async fn find_originals<S: MembershipStore>(
     store: &S,
     exhaustive: bool,
@@ -73,7 +73,7 @@ pub(in crate::membership::redis) async fn find_originals<S: MembershipStore>(
     let is_original = |row: &SiloRow| matches!(row, SiloRow::Readable(info) if info.is_original());
     let mut known = store.index().await?;
     if !exhaustive {
-        // Index entries of silos that are gone can remain, but running ones are recent.
+        // Index entries of silos that are gone can remain, but the entries of running silos are recent.
         known.drain(..known.len().saturating_sub(RECENT_ENTRIES));
     }
     let mut originals = BTreeMap::new();

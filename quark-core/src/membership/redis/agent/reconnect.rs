@@ -10,13 +10,13 @@ use crate::membership::redis::store_error::StoreError;
 use crate::telemetry::MEMBERSHIP;
 use crate::types::backoff::Backoff;
 
-/// Attempts to replace a connection that the server has closed, before that counts as an outage.
+/// Maximum number of immediate reconnects after the server closes a connection. If all fail, an outage begins.
 const RECONNECTS: u32 = 3;
 
 /// The connection to Redis, or the state of the reconnect.
 pub(super) struct StoreConnection<S> {
     pub(super) store: Option<S>,
-    /// Time of the last connect.
+    /// When the last connection was established.
     pub(super) since: Instant,
     /// Start and reason of the current outage.
     pub(super) outage: Option<(SystemTime, String)>,
@@ -67,7 +67,7 @@ impl<V: StoreBackend> RedisAgent<V> {
             tracing::warn!(target: MEMBERSHIP, %error, "redis is unavailable; the last view remains valid");
         }
         if self.connection.store.take().is_some() {
-            // Only probes of the peers can now show if the local silo is isolated.
+            // Only probes of the peers can now show whether the local silo is isolated.
             self.monitor.start_probe_round(false);
         }
         // The latest error is the relevant one: after a dropped connection it may be a wrong password.

@@ -96,7 +96,7 @@ impl<V: StoreBackend> RedisAgent<V> {
             return if also.is_empty() { Ok(()) } else { self.read_rows(store, also).await.map(drop) };
         };
         ids.extend(also);
-        // Reset until the rows have been read. If some are unavailable, all are read again.
+        // Cleared until the rows have been read. If some are unavailable, all are read again.
         self.synced_version = None;
         let complete = ids.is_empty()
             || !self

@@ -132,7 +132,7 @@ impl ClusterConnection {
         let mut answered = owner.clone();
         for (command, response) in batch.commands.cmd_iter().zip(&mut responses) {
             if answered != owner && is_wait(command) {
-                // The write before it was redirected, so this node knows nothing about its replicas.
+                // The preceding write was redirected, so `WAIT` must go to the node that executed the write.
                 let mut wait = ::redis::pipe();
                 wait.add_command(command.clone());
                 *response = self.send(&answered, &wait, deadline).await?.pop().unwrap_or(Value::Nil);
@@ -290,8 +290,8 @@ pub(super) struct Redirect {
     is_ask: bool,
 }
 
-/// Parses `MOVED 3999 127.0.0.1:6381` and `ASK 3999 127.0.0.1:6381`. An empty host stands for that of the node that
-/// sent the redirect.
+/// Parses `MOVED 3999 127.0.0.1:6381` and `ASK 3999 127.0.0.1:6381`. An empty host means the host of the node that sent
+/// the redirect.
 pub(super) fn parse_redirect(error: &ServerError, queried: &Endpoint) -> Option<Redirect> {
     let is_ask = match error.code() {
         "MOVED" => false,

@@ -1,4 +1,4 @@
-//! The assignment of keys to the nodes of a Redis Cluster. Pure.
+//! The assignment of keys to the nodes of a Redis Cluster. No I/O or clocks.
 
 use std::collections::HashMap;
 
@@ -12,7 +12,7 @@ const SLOT_COUNT: u16 = 16_384;
 pub(super) struct SlotMap {
     /// First slot, last slot, and primary.
     ranges: Vec<(u16, u16, Endpoint)>,
-    /// Slots that have moved since, as reported by redirects.
+    /// Slots that have moved since the map was fetched, as reported by redirects.
     moved: HashMap<u16, Endpoint>,
     replicas: Vec<Endpoint>,
 }
@@ -25,7 +25,7 @@ impl SlotMap {
             let mut parts = parts.into_iter();
             let host: Option<String> = ::redis::from_redis_value(parts.next()?).ok()?;
             let port = ::redis::from_redis_value(parts.next()?).ok()?;
-            // A node that does not know its own host name reports none. It is then that of the queried node.
+            // A node that does not know its own host name reports none. The host of the queried node is used instead.
             let host = host.filter(|host| !host.is_empty()).unwrap_or_else(|| queried.host().to_owned());
             Endpoint::new(&host, port).ok()
         };
@@ -69,7 +69,7 @@ impl SlotMap {
     }
 }
 
-/// The slot of a key. If the first braces in the key enclose a text, the hash tag, only that text counts.
+/// The slot of a key. If the first braces in the key are not empty, only their content (the hash tag) is hashed.
 pub(super) fn slot_of(key: &[u8]) -> u16 {
     let position = |bytes: &[u8], wanted| bytes.iter().position(|byte| *byte == wanted);
     let tag = position(key, b'{').and_then(|open| {

@@ -31,8 +31,8 @@ pub(super) async fn primary(
             Err(error) => primary_error = primary_error.or(error.at(&primary)),
         }
     }
-    // The error is permanent only if all sentinels reported one: an unavailable sentinel may know a service that the
-    // others do not.
+    // The error is permanent only if every sentinel failed permanently: an unavailable sentinel may know a service that
+    // the others do not.
     Err(primary_error.or(if permanent == sentinels.len() {
         sentinel_error
     } else {

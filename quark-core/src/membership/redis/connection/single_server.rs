@@ -103,7 +103,7 @@ impl RedisDialer {
                 setup.cmd("SELECT").arg(database).ignore();
             }
             // A server accepts connections even if it is loading data, requires a password, or has too many clients.
-            // The command detects that.
+            // `PING` detects that.
             setup.cmd("PING").ignore();
             setup.query_async::<()>(&mut connection).await?;
             Ok(connection)

@@ -189,7 +189,7 @@ impl Drop for SimulatedSilo {
     }
 }
 
-/// For each kind of disturbance, the time of its last occurrence. The checks of a run use it.
+/// The moment since which each of these conditions has held for a silo. Used by the checks of a run.
 #[derive(Clone, Copy)]
 pub(super) struct UndisturbedSince {
     /// The process was not suspended.

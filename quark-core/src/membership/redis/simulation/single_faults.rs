@@ -12,7 +12,8 @@ use crate::membership::redis::store::{MembershipStore as _, StoreBackend as _, W
 use crate::silo_info::SiloInfo;
 use crate::types::names::SiloId;
 
-/// Maximum time until a change without any message is noticed. The slowest way is the scan for original silos, every 60 s.
+/// Maximum time to notice a change that no message announces. The slowest mechanism is the scan for original silos,
+/// every 60 s.
 const LIMIT: Duration = Duration::from_secs(70);
 
 fn id(id: &str) -> SiloId {
@@ -68,7 +69,7 @@ impl FaultTestCluster {
         }
     }
 
-    /// Asserts for the time `lasting` that views do not change and that all silos serve.
+    /// Asserts that views do not change and all silos serve for the duration `lasting`.
     async fn assert_stable(&self, lasting: Duration) {
         let views = || self.silos.iter().map(|silo| silo.views.current().version()).collect::<Vec<_>>();
         let (began, before) = (Instant::now(), views());

@@ -1,5 +1,5 @@
 //! An in-memory store that uses the runtime's clock. It can be unavailable, slow, emptied, reset to an earlier state,
-//! or unreachable for some silos. It passes the same contract tests as the one in Redis.
+//! or unreachable for some silos. It passes the same contract tests as the Redis store.
 
 mod backend;
 

@@ -14,7 +14,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// earlier fault is complete by then: it takes two consecutive probes of two seconds, by several silos.
 const MIN_REACHABLE: Duration = Duration::from_secs(12);
 /// Minimum time for which the silo must also have reached the store. When its connection returns, its row may have been
-/// missing for long.
+/// missing for a long time.
 const MIN_STORE_REACHABLE: Duration = Duration::from_secs(45);
 /// Time until a dead silo must have left all undisturbed views. Its row expires after 30 s, the next heartbeat notices
 /// that up to 10 s later, and the grace period is 15 s.
@@ -131,7 +131,8 @@ impl Run {
     }
 
     fn check_dead_silos(&mut self, now: Instant) {
-        // An emptied store assigns the same incarnations again, so a running silo may have that of a dead process.
+        // An emptied store assigns the same incarnations again, so a running silo may have the incarnation of a dead
+        // process.
         let running: Vec<_> =
             self.members.values().chain(&self.duplicates).map(TrackedSilo::instance).collect();
         self.dead.retain(|instance, _| !running.contains(instance));

@@ -31,7 +31,7 @@ pub(in super::super) struct SimulatedBackend {
     pub(super) store: SimulatedStore,
     pub(super) client: SiloId,
     pub(super) process: Arc<Process>,
-    /// Error of the silo's clock.
+    /// Offset of the silo's clock from the true time.
     pub(super) skew: time::Duration,
 }
 
