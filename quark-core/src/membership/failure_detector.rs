@@ -9,6 +9,7 @@
 //! others are *native*.
 
 mod member;
+mod removed_silos;
 mod rows;
 mod suspicion;
 
@@ -17,12 +18,10 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::member::{Departed, Member};
+use self::member::Member;
+use self::removed_silos::Departed;
 use crate::silo_info::{SiloInfo, SiloStatus};
 use crate::types::names::SiloId;
-
-/// Time for which a removed silo is remembered, so that its row alone does not bring it back.
-const DEPARTED_RETENTION: Duration = Duration::from_secs(600);
 
 /// The result of reading a silo's row.
 #[derive(Clone, Debug)]
@@ -182,26 +181,6 @@ impl FailureDetector {
             && !std::mem::replace(&mut member.probing, true)
         {
             self.actions.push(Action::Probe(member.info.clone()));
-        }
-    }
-
-    fn remove(&mut self, now: Duration, id: &SiloId) {
-        if let Some(member) = self.members.remove(id) {
-            let incarnation = member.info.incarnation;
-            self.departed.insert(id.clone(), Departed { incarnation, at: now, returning: None });
-            self.changed = true;
-        }
-    }
-
-    fn is_returning(&self, silo: &SiloInfo) -> bool {
-        let returning = self.departed.get(&silo.silo_id).and_then(|departed| departed.returning.as_ref());
-        returning.is_some_and(|info| info.incarnation == silo.incarnation && info.endpoint == silo.endpoint)
-    }
-
-    fn readmit(&mut self, id: &SiloId) {
-        if let Some(info) = self.departed.remove(id).and_then(|departed| departed.returning) {
-            self.members.insert(id.clone(), Member::new(info));
-            self.changed = true;
         }
     }
 }

@@ -23,17 +23,18 @@ mod udp_socket;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use self::agent::{GossipAgent, GossipAgentCommand};
+use self::agent::{COMMAND_CAPACITY, GossipAgent, GossipAgentCommand};
 use self::chitchat_node::GossipNode;
 use self::first_contact::FIRST_CONTACT_TIMEOUT;
 use self::own_address::advertised_address;
 use self::seed_addresses::GossipSeeds;
+use self::silo_id_claim::unix_millis;
 use self::size_limits::{check_drain_size, check_size};
 use self::udp_socket::BoundTransport;
 use super::weight_and_drain::SiloUpdate;
@@ -48,9 +49,6 @@ use crate::types::names::SiloId;
 const LEAVE_ANNOUNCEMENTS: usize = 3;
 /// Delay after each leave announcement.
 const LEAVE_INTERVAL: Duration = Duration::from_millis(50);
-/// Capacity of the agent's command channel. Suspicions are dropped if it is full, because heartbeats are monitored
-/// anyway.
-const COMMAND_CAPACITY: usize = 256;
 
 pub(super) struct GossipMembership {
     bind: Endpoint,
@@ -171,13 +169,6 @@ impl GossipMembership {
         local.clone_from(&changed);
         Ok(Some((session.node.clone(), changed, session.commands.clone())))
     }
-}
-
-/// The Unix time in milliseconds. Used as the incarnation, because it grows with each start unless the clock is set
-/// back.
-fn unix_millis() -> u64 {
-    let since = SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 impl Provider for GossipMembership {

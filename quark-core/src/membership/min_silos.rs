@@ -4,10 +4,22 @@
 use std::sync::Weak;
 
 use super::weight_and_drain::SiloUpdate;
-use super::{Provider, View, ViewPublisher};
+use super::{MembershipUrl, Provider, View, ViewPublisher};
 use crate::silo_info::SiloStatus;
 use crate::telemetry::MEMBERSHIP;
 use crate::types::backoff::Backoff;
+use crate::types::error::{Error, Result};
+
+/// Rejects a `min_silos` that a `static://` list is too short to reach.
+pub(super) fn check_attainable(min_silos: usize, url: &MembershipUrl) -> Result<()> {
+    if let MembershipUrl::Static(others) = url
+        && min_silos > others.len() + 1
+    {
+        let problem = format!("the static:// list has only {} other silos", others.len());
+        return Err(Error::invalid("min_silos", min_silos, &problem));
+    }
+    Ok(())
+}
 
 /// The number of silos in a view, without those that are leaving.
 pub(super) fn available_silos(view: &View) -> usize {

@@ -22,6 +22,7 @@ mod provider;
 mod redis;
 mod redis_credentials;
 mod rejoin_backoff;
+mod rings_by_type;
 mod serving_lease;
 mod static_list;
 mod successors;
@@ -108,23 +109,10 @@ impl Membership {
     pub fn new(url: &MembershipUrl, config: MembershipConfig) -> Result<Self> {
         config.validate()?;
         if config.redis_credentials.is_some() {
-            let problem = match url {
-                MembershipUrl::Redis(url) => {
-                    url.login.is_some().then_some("the membership URL has a password too")
-                }
-                _ => Some("the membership is not in Redis"),
-            };
-            if let Some(problem) = problem {
-                return Err(Error::invalid("redis_credentials", "", problem));
-            }
+            redis_credentials::check_url(url)?;
         }
         let (min_silos, start_timeout) = (config.min_silos, config.start_timeout);
-        if let MembershipUrl::Static(others) = url
-            && min_silos > others.len() + 1
-        {
-            let problem = format!("the static:// list has only {} other silos", others.len());
-            return Err(Error::invalid("min_silos", min_silos, &problem));
-        }
+        min_silos::check_attainable(min_silos, url)?;
         let store_durations = Arc::<Durations>::default();
         let provider: Arc<dyn Provider> = match url {
             #[cfg(feature = "redis")]

@@ -11,6 +11,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 use super::failure_detector::{Action, FailureDetector};
 use super::isolation::Isolation;
 use super::rejoin_backoff::RejoinBackoff;
+use super::view_and_health::{UNRESPONSIVE_PART, describe_unresponsive};
 use crate::silo_info::probe_result::{Probe, Prober};
 use crate::silo_info::{SiloInfo, SiloStatus};
 use crate::telemetry::MEMBERSHIP;
@@ -22,11 +23,12 @@ const PROBED_SUCCESSORS: usize = 2;
 const MAX_CONCURRENT_PROBES: usize = 64;
 /// Maximum interval between two rounds of probes.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(2);
-
-/// The part named in [`Health::Degraded`] if members do not answer.
-const UNRESPONSIVE_PART: &str = "silos";
-/// Maximum number of unresponsive members that are named in the health.
-const MAX_NAMED_SILOS: usize = 3;
+/// Minimum number of probe rounds per Redis heartbeat.
+#[cfg(feature = "redis")]
+pub(super) const PROBE_ROUNDS_PER_HEARTBEAT: u32 = 5;
+/// Maximum number of gossip rounds between two rounds of probes.
+#[cfg(feature = "gossip")]
+pub(super) const GOSSIP_ROUNDS_PER_PROBE_ROUND: u32 = 8;
 
 /// Results that arrive later than this after the probe's deadline are discarded and the probe is repeated, because the
 /// process was suspended.
@@ -243,17 +245,6 @@ impl Monitor {
             reason: reason.to_owned(),
             since,
         })
-    }
-}
-
-/// Describes silos that do not answer, with the names of the first few. Returns `None` if there are none.
-fn describe_unresponsive<'a>(silos: impl Iterator<Item = &'a Arc<SiloInfo>>) -> Option<String> {
-    let silos: Vec<_> = silos.map(|silo| silo.silo_id.as_str()).collect();
-    let named = silos[..silos.len().min(MAX_NAMED_SILOS)].join(", ");
-    match silos.len().saturating_sub(MAX_NAMED_SILOS) {
-        _ if silos.is_empty() => None,
-        0 => Some(format!("no answer from {named}")),
-        more => Some(format!("no answer from {named} and {more} more")),
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
+use super::MembershipUrl;
 use super::url::redis::Login;
 use crate::types::error::{Error, ErrorKind, Result};
 
@@ -48,4 +49,16 @@ impl fmt::Debug for RedisCredentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("RedisCredentials")
     }
+}
+
+/// Checks that credentials can be used with this URL: it must be a Redis URL without a password.
+pub(super) fn check_url(url: &MembershipUrl) -> Result<()> {
+    let problem = match url {
+        MembershipUrl::Redis(url) => url.login.is_some().then_some("the membership URL has a password too"),
+        _ => Some("the membership is not in Redis"),
+    };
+    if let Some(problem) = problem {
+        return Err(Error::invalid("redis_credentials", "", problem));
+    }
+    Ok(())
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use tokio::sync::watch;
 
@@ -11,6 +11,13 @@ use super::serving_lease::Lease;
 use super::{MembershipEvent, View};
 use crate::silo_info::SiloInfo;
 use crate::types::health::Health;
+
+/// Delay before an unresponsive silo degrades the health. Most such silos are evicted sooner.
+pub(super) const HEALTH_REPORT_DELAY: Duration = Duration::from_secs(1);
+/// The part named in [`Health::Degraded`] if members do not answer.
+pub(super) const UNRESPONSIVE_PART: &str = "silos";
+/// Maximum number of unresponsive members that are named in the health.
+const MAX_NAMED_SILOS: usize = 3;
 
 /// Publishes views, health and the state of the lease. Numbers the views consecutively, regardless of the provider.
 #[derive(Clone)]
@@ -127,5 +134,16 @@ impl ViewPublisher {
             publish
         });
         events
+    }
+}
+
+/// Describes silos that do not answer, with the names of the first few. Returns `None` if there are none.
+pub(super) fn describe_unresponsive<'a>(silos: impl Iterator<Item = &'a Arc<SiloInfo>>) -> Option<String> {
+    let silos: Vec<_> = silos.map(|silo| silo.silo_id.as_str()).collect();
+    let named = silos[..silos.len().min(MAX_NAMED_SILOS)].join(", ");
+    match silos.len().saturating_sub(MAX_NAMED_SILOS) {
+        _ if silos.is_empty() => None,
+        0 => Some(format!("no answer from {named}")),
+        more => Some(format!("no answer from {named} and {more} more")),
     }
 }

@@ -1,4 +1,4 @@
-//! The failure detector's records of current and former members.
+//! The failure detector's record of a member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,14 +26,6 @@ pub(super) struct ProbeFailure {
     pub(super) since: Duration,
     /// True if the last probe was refused, false if it timed out.
     pub(super) refused: bool,
-}
-
-/// A former member.
-pub(super) struct Departed {
-    pub(super) incarnation: u64,
-    pub(super) at: Duration,
-    /// Set if the silo's row exists again. The silo is readmitted if it answers a probe.
-    pub(super) returning: Option<Arc<SiloInfo>>,
 }
 
 impl Member {

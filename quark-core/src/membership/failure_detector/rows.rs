@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::member::{Departed, Member};
+use super::member::Member;
+use super::removed_silos::Departed;
 use super::{Action, FailureDetector, SiloRow};
 use crate::silo_info::{SiloInfo, SiloStatus};
 use crate::types::names::SiloId;

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::member::{Member, ProbeFailure};
-use super::{Action, DEPARTED_RETENTION, FailureDetector};
+use super::{Action, FailureDetector};
+use crate::membership::view_and_health::HEALTH_REPORT_DELAY;
 use crate::silo_info::probe_result::Probe;
 use crate::silo_info::{SiloInfo, SiloStatus};
 use crate::types::names::SiloId;
@@ -23,8 +24,6 @@ const TIMEOUTS_TO_FAIL: u32 = 2;
 /// How soon a silo that refuses connections must write to Redis to remain a member. Applies only if no peer is left to
 /// confirm the failure.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(1);
-/// Delay before an unresponsive silo degrades the health. Most such silos are evicted sooner.
-const HEALTH_REPORT_DELAY: Duration = Duration::from_secs(1);
 
 impl FailureDetector {
     /// Returns false for clients and evicted silos, which neither vote nor evict.
@@ -86,9 +85,7 @@ impl FailureDetector {
             self.request_probe(&id);
             self.actions.push(Action::ReadRow(id));
         }
-        self.departed.retain(|_, departed| now < departed.at + DEPARTED_RETENTION);
-        let returning = self.departed.values().filter_map(|departed| departed.returning.clone());
-        self.actions.extend(returning.map(Action::Probe));
+        self.recheck_departed(now);
     }
 
     /// Handles the result of a probe.

@@ -4,6 +4,7 @@
 //! Silos publish their suspicions and evictions themselves, because there is no Redis. Without a quorum no
 //! silo is treated as missing, because the local one may be isolated.
 
+mod health_and_restarts;
 mod rejoin;
 mod votes_and_evictions;
 
@@ -18,21 +19,16 @@ use super::chitchat_node::GossipNode;
 use super::peer_reports::{PeerReports, SiloInstance};
 use super::seed_addresses::GossipSeeds;
 use crate::membership::failure_detector::{FailureDetector, SiloRow};
-use crate::membership::probing::{Monitor, MonitorEvent, PROBE_INTERVAL};
+use crate::membership::probing::{GOSSIP_ROUNDS_PER_PROBE_ROUND, Monitor, MonitorEvent, PROBE_INTERVAL};
 use crate::membership::{MembershipConfig, ViewPublisher};
 use crate::silo_info::SiloInfo;
 use crate::silo_info::probe_result::Prober;
-use crate::telemetry::MEMBERSHIP;
 use crate::types::backoff::Backoff;
-use crate::types::health::Health;
 use crate::types::names::SiloId;
 
-/// The part named in [`Health::Degraded`] and the reason, for each kind of problem.
-const NO_QUORUM: (&str, &str) = ("gossip", "less than half of the silos answer");
-const NO_SEED: (&str, &str) = ("gossip", "none of the seeds has answered yet");
-const RESTARTING: (&str, &str) = ("gossip", "restarting after an error");
-/// Time without an error after which a restart of gossip counts as successful.
-const RECOVERY_TIME: Duration = Duration::from_secs(2);
+/// Capacity of the agent's command channel. Suspicions are dropped if it is full, because heartbeats are monitored
+/// anyway.
+pub(super) const COMMAND_CAPACITY: usize = 256;
 
 /// A request from the provider's handle.
 pub(super) enum GossipAgentCommand {
@@ -91,7 +87,7 @@ impl GossipAgent {
                 detector,
                 prober,
                 config.probe_timeout,
-                PROBE_INTERVAL.min(interval * 8),
+                PROBE_INTERVAL.min(interval * GOSSIP_ROUNDS_PER_PROBE_ROUND),
             )
             .count_refusals_as_contact(),
             interval,
@@ -193,41 +189,5 @@ impl GossipAgent {
             self.views.publish(self.monitor.detector.silos().cloned());
         }
         self.update_health(has_quorum);
-    }
-
-    /// Restarts chitchat if it has failed.
-    async fn restart_if_failed(&mut self) {
-        if self.node.has_ended() && Instant::now() >= self.restart_at {
-            self.failed_since.get_or_insert_with(SystemTime::now);
-            tracing::error!(target: MEMBERSHIP, "gossip ended with an error; restarting it");
-            if let Err(error) = self.node.restart().await {
-                tracing::error!(target: MEMBERSHIP, %error, "cannot restart gossip");
-            }
-            self.restart_at = Instant::now() + self.restart_delays.next_wait();
-        } else if self.failed_since.is_some()
-            && self.restart_at.elapsed() >= RECOVERY_TIME
-            && !self.node.has_ended()
-        {
-            self.failed_since = None;
-            self.restart_delays.reset();
-        }
-    }
-
-    fn update_health(&mut self, has_quorum: bool) {
-        self.no_quorum_since = match has_quorum {
-            true => None,
-            false => Some(self.no_quorum_since.unwrap_or_else(SystemTime::now)),
-        };
-        let mut health =
-            self.monitor.health(self.no_quorum_since.map(|since| (NO_QUORUM.0, NO_QUORUM.1, since)));
-        let failure = self.failed_since.map(|since| (RESTARTING, since));
-        let other = failure.or(self.no_contact_since.map(|since| (NO_SEED, since)));
-        if let (false, Some(((part, reason), since))) = (health.is_isolated(), other) {
-            health = Health::Degraded { part: part.to_owned(), reason: reason.to_owned(), since };
-        }
-        if health.is_isolated() {
-            self.views.lease().revoke();
-        }
-        self.views.set_health(health);
     }
 }

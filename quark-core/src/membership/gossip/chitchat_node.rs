@@ -2,19 +2,21 @@
 //!
 //! Membership decisions are made elsewhere.
 
+mod silent_peers;
+
 use std::collections::{HashMap, HashSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use chitchat::{
-    Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState, ProtocolVersion,
-    Serializable as _, Version, spawn_chitchat,
+    Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, NodeState, ProtocolVersion, Serializable as _,
+    Version, spawn_chitchat,
 };
 use futures_util::FutureExt as _;
 
+use self::silent_peers::failure_detector_config;
 use super::peer_reports::{GossipPeer, SiloInstance};
-use super::seed_addresses::GossipSeeds;
 use super::size_limits::MAX_INSTANCES_PER_KEY;
 use super::udp_socket::BoundTransport;
 use crate::membership::MembershipConfig;
@@ -32,10 +34,6 @@ const OBSERVER_KEY: &str = "observer";
 /// Maximum number of peers that are contacted directly after a change. Gossip reaches the others.
 const MAX_DIRECT_CONTACTS: usize = 64;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time for which silent silos are contacted, because they may return after a network partition.
-const SILENT_RETENTION: Duration = Duration::from_secs(3_600);
-/// Maximum number of silent silos that are remembered.
-const MAX_SILENT: usize = 1_024;
 
 /// The local participant in gossip.
 pub(super) struct GossipNode {
@@ -187,27 +185,6 @@ impl GossipNode {
             .for_each(|address| self.gossip_with(*address));
     }
 
-    /// Contacts nodes that chitchat itself does not contact. As long as no other silo is live, these are all seeds and
-    /// one silent silo. Otherwise at most one seed or silent silo is chosen at random, so that each gets about one
-    /// request per round from the whole cluster.
-    pub(super) fn contact_silent(&self, seeds: &GossipSeeds) {
-        let mut addresses = seeds.addresses();
-        let silent: Vec<_> = {
-            let mut silent = self.silent.lock().expect("no panic while locked");
-            silent.retain(|_, since| since.elapsed() < SILENT_RETENTION);
-            silent.keys().copied().collect()
-        };
-        match seeds.live_peers() {
-            0 => addresses.extend(fastrand::choice(silent)),
-            peers => {
-                addresses.extend(silent);
-                let index = fastrand::usize(..peers.max(addresses.len()));
-                addresses = addresses.get(index).copied().into_iter().collect();
-            }
-        }
-        addresses.into_iter().for_each(|address| self.gossip_with(address));
-    }
-
     /// The number of node names in each datagram and their total size in bytes.
     pub(super) async fn name_sizes(&self) -> (usize, usize) {
         // Each name is followed by a heartbeat and two versions.
@@ -246,16 +223,6 @@ impl GossipNode {
             })
         });
         peer_states.collect()
-    }
-
-    /// Updates the list of silent addresses.
-    fn track_silent(&self, address: SocketAddr, is_live_or_left: bool) {
-        let mut silent = self.silent.lock().expect("no panic while locked");
-        if is_live_or_left {
-            silent.remove(&address);
-        } else if silent.len() < MAX_SILENT {
-            silent.entry(address).or_insert_with(Instant::now);
-        }
     }
 
     /// Returns true if chitchat has ended, by [`shut_down`](Self::shut_down) or by a failure.
@@ -334,21 +301,5 @@ pub(super) fn parse_silo(id: &ChitchatId, json: &str) -> Option<Arc<SiloInfo>> {
             tracing::warn!(target: MEMBERSHIP, silo = %id.node_id, %error, "gossip ignored: it cannot be parsed");
             None
         }
-    }
-}
-
-/// Chitchat's phi is the time since the last heartbeat divided by the mean interval, which is smoothed with five
-/// intervals of `initial_interval`. The real interval depends on the size of the cluster. With a window of two samples
-/// the smoothing dominates: in clusters of any size a silo counts as silent after 10 to 12 gossip intervals without a
-/// heartbeat, which is 2.6 s to 3 s with the default of 250 ms. A suspension of 2 s is tolerated.
-fn failure_detector_config(gossip_interval: Duration) -> FailureDetectorConfig {
-    FailureDetectorConfig {
-        phi_threshold: 7.0,
-        sampling_window_size: 2,
-        max_interval: gossip_interval * 40,
-        initial_interval: gossip_interval * 2,
-        // An ended incarnation remains in all datagrams for half of this time, which limits the space that frequent
-        // restarts take.
-        dead_node_grace_period: gossip_interval * 40,
     }
 }

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 
@@ -12,7 +12,7 @@ use super::first_contact::{CONTACT_INTERVAL, FIRST_CONTACT_TIMEOUT};
 use super::own_address::GOSSIP_LABEL;
 use super::peer_reports::GossipPeer;
 use super::seed_addresses::GossipSeeds;
-use super::size_limits::MAX_BYTES;
+use super::size_limits::check_names_size;
 use super::udp_socket::BoundTransport;
 use crate::silo_info::probe_result::{Probe, Prober};
 use crate::silo_info::{SiloInfo, SiloStatus};
@@ -50,13 +50,7 @@ impl GossipMembership {
             self.contact_seeds(&node, seeds, Instant::now() + FIRST_CONTACT_TIMEOUT).await;
         }
         let (names, bytes) = node.name_sizes().await;
-        if bytes > MAX_BYTES {
-            let message = format!(
-                "the cluster is full: the names of {names} silos take {bytes} bytes of each datagram, and there is room \
-                 for {MAX_BYTES}; shorter ids take less, and Redis has no such limit"
-            );
-            return Err(self.unavailable(&message));
-        }
+        check_names_size(names, bytes).map_err(|problem| self.unavailable(&problem))?;
         info.incarnation = node.generation();
         info.labels.insert(GOSSIP_LABEL.to_owned(), address.to_string());
         node.publish_silo(&info).await;
@@ -98,4 +92,11 @@ impl GossipMembership {
         }
         Ok(())
     }
+}
+
+/// The Unix time in milliseconds. Used as the incarnation, because it grows with each start unless the clock is set
+/// back.
+pub(super) fn unix_millis() -> u64 {
+    let since = SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

@@ -6,7 +6,7 @@ use crate::types::error::{Error, Result};
 
 /// Maximum size of a silo's details, and of all node names together, in bytes. A datagram carries 65,507. Chitchat
 /// fails if the names alone fill it.
-pub(super) const MAX_BYTES: usize = 64_000;
+const MAX_BYTES: usize = 64_000;
 /// Maximum length of the lists of suspects and evictions, so that each fits into a datagram even with the longest ids.
 pub(super) const MAX_INSTANCES_PER_KEY: usize = 200;
 
@@ -40,6 +40,18 @@ pub(super) fn check_drain_size(info: &SiloInfo) -> Result<()> {
             "has too many hash ranges to drain: they make {bytes} bytes, and gossip carries {MAX_BYTES}"
         );
         return Err(Error::invalid("virtual_nodes", info.virtual_nodes, &problem));
+    }
+    Ok(())
+}
+
+/// Checks that the names of all nodes fit into a datagram, given their number and total size.
+pub(super) fn check_names_size(names: usize, bytes: usize) -> Result<(), String> {
+    if bytes > MAX_BYTES {
+        let message = format!(
+            "the cluster is full: the names of {names} silos take {bytes} bytes of each datagram, and there is room \
+             for {MAX_BYTES}; shorter ids take less, and Redis has no such limit"
+        );
+        return Err(message);
     }
     Ok(())
 }

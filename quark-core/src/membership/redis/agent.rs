@@ -19,14 +19,15 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
-pub(super) use self::heartbeat::max_write_interval;
-pub(super) use self::original_silos::{check_beside_originals, find_originals};
+pub(super) use self::heartbeat::{MAX_OVERDUE, max_write_interval};
+pub(super) use self::original_silos::{SCAN_COUNT, check_beside_originals, find_originals};
+pub(super) use self::votes_and_evictions::VOTE_TTL;
 
 use self::original_silos::SCAN_INTERVAL;
 use self::reconnect::StoreConnection;
 use super::store::{MembershipStore, StoreBackend};
 use super::store_error::StoreError;
-use super::subscription::ChannelBuffer;
+use super::subscription::{ChannelBuffer, pause_after_events};
 use crate::membership::failure_detector::SiloRow;
 use crate::membership::probing::{Monitor, MonitorEvent};
 use crate::membership::weight_and_drain::SiloUpdate;
@@ -35,11 +36,9 @@ use crate::silo_info::SiloInfo;
 use crate::silo_info::probe_result::Prober;
 use crate::types::names::SiloId;
 
-/// Minimum and maximum delay after channel messages before more are handled. A single join is seen at once, and the
-/// start of a whole cluster results in few views instead of one per silo.
-const EVENT_DELAY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
-/// The delay as a multiple of how long the last messages took to handle, to relieve a busy Redis.
-const EVENT_DELAY_FACTOR: u32 = 10;
+/// Capacity of the agent's command channel. Suspicions are dropped if it is full, because the agent probes regularly
+/// anyway.
+pub(super) const COMMAND_CAPACITY: usize = 256;
 /// The part named in [`Health::Degraded`].
 const STORE_PART: &str = "membership store";
 
@@ -197,8 +196,7 @@ impl<V: StoreBackend> RedisAgent<V> {
             }
             self.apply_actions().await;
             if let Some(events_taken_at) = self.events_taken_at.take() {
-                let pause =
-                    (events_taken_at.elapsed() * EVENT_DELAY_FACTOR).clamp(EVENT_DELAY.0, EVENT_DELAY.1);
+                let pause = pause_after_events(events_taken_at.elapsed());
                 self.next_events_at = Instant::now() + pause;
             }
         }

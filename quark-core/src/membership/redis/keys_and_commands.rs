@@ -13,6 +13,7 @@ use ::redis::aio::{PubSubSink, PubSubStream};
 use ::redis::{Pipeline, Value};
 use futures_util::StreamExt as _;
 
+use super::agent::{MAX_OVERDUE, SCAN_COUNT, VOTE_TTL};
 use super::change_log::{self, ChangeRecord, ChangeSet};
 use super::connection::{CommandConnection, Connector, RESPONSE_TIMEOUT, ScanCursor};
 use super::lua_scripts::{CLAIM_ROW, DELETE_ROW, RAISE_COUNTER, VOTE, WRITE_ROW};
@@ -26,13 +27,8 @@ use crate::telemetry::MEMBERSHIP;
 use crate::types::error::{ErrorKind, Result};
 use crate::types::names::SiloId;
 
-/// Approximate number of keys examined by one step of a scan.
-const SCAN_COUNT: usize = 1_000;
 /// Maximum number of rows read by one command.
 const MAX_ROWS_PER_COMMAND: usize = 256;
-/// Maximum number of overdue silos checked by one heartbeat.
-const MAX_OVERDUE: usize = 16;
-const VOTE_TTL: Duration = Duration::from_secs(6);
 /// Maximum number of ids whose unreadable rows are logged.
 const MAX_LOGGED_IDS: usize = 1_024;
 

@@ -15,6 +15,13 @@ use crate::telemetry::MEMBERSHIP;
 use crate::types::backoff::Backoff;
 use crate::types::names::SiloId;
 
+/// Time that a start waits for the subscription. A silo works without one, but sees changes later.
+pub(super) const SUBSCRIPTION_TIMEOUT: Duration = Duration::from_secs(1);
+/// Minimum and maximum delay after channel messages before more are handled. A single join is seen at once, and the
+/// start of a whole cluster results in few views instead of one per silo.
+const EVENT_DELAY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
+/// The delay as a multiple of how long the last messages took to handle, to relieve a busy Redis.
+const EVENT_DELAY_FACTOR: u32 = 10;
 /// Maximum number of buffered messages of each kind. If it is exceeded, the agent reads the change log.
 const MAX_IDS: usize = 1_024;
 const PING_INTERVAL: Duration = Duration::from_secs(5);
@@ -129,6 +136,11 @@ async fn receive(mut subscription: impl Subscription, buffer: &ChannelBuffer) {
             },
         }
     }
+}
+
+/// The delay before the agent handles more messages, given how long the last batch took.
+pub(super) fn pause_after_events(took: Duration) -> Duration {
+    (took * EVENT_DELAY_FACTOR).clamp(EVENT_DELAY.0, EVENT_DELAY.1)
 }
 
 #[cfg(test)]

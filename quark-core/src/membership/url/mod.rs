@@ -1,6 +1,8 @@
-//! Parses membership URLs.
+//! Membership URLs. The scheme selects the submodule that parses the rest.
 
+mod gossip;
 pub(super) mod redis;
+mod static_and_memory;
 
 use std::fmt;
 use std::str::FromStr;
@@ -57,9 +59,9 @@ impl FromStr for MembershipUrl {
         let invalid = |problem: &str| Error::invalid("membership", scheme_only(text), problem);
         match scheme {
             _ if SCHEMES.contains(&scheme) => RedisUrl::new("membership", text).map(Self::Redis),
-            "gossip" => gossip(text, rest),
-            "static" => static_list(text, rest),
-            "memory" => memory(text, rest),
+            "gossip" => gossip::parse(text, rest),
+            "static" => static_and_memory::parse_static(text, rest),
+            "memory" => static_and_memory::parse_memory(text, rest),
             _ if is_scheme(scheme) => {
                 Err(invalid(&format!("unknown scheme {}; {FORMS}", shortened(&scheme))))
             }
@@ -85,63 +87,6 @@ fn scheme_only(text: &str) -> String {
 fn redacted(text: &str) -> String {
     let has_options = text.split(['?', '&']).skip(1).any(|option| !option.starts_with("seed="));
     if has_options || text.contains('@') { scheme_only(text) } else { text.to_owned() }
-}
-
-fn gossip(text: &str, rest: &str) -> Result<MembershipUrl> {
-    let (bind, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let invalid = |problem: &str| Error::invalid("membership", redacted(text), problem);
-    if rest.contains('@') {
-        return Err(invalid("gossip:// takes neither user nor password"));
-    }
-    let bind = Endpoint::parse("membership", bind.trim_end_matches('/')).map_err(|_| {
-        invalid(
-            "gossip:// needs the UDP address to listen on, as in gossip://127.0.0.1:7946?seed=127.0.0.1:7947",
-        )
-    })?;
-    let mut seeds = Vec::new();
-    for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-        let Some(("seed", seed)) = pair.split_once('=') else {
-            return Err(invalid("unknown option; gossip:// takes seed=host:port"));
-        };
-        let seed = Endpoint::parse("seed", seed).map_err(|e| invalid(e.message()))?;
-        if seed.port() == 0 {
-            return Err(invalid("a seed needs a port other than 0"));
-        }
-        seeds.push(seed);
-    }
-    Ok(MembershipUrl::Gossip { bind, seeds })
-}
-
-fn memory(text: &str, rest: &str) -> Result<MembershipUrl> {
-    let invalid = |problem: &str| Error::invalid("membership", text, problem);
-    let (name, query) = rest.split_once('?').unwrap_or((rest, ""));
-    if name.is_empty() || name.chars().any(|c| c.is_control() || c == '/') {
-        return Err(invalid("memory:// needs a name, as in memory://test"));
-    }
-    let lag = match query.split_once('=') {
-        None if query.is_empty() => Duration::ZERO,
-        Some(("lag_ms", ms)) => {
-            Duration::from_millis(ms.parse::<u32>().map_err(|_| invalid("lag_ms must be a number"))?.into())
-        }
-        _ => return Err(invalid(&format!("unknown option {}; memory:// takes lag_ms=N", shortened(&query)))),
-    };
-    Ok(MembershipUrl::Memory { name: name.to_owned(), lag })
-}
-
-fn static_list(text: &str, rest: &str) -> Result<MembershipUrl> {
-    let mut silos: Vec<(SiloId, Endpoint)> = Vec::new();
-    for item in rest.split(',').filter(|item| !item.is_empty()) {
-        let invalid =
-            |problem: &str| Error::invalid("membership", text, &format!("{}: {problem}", shortened(&item)));
-        let (id, endpoint) = item.rsplit_once('@').ok_or_else(|| invalid("must be id@host:port"))?;
-        let id = SiloId::new(id).map_err(|e| invalid(e.message()))?;
-        let endpoint = Endpoint::parse("endpoint", endpoint).map_err(|e| invalid(e.message()))?;
-        if silos.iter().any(|(other, _)| *other == id) {
-            return Err(invalid("the id is there twice"));
-        }
-        silos.push((id, endpoint));
-    }
-    Ok(MembershipUrl::Static(silos))
 }
 
 impl fmt::Display for MembershipUrl {

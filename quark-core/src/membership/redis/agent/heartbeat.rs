@@ -12,6 +12,8 @@ use crate::membership::redis::store::{Announcement, MembershipStore, StoreBacken
 use crate::membership::redis::store_error::StoreError;
 use crate::types::names::SiloId;
 
+/// Maximum number of overdue silos checked by one heartbeat.
+pub(in crate::membership::redis) const MAX_OVERDUE: usize = 16;
 /// Number of rows that each heartbeat reads even if no change is known.
 const ROWS_VERIFIED_PER_HEARTBEAT: usize = 8;
 

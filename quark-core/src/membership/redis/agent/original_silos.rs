@@ -15,6 +15,8 @@ use crate::silo_info::{DEFAULT_VIRTUAL_NODES, SiloInfo};
 use crate::types::error::Error;
 use crate::types::names::SiloId;
 
+/// Approximate number of keys examined by one step of a scan.
+pub(in crate::membership::redis) const SCAN_COUNT: usize = 1_000;
 /// Interval at which the elected silo scans for original silos.
 pub(super) const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 /// Pause between two steps of a scan, to limit the load on Redis regardless of the number of keys.

@@ -1,6 +1,7 @@
 //! Carries out the actions of the failure detector in Redis: votes, suspicions and evictions.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::RedisAgent;
 use super::heartbeat::max_write_interval;
@@ -8,6 +9,9 @@ use crate::membership::failure_detector::{Action, SiloRow};
 use crate::membership::redis::store::{MembershipStore, StoreBackend};
 use crate::membership::redis::store_error::StoreError;
 use crate::silo_info::SiloStatus;
+
+/// How long a vote counts unless the voter repeats it.
+pub(in crate::membership::redis) const VOTE_TTL: Duration = Duration::from_secs(6);
 
 impl<V: StoreBackend> RedisAgent<V> {
     pub(super) async fn perform_actions(&mut self, actions: Vec<Action>) -> Result<(), StoreError> {

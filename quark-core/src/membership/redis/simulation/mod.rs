@@ -6,14 +6,14 @@
 
 mod cluster;
 mod process;
-mod run;
+mod random_faults;
 mod scale;
 mod single_faults;
 mod store;
 
 use std::ops::Range;
 
-use self::run::{RunReport, simulate};
+use self::random_faults::{RunReport, simulate};
 
 /// A store for the contract tests.
 pub(super) fn test_store() -> impl super::store::StoreBackend {

@@ -1,7 +1,8 @@
 //! An in-memory store that uses the runtime's clock. It can be unavailable, slow, emptied, reset to an earlier state,
 //! or unreachable for some silos. It passes the same contract tests as the Redis store.
 
-mod backend;
+mod faults;
+mod operations;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -10,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-pub(super) use self::backend::SimulatedBackend;
+pub(super) use self::operations::SimulatedBackend;
 use super::process::Process;
 use crate::membership::failure_detector::SiloRow;
 use crate::membership::redis::change_log::{self, ChangeRecord};
@@ -127,26 +128,6 @@ impl SimulatedStore {
         SimulatedBackend { store: self.clone(), client: client.clone(), process: process.clone(), skew }
     }
 
-    pub(super) fn set_unavailable(&self, unavailable: bool) {
-        let mut state = self.lock();
-        state.unavailable = unavailable;
-        if unavailable {
-            state.subscribers.clear();
-        }
-    }
-
-    pub(super) fn is_unavailable(&self) -> bool {
-        self.lock().unavailable
-    }
-
-    pub(super) fn is_slow(&self) -> bool {
-        self.lock().max_latency > Duration::from_millis(100)
-    }
-
-    pub(super) fn set_latency(&self, most: Duration) {
-        self.lock().max_latency = most;
-    }
-
     /// Writes a row that does not expire during the test, without a message, an index entry or a new version.
     pub(super) fn put_row(&self, info: &SiloInfo) {
         let row = StoredRow::new(info.to_json(), Instant::now() + Duration::from_secs(3_600));
@@ -159,78 +140,6 @@ impl SimulatedStore {
 
     pub(super) fn work(&self) -> WorkCounts {
         self.lock().work
-    }
-
-    pub(super) fn set_bad_messages(&self, percent: u32) {
-        self.lock().bad_message_percent = percent;
-    }
-
-    pub(super) fn lose_messages(&self) {
-        self.lock().drops_messages = true;
-    }
-
-    pub(super) fn set_lost_responses(&self, per_mille: u32) {
-        self.lock().lost_response_permille = per_mille;
-    }
-
-    pub(super) fn set_unreachable(&self, client: &SiloId, unreachable: bool) {
-        let mut state = self.lock();
-        if unreachable {
-            state.unreachable_for.insert(client.clone());
-            state.subscribers.retain(|(subscriber, _)| subscriber != client);
-        } else {
-            state.unreachable_for.remove(client);
-        }
-    }
-
-    pub(super) fn is_unreachable(&self, client: &SiloId) -> bool {
-        self.lock().unreachable_for.contains(client)
-    }
-
-    pub(super) fn flush(&self) {
-        self.lock().data = StoreData::default();
-    }
-
-    pub(super) fn snapshot(&self) -> Snapshot {
-        Snapshot(self.lock().data.clone())
-    }
-
-    /// Simulates a failover to a replica with an earlier state. All connections are closed.
-    pub(super) fn fail_over_to(&self, snapshot: Snapshot) {
-        let mut state = self.lock();
-        state.data = snapshot.0;
-        state.subscribers.clear();
-    }
-
-    /// Publishes a message to all subscribers.
-    pub(super) fn publish(&self, message: &str) {
-        let mut state = self.lock();
-        if state.drops_messages {
-            return;
-        }
-        let SimulatedState { subscribers, random, bad_message_percent, work, .. } = &mut *state;
-        work.messages += subscribers.len() as u64;
-        subscribers.retain(|(_, subscriber)| !subscriber.is_closed());
-        for (_, subscriber) in subscribers.iter() {
-            let is_bad = random.u32(0..100) < *bad_message_percent;
-            match random.u8(0..3) {
-                0 if is_bad => {}
-                1 if is_bad => {
-                    for _ in 0..2 {
-                        let _ = subscriber.send(message.to_owned());
-                    }
-                }
-                _ if is_bad => {
-                    let (subscriber, message) = (subscriber.clone(), message.to_owned());
-                    let late = Duration::from_millis(random.u64(0..20_000));
-                    tokio::spawn(async move {
-                        tokio::time::sleep(late).await;
-                        let _ = subscriber.send(message);
-                    });
-                }
-                _ => drop(subscriber.send(message.to_owned())),
-            }
-        }
     }
 
     /// The incarnation counter of an id.

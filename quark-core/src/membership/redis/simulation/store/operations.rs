@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::{SimulatedStore, StoreData, StoredRow};
 use crate::membership::failure_detector::SiloRow;
+use crate::membership::redis::agent::{MAX_OVERDUE, VOTE_TTL};
 use crate::membership::redis::change_log::{self, ChangeRecord, ChangeSet};
 use crate::membership::redis::simulation::process::{Process, Task};
 use crate::membership::redis::store::{
@@ -23,7 +24,6 @@ use crate::types::names::SiloId;
 
 /// Time after which a request to an unavailable store fails.
 const TIMEOUT: Duration = Duration::from_secs(3);
-const VOTE_TTL: Duration = Duration::from_secs(6);
 
 /// The connection of one silo to the store.
 #[derive(Clone)]
@@ -139,7 +139,13 @@ impl MembershipStore for SimulatedBackend {
                 }
                 None => (SiloRow::Missing { counter: 0 }, 0),
             };
-            StoreState { own_row, counter, now, version: data.version, overdue: overdue.take(16).collect() }
+            StoreState {
+                own_row,
+                counter,
+                now,
+                version: data.version,
+                overdue: overdue.take(MAX_OVERDUE).collect(),
+            }
         })
         .await
     }
