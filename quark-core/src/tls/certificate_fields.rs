@@ -52,11 +52,11 @@ fn first(der: &[u8]) -> Option<(DerElement<'_>, &[u8])> {
 
 /// The subject of a certificate.
 pub struct Subject<'a> {
-    /// The subject's name in DER. Certificates issued by the subject repeat it.
+    /// The subject's name in DER. Certificates that it issues have this name as their issuer.
     pub name: &'a [u8],
     /// The public key with its algorithm, in DER.
     pub key: &'a [u8],
-    /// The key identifier. Certificates issued by the subject repeat it.
+    /// The identifier by which certificates that the subject issues refer to its key.
     pub key_identifier: Option<&'a [u8]>,
     /// The CA flag: the subject may issue certificates.
     pub is_authority: bool,

@@ -21,11 +21,11 @@ pub(crate) fn tls_error(error: &io::Error) -> Option<Error> {
 pub(crate) enum HandshakeError {
     /// The connection broke.
     Broken(Error),
-    /// Another silo or a client of this cluster answered.
+    /// The peer belongs to this cluster, but is not the silo that was dialled.
     WrongPeer(Error),
-    /// The peer's certificate has expired or is not valid yet; apart from that, it is the expected peer.
+    /// The peer's certificate has expired or is not valid yet.
     Expired(Error),
-    /// The peer's identity is unknown.
+    /// Either side refused the other for any other reason.
     Untrusted(Error),
 }
 
@@ -169,7 +169,7 @@ fn alert_text(alert: AlertDescription) -> String {
     }
 }
 
-/// Returns true if the first bytes from a peer are a TLS alert. The peer then speaks TLS and received plaintext.
+/// Returns true if the first bytes from a peer are a TLS alert, which is how a TLS server responds to plaintext.
 pub(crate) fn is_alert(first: &[u8]) -> bool {
     matches!(first, [0x15, 0x03, ..])
 }

@@ -52,7 +52,7 @@ pub(super) struct LoadedCredentials {
     pub(super) server: Option<ProtocolConfigs<ServerConfig>>,
 }
 
-/// The same configuration for each ALPN protocol.
+/// Two copies of a configuration that differ only in their ALPN protocol.
 pub(super) struct ProtocolConfigs<C> {
     pub(super) http2: Arc<C>,
     pub(super) http3: Arc<C>,
@@ -258,11 +258,11 @@ fn own_certificate_error(settings: &Tls, problem: &str) -> Error {
 /// Kinds of keys that can sign in TLS 1.3 here.
 const SUPPORTED_KEYS: &str = "ECDSA P-256 or P-384, Ed25519, or RSA of 2,048 to 4,096 bits";
 const MAX_RSA_BITS: usize = 4096;
-/// The limit for keys that only verify.
+/// The maximum size of an authority's RSA key, which is used here only to verify signatures.
 const MAX_AUTHORITY_RSA_BITS: usize = 8192;
 
-/// Returns why a certificate cannot serve as a trusted authority. A silo's certificate must not: its key could sign for
-/// other silos.
+/// Returns why a certificate cannot serve as a trusted authority. Trusting a silo's certificate would let that silo
+/// issue certificates for others.
 fn authority_defect(subject: &Subject<'_>) -> Option<String> {
     if !subject.is_authority {
         return Some("is of no authority (it has no CA flag)".to_owned());

@@ -37,7 +37,7 @@ pub struct Tls {
 
 impl Tls {
     /// Trusts certificates signed by any of the authorities in this file. Without [`certificate`](Self::certificate),
-    /// this is enough only for a client, and only in a cluster that admits clients without one.
+    /// this is enough only for a client, and only in a cluster that admits clients without certificates.
     pub fn new(authority: impl Into<PathBuf>) -> Self {
         Self { authority: authority.into(), own: None }
     }

@@ -94,7 +94,7 @@ pub fn private_key(path: &Path, file: &[u8]) -> Result<PrivateKeyDer<'static>, S
 
 /// Returns true if `text` is the content of a PEM or DER file instead of a path.
 pub(crate) fn is_content(text: &str) -> bool {
-    // Without the space, which is a plus sign in some URLs.
+    // Ignores the space after BEGIN, because a URL may encode it as a plus sign.
     text.contains(BEGIN.trim_end())
         || decoded(text).is_some_and(|bytes| bytes.starts_with(BEGIN.as_bytes()) || is_one_element(&bytes))
 }

@@ -32,7 +32,7 @@ impl Credentials {
         self.loaded().files.get(2).cloned()
     }
 
-    /// Checks that the peer is silo `expected`, given the identity reported by quinn.
+    /// Checks that the peer is silo `expected`, given the certificates reported by quinn.
     pub(crate) fn quic_expect(
         &self,
         identity: Option<Box<dyn Any>>,

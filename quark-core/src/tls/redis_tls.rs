@@ -12,7 +12,7 @@ use tokio_rustls::client::TlsStream;
 use super::pem;
 use crate::process::sigpipe::NoSigpipe;
 
-/// Performs the handshakes.
+/// Performs TLS handshakes with a server and verifies its host name.
 pub(crate) struct HostnameConnector(TlsConnector);
 
 impl HostnameConnector {

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
-/// The most requests to remember. At this limit all abandoned ones are forgotten; handlers that still work on one
-/// do not notice that its caller gave up. Without the limit, requests whose cancellation arrives after the answer
+/// The maximum number of requests to remember. At this limit all abandoned requests are forgotten, so their handlers
+/// may not notice that the callers gave up. Without the limit, requests whose cancellation arrives after the answer
 /// would accumulate.
 const MAX_REMEMBERED: usize = 16 * 1024;
 
@@ -47,7 +47,7 @@ impl Abandoned {
         state.link_closed || matches!(state.requests.get(message_id), Some(RequestStatus::Abandoned))
     }
 
-    /// Calls `then` when the caller of this request gives up, or now if it has.
+    /// Calls `then` when the caller of this request gives up, or at once if it already has.
     pub(crate) fn watch(&self, message_id: &str, then: OnAbandoned) {
         let mut state = self.lock();
         if !state.link_closed {

@@ -81,7 +81,7 @@ impl Engine {
     }
 }
 
-/// An accepted stream that does not run yet.
+/// An accepted stream that has not been started yet.
 struct AcceptedLink {
     engine: Arc<Engine>,
     link: Arc<Link>,

@@ -29,7 +29,7 @@ pub(crate) enum Recipient {
     Future(oneshot::Sender<Result<PooledEnvelope>>),
     /// Calls a function on the thread that ends the call. It must not block.
     Callback(Box<dyn FnOnce(Result<Bytes>) + Send>),
-    /// Same as `Callback`, for the whole response.
+    /// Like `Callback`, but passes the whole response envelope.
     Response(Box<dyn FnOnce(Result<PooledEnvelope>) + Send>),
     /// Calls an [`Endings`] shared by many calls.
     Shared(SharedCompletion),
@@ -47,7 +47,7 @@ impl Completion {
         self.stopwatch = Some(stopwatch);
     }
 
-    /// Begins the span of the call, if the program records any.
+    /// Begins the span of the call, if the program has set a tracer.
     pub(crate) fn begin_span(&mut self, metrics: &SiloMetrics, request: &mut Envelope) {
         self.span = begin_call_span(metrics, request).map(Box::new);
     }
@@ -56,7 +56,8 @@ impl Completion {
         self.complete_at(result, Instant::now);
     }
 
-    /// Same as [`complete`](Self::complete). `ended` returns the time of the end, and is called only for measured calls.
+    /// Like [`complete`](Self::complete). `ended` returns the instant at which the call ended, and is called only for
+    /// measured calls.
     pub(crate) fn complete_at(mut self, result: Result<PooledEnvelope>, ended: impl FnOnce() -> Instant) {
         if let Some(span) = self.span {
             match &result {
@@ -89,7 +90,7 @@ impl Completion {
     }
 }
 
-/// Begins the span of a call, if the program records any. Quark's own calls have none.
+/// Begins the span of a call, if the program has set a tracer. Quark's internal calls get no span.
 pub(crate) fn begin_call_span(metrics: &SiloMetrics, request: &mut Envelope) -> Option<Box<dyn Span>> {
     let tracer = metrics.tracer.get().filter(|_| !request.method_name.starts_with(INTERNAL_PREFIX))?;
     spans::begin(&**tracer, SpanKind::Client, request)
@@ -118,7 +119,8 @@ impl<F: Fn(usize, Result<Bytes>) + Send + Sync> Endings for F {
     }
 }
 
-/// The result of one call among many. If it is dropped before the call ends, the result is `NOT_RUNNING`.
+/// Delivers one call's result to a shared [`Endings`]. If it is dropped before the call ends, the result is
+/// `NOT_RUNNING`.
 pub(crate) struct SharedCompletion {
     endings: Option<Arc<dyn Endings>>,
     key: usize,

@@ -1,4 +1,4 @@
-//! The table of calls that wait for a response. Pure: no clock, no locks, no I/O.
+//! The table of calls that wait for a response. No I/O, clocks or locks.
 //!
 //! A call's slot is encoded in its message id, so a response finds its call without a search.
 
@@ -48,7 +48,7 @@ pub(crate) struct Route {
 pub(crate) struct CallRecord {
     pub(crate) ticket: Ticket,
     pub(crate) completion: Completion,
-    /// `None` for a call of this silo to itself.
+    /// `None` for a call from this silo to itself.
     pub(crate) route: Option<Route>,
     /// Boxed, because few calls have any.
     extras: Option<Box<CallExtras>>,
@@ -58,8 +58,7 @@ pub(crate) struct CallRecord {
 struct CallExtras {
     /// The message id, if the sender chose it.
     custom_id: Option<Box<str>>,
-    /// Callbacks of this silo's own handler for the case that the caller gives up; only for calls of this
-    /// silo to itself.
+    /// Callbacks that tell the handler when the caller gives up; only for calls from this silo to itself.
     watchers: Vec<OnAbandoned>,
 }
 
@@ -69,14 +68,14 @@ impl CallRecord {
         self.extras.as_ref()?.custom_id.as_deref()
     }
 
-    /// Records that the request was returned, and waits to be sent again.
+    /// Records that the request was returned and is waiting to be resent.
     pub(crate) fn take_back(&mut self) {
         if let Some(route) = &mut self.route {
             route.position = OutboxPosition::RETURNED;
         }
     }
 
-    /// Registers a callback for the case that the caller gives up.
+    /// Registers a callback to run if the caller gives up.
     pub(crate) fn watch(&mut self, then: OnAbandoned) {
         self.extras.get_or_insert_default().watchers.push(then);
     }

@@ -40,8 +40,8 @@ pub(crate) struct Address {
 
 /// A message received on a stream.
 pub(crate) enum Inbound {
-    /// The peer's hello, or `None` for a plain gRPC peer. The first item of a dialled stream, possibly long after dialling.
-    /// Accepted streams have none, because [`Accept::accept`] gets the hello.
+    /// The peer's hello, or `None` for a plain gRPC peer. The first item of a dialled stream, possibly long after
+    /// dialling. Accepted streams never yield this item, because [`Accept::accept`] gets the hello.
     Hello(Option<Hello>),
     /// A message. Boxed, because envelopes are large and often moved.
     Envelope(PooledEnvelope),

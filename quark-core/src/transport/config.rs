@@ -16,49 +16,49 @@ pub struct TransportConfig {
     pub cluster: String,
     /// The largest payload of a request or a reply, in bytes. Default 4 MiB.
     pub max_payload: usize,
-    /// The most pending calls of this silo, client or transport. Default 262,144.
+    /// The maximum number of pending calls of this silo, client or transport. Default 262,144.
     pub max_pending: usize,
     /// The capacity of the queue to one silo: each request takes one unit, plus one for each KiB of payload.
     /// Default 16,384.
     pub outbox_capacity: u32,
-    /// Bytes of unread answers to one peer above which its requests are refused with `OVERLOADED`. Default 64
-    /// MiB.
+    /// The maximum size of one peer's unread answers, in bytes. Above it, the peer's requests are refused with
+    /// `OVERLOADED`. Default 64 MiB.
     pub answer_capacity: usize,
     /// The timeout of one connection attempt. Default 3 s.
     pub connect_timeout: Duration,
     /// The largest header list of a request or a response, in bytes as HTTP/2 counts them: names, values and
     /// 32 for each header. Default 16 KiB.
     pub max_metadata: u32,
-    /// The most open streams for each connection; more are refused. Silos use one. Default 32.
+    /// The maximum number of open streams per connection; more are refused. Silos use one. Default 32.
     pub max_streams: u32,
     /// The flow-control window of a connection, in bytes. Each stream's window is a sixteenth of it. Default
     /// 64 MiB.
     pub connection_window: u32,
-    /// The most links from one silo; more are refused. Two are normal while both silos dial or one
+    /// The maximum number of links from one silo; more are refused. Two are normal while both silos dial or one
     /// reconnects. Default 8.
     pub max_links_per_peer: usize,
-    /// The most incoming connections; more are closed at once. Default 10,000.
+    /// The maximum number of incoming connections; more are closed at once. Default 10,000.
     pub max_connections: usize,
-    /// The most incoming connections from one IPv4 address or one IPv6 /64 network; more are closed at once.
-    /// Default 1,000.
+    /// The maximum number of incoming connections from one IPv4 address or one IPv6 /64 network; more are closed at
+    /// once. Default 1,000.
     pub max_connections_per_address: usize,
-    /// The time from accepting a connection until its first request, after which it is closed. Default 5 s.
+    /// How long an accepted connection may take to send its first request before it is closed. Default 5 s.
     pub handshake_timeout: Duration,
-    /// The timeout of calls and requests without one. Default 30 s.
+    /// The timeout of calls and requests that do not specify their own. Default 30 s.
     pub default_timeout: Duration,
-    /// The time a connection may be silent before it is probed. Default 3 s.
+    /// How long a connection may be silent before it is probed. Default 3 s.
     pub probe_interval: Duration,
-    /// The time a probe may go unanswered before the connection is closed. Default 5 s.
+    /// How long a probe may go unanswered before the connection is closed. Default 5 s.
     pub probe_timeout: Duration,
-    /// The networks to listen on and to dial. HTTP/3 needs `tls` and uses the UDP port with the number of the
-    /// listening port. Two silos that both speak HTTP/3 use it. Default HTTP/2.
+    /// The networks to listen on and to dial. HTTP/3 needs `tls` and uses the same port number over UDP. Two silos that
+    /// both speak HTTP/3 use it. Default HTTP/2.
     pub transport: Transports,
     /// The certificates. If set, all connections use TLS, even on this machine. Default none.
     pub tls: Option<Tls>,
-    /// Accepts clients without a certificate. They may call, and may claim any client id. Silos always need
-    /// one. Default no.
+    /// Accepts clients without a certificate. They may make calls and claim any client id. Silos always need a
+    /// certificate. Default `false`.
     pub anonymous_clients: bool,
-    /// Allows connections without TLS beyond this machine: listening, dialling and gossip. Default no.
+    /// Allows connections without TLS beyond this machine: listening, dialling and gossip. Default `false`.
     pub allow_plaintext: bool,
 }
 

@@ -1,5 +1,5 @@
 //! Control messages about a link, sent only between peers that have sent a hello. `method_name` holds the type,
-//! `message_id` the subject.
+//! `message_id` the argument, such as the id of the request concerned.
 
 use bytes::Bytes;
 

@@ -61,7 +61,7 @@ pub(crate) struct Engine {
     returned: Mutex<Vec<QueuedRequest>>,
     /// Counts the tasks that wait for capacity to send a request.
     capacity_waiters: PermitCounter,
-    /// Numbers our own links.
+    /// Provides a new epoch whenever our requests move to another link.
     epochs: Arc<EpochCounter>,
     /// The latest epochs of the peers that send to us.
     sender_epochs: SenderEpochs,
@@ -99,7 +99,7 @@ impl Engine {
         })
     }
 
-    /// Starts watching deadlines and, if `listen` is given, listens. Must be called within a tokio runtime.
+    /// Starts watching deadlines and, if `listen` is given, accepting streams. Must be called within a tokio runtime.
     pub(crate) async fn start(
         &self,
         receiver: Weak<dyn RequestReceiver>,
@@ -243,7 +243,7 @@ impl Engine {
         self.links.lock().expect("no panic while locked").len()
     }
 
-    /// The number of links to this silo, in both directions.
+    /// The number of links to `peer`, whichever side dialled them.
     pub(crate) fn links_of(&self, peer: &SiloId) -> usize {
         let links = self.links.lock().expect("no panic while locked");
         links.iter().filter(|link| link.peer() == peer).count()

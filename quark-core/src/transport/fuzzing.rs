@@ -35,7 +35,7 @@ pub(crate) fn parts(bytes: &[u8]) {
     while let Some(step) = script.byte() {
         let id = ["", "1", "2", "3"][usize::from(step >> 4) & 3];
         let part = Bytes::from(vec![step; script.number()]);
-        // Usually the end of the last part; otherwise almost all steps would fail.
+        // Often continues the previous part, since random offsets would make almost all steps fail.
         let offset = match step >> 6 {
             0 => 0,
             1 => script.large_number(),
@@ -75,7 +75,7 @@ pub(crate) fn parts(bytes: &[u8]) {
     }
 }
 
-/// Parses announced epochs, one on each line. The target is named after the control message.
+/// Parses announced epochs, one on each line. The target is named after `turn`, the wire name of the epoch message.
 pub(crate) fn turns(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     let (epochs, id) = (SenderEpochs::default(), SiloId::plain());

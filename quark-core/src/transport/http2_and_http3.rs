@@ -1,5 +1,5 @@
-//! The carrier of a silo or client: listens on all configured networks and dials each peer on one that both
-//! speak.
+//! The carrier of a silo or client: listens on all configured networks and dials each peer over a protocol that both
+//! sides support.
 
 mod probe_without_common_transport;
 

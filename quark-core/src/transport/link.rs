@@ -1,8 +1,8 @@
 //! One stream to one peer, opened by either side.
 //!
-//! Answers and control messages belong to the link and are dropped with it. Requests are taken from the
-//! peer's outbox while that is attached to the link. The link does no I/O: a carrier polls [`Outgoing`] and
-//! passes received messages to the reader in `receiving`.
+//! Answers and control messages belong to the link and are dropped with it. Requests are taken from the peer's outbox
+//! while the outbox is attached to the link. The link does no I/O: a carrier polls [`Outgoing`] and passes received
+//! messages to the reader in `receiving`.
 
 mod outgoing;
 mod plain_peer_size_limit;
@@ -36,8 +36,8 @@ use crate::types::error::{Delivered, Error};
 use crate::types::names::SiloId;
 use crate::wakeups::{self, Wake};
 
-/// Payload bytes taken at a time from the outbox and from the answers. Taking more would only lose more when
-/// the link breaks.
+/// The approximate limit on the bytes taken at a time, from the outbox and from the answers each. A higher limit would
+/// only lose more messages when the link breaks.
 const MAX_TAKEN_BYTES: usize = 256 * 1024;
 
 /// The two kinds of peer.
@@ -57,13 +57,13 @@ pub(crate) struct Link {
     kind: OnceLock<PeerKind>,
     /// We opened the stream, and the peer has sent no hello for so long that it is treated as plain.
     seems_plain: AtomicBool,
-    /// The peer sends returned requests again.
+    /// The peer resends requests that are returned to it.
     takes_returns: AtomicBool,
     /// The peer has no certificate, although TLS is used.
     anonymous: AtomicBool,
     origins: Origins,
     max_payload: usize,
-    /// Bytes of answers that may wait; above this, requests are refused.
+    /// The maximum size of the waiting answers, in bytes; above this, requests are refused.
     answer_capacity: usize,
     /// `answer_capacity` is exceeded.
     overloaded: AtomicBool,
@@ -88,7 +88,7 @@ struct LinkState {
     answers: VecDeque<PooledEnvelope>,
     /// Answers sent in parts, so that small ones can pass them.
     large_answers: VecDeque<PooledEnvelope>,
-    /// Payload bytes sent of the first large answer.
+    /// The number of payload bytes of the first large answer that have been sent.
     large_answer_sent: usize,
     /// Parts that the peer has not acknowledged.
     part_window: PartWindow,
@@ -99,7 +99,7 @@ struct LinkState {
     /// Approximate memory of all waiting answers.
     answer_bytes: usize,
     outbox: Option<Arc<Outbox>>,
-    /// The current epoch, until it is sent. Only a peer known to be announced can receive it.
+    /// The current epoch, until it is sent. It is sent only after the peer's hello.
     unannounced_epoch: Option<LinkEpoch>,
     /// The outbox whose requests were sent on this link, and their positions.
     sent: Option<(Arc<Outbox>, SentRanges)>,
@@ -139,7 +139,7 @@ impl LinkState {
         self.take_large_answer(into);
     }
 
-    /// The most payload bytes that the next part may have.
+    /// The maximum size of the next part, in bytes.
     fn max_part_bytes(&self) -> usize {
         if self.peer_half_closed { LARGEST_PART } else { self.part_window.available() }
     }
@@ -294,7 +294,7 @@ impl Link {
         }
     }
 
-    /// Sends a control message. The peer must be announced.
+    /// Sends a control message. The peer must have sent a hello.
     pub(crate) fn send_control(self: &Arc<Self>, message: PooledEnvelope) {
         let mut state = self.lock();
         if !state.closed && !state.local_half_closed {
@@ -305,7 +305,7 @@ impl Link {
         }
     }
 
-    /// The peer has closed its half and waits for answers.
+    /// Records that the peer has closed its half of the stream, and finishes the link.
     pub(crate) fn peer_finished(self: &Arc<Self>) {
         self.lock().peer_half_closed = true;
         self.finish();
@@ -333,7 +333,7 @@ impl Link {
         sent
     }
 
-    /// Counts a received request that will be answered on this link. Only for the reader.
+    /// Counts a received request that will be answered on this link. Only the link's reader may call this.
     pub(crate) fn request_received(&self) {
         increment_unshared(&self.received);
     }
@@ -352,12 +352,12 @@ impl Link {
         }
     }
 
-    /// The most payload bytes that the next part may have; `None` if the peer does not support parts.
+    /// The maximum size of the next part, in bytes; `None` if the peer does not support parts.
     fn max_part_bytes(&self) -> Option<usize> {
         self.is_announced().then(|| self.lock().max_part_bytes())
     }
 
-    /// The peer has acknowledged a part.
+    /// Records that the peer has acknowledged a part.
     pub(crate) fn part_seen(self: &Arc<Self>) {
         let mut state = self.lock();
         state.part_window.part_seen(Instant::now());

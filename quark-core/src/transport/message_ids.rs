@@ -1,7 +1,7 @@
-//! Message ids of calls. Ids chosen by the caller must be unique among the pending calls. Pure.
+//! Message ids of calls. Ids chosen by the caller must be unique among the pending calls. No I/O or clocks.
 //!
-//! A generated id is the number of the sender, then that of its call, each in a fixed number of characters. A response
-//! repeats the id, so it finds its call without a search.
+//! A generated id is the sender's number followed by the call's number, each in a fixed number of characters. A
+//! response repeats the id, so it finds its call without a search.
 
 use std::collections::HashMap;
 
@@ -77,7 +77,7 @@ fn encode_digits(number: u64) -> Digits {
     std::array::from_fn(|place| ALPHABET[(number >> (6 * place) & 63) as usize])
 }
 
-/// The inverse of [`encode_digits`]; `None` for anything that it does not return.
+/// The inverse of [`encode_digits`]; `None` for input that it cannot have produced.
 fn decode_digits(digits: &[u8]) -> Option<u64> {
     let digits: &Digits = digits.try_into().ok()?;
     let mut number = 0;

@@ -2,7 +2,7 @@
 //!
 //! - `standalone` has [`Transport`], which works without membership or routing. [`Silo`](crate::Silo) uses the same
 //!   [`Engine`].
-//! - `engine` sends requests; `receiving` reads links; `accepted_streams` decides on streams opened by peers.
+//! - `engine` sends requests; `receiving` reads links; `accepted_streams` accepts or refuses streams opened by peers.
 //! - `peer` dials and keeps one link for each remote silo; `link` is one stream.
 //! - `outbox` queues the requests for one silo, bounded by `outbox_capacity`.
 //! - `pending_calls` and `call_table` hold the calls that wait for a response, which `message_ids` identifies.

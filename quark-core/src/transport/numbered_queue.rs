@@ -1,14 +1,14 @@
-//! A queue whose entries keep their numbers. Pure.
+//! A queue whose entries keep their numbers. No I/O or clocks.
 //!
-//! Requests are numbered consecutively, so a number below [`NumberedQueue::first_number`] means that a link
-//! has taken the request. A withdrawn request leaves a gap to preserve the numbers of the others.
+//! Requests are numbered consecutively, so a request can be found by its number without a search. A withdrawn request
+//! leaves a gap to preserve the numbers of the others.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
 use super::outbox::QueuedRequest;
 
-/// Up to this many gaps are never closed.
+/// Gaps are closed only when there are more than this many.
 const FEW_GAPS: usize = 64;
 
 /// One of the two queues of an outbox.

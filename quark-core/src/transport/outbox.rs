@@ -35,7 +35,7 @@ use crate::types::names::SiloId;
 /// A request waiting to be sent.
 pub(crate) struct QueuedRequest {
     pub(crate) envelope: PooledEnvelope,
-    /// After this time it is dropped instead of sent.
+    /// After this instant the request is dropped instead of sent.
     pub(crate) deadline: Instant,
     /// The pending call; `None` for one-way requests.
     pub(crate) ticket: Option<Ticket>,
@@ -62,7 +62,7 @@ pub(crate) struct OutboxPosition {
 }
 
 impl OutboxPosition {
-    /// The position of a request that its silo has returned and that waits to be sent again.
+    /// The position of a returned request while it waits to be resent.
     pub(crate) const RETURNED: Self = Self { size: SizeClass::Small, number: u64::MAX };
 }
 
@@ -86,7 +86,7 @@ impl SentRanges {
         self.small.is_empty() && self.large.is_empty()
     }
 
-    /// Appends the next positions taken.
+    /// Extends the ranges with the positions that the link took next.
     pub(crate) fn extend(&mut self, more: Self) {
         for (all, more) in [(&mut self.small, more.small), (&mut self.large, more.large)] {
             match (all.is_empty(), more.is_empty()) {
@@ -121,7 +121,7 @@ pub(crate) enum Piece {
 pub(crate) enum CancelOutcome {
     /// No link had taken it and none will: it was never delivered.
     Unsent,
-    /// A link had taken it. The peer has been told to cancel it.
+    /// A link had taken it. The peer is told to cancel it, if possible.
     Sent,
 }
 
@@ -323,7 +323,7 @@ impl QueuedRequest {
 }
 
 impl OutboxState {
-    /// The position of the next request of this size to be pushed.
+    /// The position of the next request of this size class to be pushed.
     pub(crate) fn next_position(&self, size: SizeClass) -> OutboxPosition {
         let queue = if size == SizeClass::Small { &self.small } else { &self.large };
         OutboxPosition { size, number: queue.next_number() }

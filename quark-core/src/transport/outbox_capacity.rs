@@ -61,7 +61,7 @@ pub(crate) struct Cost {
 }
 
 impl Cost {
-    /// The total of small requests; `None` if one of them is large.
+    /// The total cost; `None` if any of the requests is large.
     pub(crate) fn sum(costs: &[Self]) -> Option<Self> {
         let all_small = costs.iter().all(|cost| cost.size == SizeClass::Small);
         let units = costs.iter().fold(0u32, |sum, cost| sum.saturating_add(cost.units));
@@ -79,7 +79,7 @@ impl Outbox {
         Cost { size: if is_large { SizeClass::Large } else { SizeClass::Small }, units }
     }
 
-    /// Acquires capacity if it is free and no earlier request is waiting for any.
+    /// Acquires capacity if it is free and no earlier request is waiting.
     pub(crate) fn try_reserve(&self, cost: Cost) -> Option<SemaphorePermit<'_>> {
         let quota = self.quota(cost.size);
         if quota.has_waiters() || self.quota(SizeClass::Small).has_waiters() {
@@ -88,7 +88,7 @@ impl Outbox {
         quota.permits.try_acquire_many(cost.units).ok()
     }
 
-    /// Joins the queue of waiters. The position is fixed when this returns.
+    /// Counts a request as waiting, so that later requests cannot overtake it through `try_reserve`.
     pub(crate) fn register_waiter(&self, envelope: &Envelope) -> QuotaWaiter<'_> {
         let cost = self.cost_of(envelope);
         let actor = actor_hash(envelope);
@@ -130,7 +130,7 @@ impl<'a> QuotaWaiter<'a> {
             return small_front;
         }
         let mut large_front = std::pin::pin!(self.outbox.quota(SizeClass::Large).fifo.acquire());
-        // The first poll takes a place in the second queue before the first one is released.
+        // The first poll joins the large queue before the front of the small queue is released.
         let first_poll = std::future::poll_fn(|cx| Poll::Ready(large_front.as_mut().poll(cx))).await;
         self.leave_small_waiters();
         drop(small_front);

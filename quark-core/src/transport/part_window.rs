@@ -1,5 +1,5 @@
-//! Limits the unacknowledged parts of large payloads on a link. Small messages queue behind them in the
-//! network's buffers, so the window trades throughput against latency. Pure.
+//! Limits the unacknowledged parts of large payloads on a link. Small messages queue behind them in the network's
+//! buffers, so the window trades throughput against latency. No I/O or clocks.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,7 +10,8 @@ use super::payload_parts::{LARGEST_PART, PART_BYTES};
 
 /// The window for a nearby peer, in bytes: 256 KiB delay a small message by 2 ms at 1 Gbit/s.
 const MIN_IN_FLIGHT: usize = 4 * PART_BYTES;
-/// The window for a distant peer, or without small messages. 1 MiB allows 20 MB/s at a round trip of 50 ms.
+/// The window for a distant peer, or for a link that carries no small messages. 1 MiB allows 20 MB/s at a round trip of
+/// 50 ms.
 const MAX_IN_FLIGHT: usize = 16 * PART_BYTES;
 /// After this many bytes without a small message, the large payload has the link to itself.
 const EXCLUSIVE_BYTES: usize = 64 * PART_BYTES;
@@ -19,7 +20,7 @@ const SLOW_ACK: Duration = Duration::from_millis(5);
 
 /// The unacknowledged parts of one link.
 pub(super) struct PartWindow {
-    /// The size of each part and the time it was sent.
+    /// The size of each part and when it was sent.
     in_flight: VecDeque<(usize, Instant)>,
     /// The total size of these parts, in bytes.
     bytes: usize,
@@ -35,7 +36,7 @@ impl Default for PartWindow {
 }
 
 impl PartWindow {
-    /// The most bytes that the next part may have.
+    /// The maximum size of the next part, in bytes.
     pub(super) fn available(&self) -> usize {
         let (limit, part) = if self.since_small_message < EXCLUSIVE_BYTES {
             (self.limit, PART_BYTES)

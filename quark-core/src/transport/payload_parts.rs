@@ -1,4 +1,4 @@
-//! Splits large payloads into parts and reassembles them. Pure.
+//! Splits large payloads into parts and reassembles them. No I/O or clocks.
 //!
 //! A link sends the parts of one request and of one response at a time, so the receiver needs one
 //! [`PartAssembler`] for each kind. A transfer may be abandoned; the next one then starts at offset 0.

@@ -86,7 +86,7 @@ impl Peer {
         self.changed.notify_one();
     }
 
-    /// Makes no more links. An existing one stays open until the peer closes it.
+    /// Stops dialling this peer. An existing link stays open until the peer closes it.
     pub(crate) fn retire(&self) {
         self.retired.store(true, Ordering::Release);
         self.changed.notify_one();

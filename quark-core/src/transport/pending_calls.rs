@@ -116,7 +116,7 @@ impl PendingCalls {
         done
     }
 
-    /// Creates the request of a call of this silo to itself; without a ticket a one-way request.
+    /// Creates a request from this silo to itself. Without a ticket, it is one-way.
     pub(crate) fn request_to_self(
         self: &Arc<Self>,
         envelope: PooledEnvelope,
@@ -132,7 +132,7 @@ impl PendingCalls {
         self.lock().table.reroute(ticket, route)
     }
 
-    /// Returns the call whose request this peer returns; `None` if it has ended or was not sent to this peer.
+    /// Finds the call whose request `peer` has returned; `None` if it has ended or was not sent to this peer.
     pub(crate) fn returned(&self, peer: &SiloId, message_id: &str) -> Option<Ticket> {
         let state = self.lock();
         state.table.find(message_id).filter(|ticket| state.table.was_sent_to(*ticket, peer))
@@ -166,20 +166,20 @@ impl PendingCalls {
         true
     }
 
-    /// Fails a call. Returns `false` if it had ended.
+    /// Fails a call. Returns `false` if it had already ended.
     pub(crate) fn fail(&self, ticket: Ticket, error: Error) -> bool {
         let call = self.lock().table.remove(ticket);
         self.end(call, Err(error))
     }
 
-    /// Ends a call whose caller gave up and cancels its request. Returns `false` if it had ended.
+    /// Ends a call whose caller gave up and cancels its request. Returns `false` if it had already ended.
     pub(crate) fn cancel(&self, ticket: Ticket) -> bool {
         let Some(mut call) = self.lock().table.remove(ticket) else { return false };
         let error = cancelled_error(self.cancel_request(&mut call));
         self.end(Some(call), Err(error))
     }
 
-    /// Fails a call that was added while the silo stopped.
+    /// Fails a call that was added while the silo was stopping.
     pub(crate) fn fail_after_stop(&self, ticket: Ticket) {
         let Some(mut call) = self.lock().table.remove(ticket) else { return };
         let error = match self.cancel_request(&mut call) {
@@ -220,8 +220,8 @@ impl PendingCalls {
         self.end_all(calls, |_| error.clone())
     }
 
-    /// Fails every pending call because the silo stops. Links must be closed before, so that calls already
-    /// sent have failed with `CONNECTION_LOST`.
+    /// Fails every pending call because the silo stops. Links must be closed first, so that calls already sent have
+    /// failed with `CONNECTION_LOST`.
     pub(crate) fn fail_all(&self) {
         let calls = self.lock().table.remove_all();
         self.end_all(calls, |call| match &call.route {
@@ -253,7 +253,7 @@ impl PendingCalls {
     }
 }
 
-/// With this many free permits, returning more can be delayed.
+/// While at least this many permits are free, the release of further permits may be delayed.
 const AMPLE_PERMITS: usize = 1024;
 
 /// Permits of ended calls, released in batches and on drop.
@@ -292,7 +292,7 @@ fn cancelled_error(outcome: CancelOutcome) -> Error {
     Error::new(ErrorKind::Cancelled, "the caller gave up").with_delivered(delivered)
 }
 
-/// Receives the response to a call of this silo to itself.
+/// Receives the response to a call from this silo to itself.
 impl ReplySink for PendingCalls {
     fn silo(&self) -> &SiloId {
         &self.local

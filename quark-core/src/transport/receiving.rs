@@ -27,7 +27,7 @@ use crate::types::error::{Delivered, Error, ErrorKind, Result, not_running};
 use crate::types::names::MAX_MESSAGE_ID_BYTES;
 use crate::wakeups;
 
-/// Messages read from one link before other tasks run.
+/// The maximum number of messages read from one link before other tasks run.
 const MAX_BATCH: usize = 256;
 
 /// Reads one link.

@@ -1,9 +1,8 @@
 //! Keeps requests in order across a reconnect.
 //!
-//! A sender starts a new epoch, a number that only grows, each time its requests move to another link, and
-//! announces it there. The receiver remembers the latest epoch of each sender and refuses requests that
-//! arrive on older links. Their calls have already failed, and delivering them would let newer requests
-//! overtake them.
+//! A sender starts a new epoch, a number that only grows, each time its requests move to another link, and announces it
+//! there. The receiver remembers the latest epoch of each sender and refuses requests that arrive on older links. Their
+//! calls have already failed, and newer requests may have been delivered since.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +17,7 @@ pub(crate) struct EpochCounter {
     last: AtomicU64,
 }
 
-/// An epoch as announced to the peer: `instance.number`, the first in hexadecimal.
+/// An epoch as announced to the peer: `instance.number`, with `instance` in hexadecimal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LinkEpoch {
     instance: u64,
@@ -48,7 +47,7 @@ impl std::fmt::Display for LinkEpoch {
     }
 }
 
-/// Remembered processes for each silo id. More exist only if a silo restarts again and again.
+/// The maximum number of processes remembered per silo id. Only a silo that keeps restarting reaches it.
 const MAX_INSTANCES: usize = 8;
 
 /// The latest epochs of all senders with a link to this silo. An id is kept until its last link closes,
@@ -59,7 +58,7 @@ pub(crate) struct SenderEpochs(Mutex<HashMap<SiloId, SenderInstances>>);
 #[derive(Default)]
 struct SenderInstances {
     links: usize,
-    /// The most recent one last.
+    /// The instance number and latest epoch of each process, in order of first appearance.
     latest_epochs: Vec<(u64, Arc<LatestEpoch>)>,
 }
 
@@ -69,7 +68,7 @@ pub(crate) struct LatestEpoch {
     latest: Mutex<u64>,
 }
 
-/// Registers a link of this id until dropped.
+/// Counts one link from a sender until dropped.
 pub(crate) struct LinkPresence<'a> {
     epochs: &'a SenderEpochs,
     id: &'a SiloId,

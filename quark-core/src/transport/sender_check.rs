@@ -1,4 +1,4 @@
-//! Checks the origin named in each request against the certificate of the link's peer. Pure.
+//! Checks the origin named in each request against the certificate of the link's peer. No I/O or clocks.
 
 use super::carrier::Hello;
 use crate::tls::{Identity, Proof};
@@ -11,7 +11,7 @@ use crate::types::names::SiloId;
 pub(crate) enum Origins {
     /// Any origin: without TLS nothing is proved.
     Any,
-    /// The silo's own id. For forwarded requests any id, which the silo vouches for.
+    /// The silo's own id. Forwarded requests may name any id, because the silo vouches for them.
     Silo(SiloId),
     /// The client's own id. Clients forward nothing.
     Client(SiloId),
@@ -23,7 +23,7 @@ impl Origins {
     /// Determines the allowed origins of a peer that dialled us.
     ///
     /// # Errors
-    /// `UNAUTHENTICATED` if the id in its hello is not covered by the proof.
+    /// `UNAUTHENTICATED` if the id in its hello does not match the proof.
     pub(crate) fn from_proof(proof: &Proof, hello: Option<&Hello>) -> Result<Self> {
         let refused = |certificate: &str| {
             let claimed = hello.map(|hello| hello.silo_id.as_str()).unwrap_or_default();

@@ -44,7 +44,7 @@ impl RequestReceiver for HandlerReceiver {
 
     fn link_lost(&self, _peer: &SiloId) {}
 
-    /// There is no other silo to send to: the silo was disconnected.
+    /// Fails the requests: their silo was disconnected, and a standalone transport cannot choose another.
     fn resend(&self, requests: Vec<QueuedRequest>) {
         let Some(engine) = self.engine.upgrade() else { return };
         for request in requests {
@@ -137,7 +137,7 @@ impl Transport {
         self.engine.endpoint().cloned()
     }
 
-    /// The networks this transport speaks.
+    /// The protocols that this transport supports.
     #[must_use]
     pub fn transports(&self) -> Transports {
         self.engine.config().transport
@@ -219,7 +219,7 @@ impl Transport {
         }
     }
 
-    /// The counters since the start.
+    /// The counter values accumulated since the transport started.
     #[must_use]
     pub fn counters(&self) -> CounterValues {
         self.engine.counters().values()

@@ -1,4 +1,4 @@
-//! Calls of this silo to itself. They use neither the network nor protobuf.
+//! Calls from this silo to itself. They use neither the network nor protobuf.
 
 use super::{Dispatch, Engine};
 use crate::requests::request::Request;

@@ -13,7 +13,7 @@ impl Engine {
         self.peers.read().expect("no panic while locked").get(id).cloned()
     }
 
-    /// The peer for this silo, created on first use.
+    /// The peer for the given silo, created on first use.
     pub(crate) fn peer_of(&self, info: &SiloInfo) -> Arc<Peer> {
         let peer = self.peer(info.silo_id.as_str()).unwrap_or_else(|| self.get_or_create_peer(&info.silo_id));
         if !peer.has_endpoint() {

@@ -15,7 +15,7 @@ use crate::types::error::{Error, Result};
 use crate::types::{names, trace_context};
 
 impl Engine {
-    /// Validates and completes a caller's request and returns it with its deadline.
+    /// Validates a caller's request, fills in its defaults and returns it with its deadline.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`, `PAYLOAD_TOO_LARGE`; `TIMEOUT` if the inherited deadline has passed.
@@ -32,7 +32,7 @@ impl Engine {
         Ok((envelope, deadline))
     }
 
-    /// Validates and completes an envelope that leaves this silo.
+    /// Validates an outgoing envelope and fills in its defaults.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`, `PAYLOAD_TOO_LARGE`.

@@ -41,7 +41,7 @@ impl Engine {
             Some(ticket) => drop(self.calls.fail(ticket, error)),
             None => {
                 self.counters.one_way_refused.fetch_add(1, Ordering::Relaxed);
-                // An outbox may be full of such requests.
+                // Throttled, because a whole outbox of one-way requests may fail at once.
                 if let Some(others) = self.unsent_log.allow() {
                     tracing::warn!(target: LINK, actor_type = %request.envelope.actor_type, %error, others, "did not send a one-way request");
                 }

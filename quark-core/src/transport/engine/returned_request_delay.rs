@@ -1,4 +1,4 @@
-//! The delay before a request is resent that a silo has returned because it does not own the actor.
+//! The delay before resending a returned request. A silo returns requests for actors that it does not own.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::transport::outbox_capacity::Cost;
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::Error;
 
-/// The time after which returned requests are sent again.
+/// How long returned requests are collected before they are resent together.
 const RESEND_PAUSE: Duration = Duration::from_millis(50);
 
 impl Engine {

@@ -19,7 +19,7 @@ use crate::transport::permanent_errors::is_permanent;
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, ErrorKind, Result, not_running};
 
-/// The most calls sent as one batch; small enough to keep their temporary data on the stack.
+/// The maximum number of calls sent as one batch; small enough to keep their temporary data on the stack.
 pub(crate) const MAX_SEND_BATCH: usize = 64;
 
 /// A request to send. One-way requests have no completion.
@@ -37,7 +37,7 @@ impl Dispatch {
         Self { envelope, deadline, completion, handoff: None }
     }
 
-    /// Returns the error with which sending failed, for a caller that waits for it.
+    /// Records a failed send in the call's span and metrics, and returns the error for the waiting caller.
     pub(crate) fn refuse((dispatch, error): (Self, Error)) -> Error {
         if let Some(completion) = dispatch.completion {
             completion.refuse(&error);
@@ -144,8 +144,8 @@ impl Engine {
         }
     }
 
-    /// Waits for capacity until the dispatch's deadline. The place in the queue is taken when this is called,
-    /// not when the future is polled.
+    /// Waits for capacity until the dispatch's deadline. The request counts as waiting as soon as this is called, but
+    /// joins the queue of waiters only when the future is first polled.
     ///
     /// # Errors
     /// `OVERLOADED` or `UNREACHABLE` if there was no capacity by then.
@@ -214,8 +214,8 @@ impl Engine {
         }
     }
 
-    /// Queues a request whose capacity is reserved. Its call is added to the pending table first, while the
-    /// outbox is locked, so no link can take the request before.
+    /// Queues a request whose capacity is reserved. Its call is added to the pending table first, while the outbox is
+    /// locked, so no link can take the request before its call is registered.
     fn enqueue(&self, peer: &Arc<Peer>, dispatch: Dispatch, cost: Cost) -> Option<Ticket> {
         let mut outbox = peer.outbox.lock();
         let put = peer.outbox.put(&mut outbox, dispatch, cost, |envelope, deadline, route, completion| {

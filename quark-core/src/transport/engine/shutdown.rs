@@ -10,15 +10,15 @@ use super::Engine;
 use crate::transport::link::Link;
 
 impl Engine {
-    /// Asks peers to send no new requests, then waits until received requests are answered and pending calls
-    /// have ended, until `deadline` at most.
+    /// Asks peers to send no new requests, then waits until received requests are answered and pending calls have
+    /// ended, but not beyond `deadline`.
     pub(crate) async fn drain(&self, deadline: Instant) {
         self.leaving.store(true, Ordering::Release);
         self.set_serving(false);
         let mut poll = tokio::time::interval(Duration::from_millis(5));
         while Instant::now() < deadline {
             let links = self.open_links();
-            // On each iteration, because requests forwarded to new owners may open new links.
+            // Repeated on each iteration, because requests forwarded to new owners may open new links.
             links.iter().for_each(Link::request_quiesce);
             let is_drained = links.iter().all(|link| link.is_peer_quiesced() && link.is_idle());
             if is_drained && self.calls.len() == 0 {

@@ -15,8 +15,8 @@ use crate::wakeups;
 
 /// The number of messages in the first part of a burst. Fewer would cause more writes.
 const BURST: usize = 32;
-/// The number of times the stream reports `Pending` after a burst. After the first, tonic passes on what it
-/// has and polls again; the second lets the connection write.
+/// The number of times the stream reports `Pending` after the first part of a burst. After the first, tonic passes on
+/// what it has and polls again; the second lets the connection write.
 const MAX_PAUSES: usize = 2;
 
 /// A stream that pauses after the first [`BURST`] messages.

@@ -1,5 +1,5 @@
-//! Accepts TCP connections and closes those that exceed a limit: their number, in total and for each
-//! address, the time until the first request, or the rate of control frames.
+//! Accepts TCP connections and closes those that exceed a limit: the number of connections (in total and per address),
+//! the wait for the first request, or the rate of control frames.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -152,7 +152,7 @@ pub(super) struct RemotePeer<I> {
 }
 
 impl<I> RemotePeer<I> {
-    /// Records a valid request, which ends the time limit for the first one.
+    /// Records a valid request, which cancels the timeout for the connection's first request.
     pub(super) fn mark_requested(&self) {
         self.has_requested.store(true, Ordering::Relaxed);
     }
@@ -162,7 +162,7 @@ impl<I> RemotePeer<I> {
 pub(super) struct GuardedConnection<P: Handshake> {
     io: P::Io,
     remote: RemotePeer<P::PeerIdentity>,
-    /// The time limit for the first request; `None` once there was one.
+    /// The timer for the first request; `None` once a request has arrived.
     first_request: Option<Pin<Box<Sleep>>>,
     flood: FloodDetector,
     permit: ConnectionPermit,
@@ -245,11 +245,11 @@ impl<P: Handshake> AsyncWrite for GuardedConnection<P> {
 /// Limits for incoming connections.
 #[derive(Clone, Copy)]
 pub(super) struct ConnectionLimits {
-    /// The most connections in total.
+    /// The maximum number of connections in total.
     pub(super) total: usize,
-    /// The most connections from one IPv4 address or one IPv6 /64 network.
+    /// The maximum number of connections from one IPv4 address or one IPv6 /64 network.
     pub(super) per_address: usize,
-    /// The time from accepting a connection until its first request.
+    /// How long an accepted connection may take to send its first request.
     pub(super) handshake: Duration,
 }
 
@@ -270,7 +270,7 @@ impl ConnectionLimiter {
     /// Counts a connection from this address.
     ///
     /// # Errors
-    /// The limit that is reached.
+    /// A description of the limit that was reached.
     pub(super) fn admit(
         self: &Arc<Self>,
         address: IpAddr,

@@ -1,5 +1,5 @@
 //! Encodes envelopes as gRPC messages, in protobuf and without an intermediate message. prost would need every field
-//! moved to and from its generated struct; the tests compare the results with it.
+//! moved to and from its generated struct; the tests check that both give the same results.
 
 use std::fmt;
 
@@ -14,10 +14,10 @@ use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
 use crate::types::names::name_from_utf8;
 
-/// The most bytes for the keys, numbers and lengths of all fields.
+/// The maximum encoded size of the keys, numbers and lengths of all fields, in bytes.
 const MAX_OVERHEAD_BYTES: usize = 27 * (2 + 10);
 
-/// The most bytes that [`encode`] writes.
+/// An upper bound on the number of bytes that [`encode`] writes.
 pub(super) fn max_encoded_len(envelope: &Envelope) -> usize {
     let texts = [
         &envelope.message_id,
@@ -82,7 +82,7 @@ fn put_number(buffer: &mut impl BufMut, tag: u32, value: u64) {
     }
 }
 
-/// Appends both with one write; prost makes one for each byte.
+/// Appends a key and a varint in a single write; prost writes byte by byte.
 #[inline(always)]
 fn put_key_and_varint(buffer: &mut impl BufMut, key: u32, value: u64) {
     if key < 0x80 && value < 0x80 {
@@ -100,8 +100,8 @@ fn put_key_and_varint(buffer: &mut impl BufMut, key: u32, value: u64) {
     buffer.put_slice(&bytes[..length]);
 }
 
-/// The payloads of messages up to this size are copied. Sharing the receive buffer would keep it from being
-/// reused for the next message, and a kept small payload would keep all of it in memory.
+/// The payloads of messages up to this size are copied. Sharing the receive buffer would keep it from being reused for
+/// the next message, and holding on to a small payload would keep the whole buffer in memory.
 const COPY_LIMIT: usize = 1024;
 
 /// Decodes an envelope from the rest of a buffer. The payloads of a large message share the buffer's memory.
@@ -284,7 +284,8 @@ impl Envelope {
         bytes.into()
     }
 
-    /// An upper limit for the length of [`encode`](Self::encode), in bytes. The real length is a few hundred less.
+    /// An upper limit for the length of [`encode`](Self::encode), in bytes. The real length is a few hundred bytes
+    /// less.
     pub(crate) fn max_encoded_len(&self) -> usize {
         max_encoded_len(self)
     }

@@ -16,8 +16,8 @@ const TOKENS_PER_SECOND: f64 = 200.0;
 const TOKENS_PER_DATA_FRAME: f64 = 4.0;
 /// Received bytes of data that earn one more token. No request is smaller, and the peer may ping for each answer.
 const READ_BYTES_PER_TOKEN: f64 = 16.0;
-/// Written bytes that earn one more token, since the peer may ping for each frame of a long answer. Answers
-/// to control frames are much smaller, so those to a flood earn far fewer tokens than the flood uses.
+/// Written bytes that earn one more token, since the peer may ping for each frame of a long answer. Answers to control
+/// frames are much smaller, so answering a flood earns far fewer tokens than the flood uses.
 const WRITTEN_BYTES_PER_TOKEN: f64 = 1_024.0;
 
 /// The length of the client's connection preface.
@@ -33,7 +33,7 @@ pub(super) struct FloodDetector {
     /// Bytes to skip until the next frame header.
     skip: usize,
     header: [u8; FRAME_HEADER_BYTES],
-    /// Bytes received of the current header.
+    /// The number of bytes of the current header received so far.
     header_len: usize,
     tokens: f64,
     refilled_at: Instant,

@@ -39,7 +39,7 @@ pub(crate) fn frames(bytes: &[u8]) {
             std::task::Poll::Pending => unreachable!("the whole body is available"),
         }
     }
-    // The same for a plain peer, whose oversized messages are replaced.
+    // Decodes the stream again as if from a plain peer, whose oversized messages are replaced.
     let body = LimitedBody::new(Full::new(Bytes::copy_from_slice(bytes)), LIMIT);
     let mut messages = Streaming::new_request(EnvelopeCodec, body, None, None);
     while let std::task::Poll::Ready(Some(Ok(_))) = poll_message(&mut messages, &mut cx) {}

@@ -57,7 +57,7 @@ pub(super) fn status_from_error(error: &Error) -> Status {
     status
 }
 
-/// Converts a peer's status into an error; of kind `otherwise` unless the status says more.
+/// Converts a peer's status into an error. Its kind is `otherwise` unless the status implies another.
 pub(super) fn error_from_status(status: &Status, otherwise: ErrorKind) -> Error {
     let number = status.metadata().get(ERROR_CODE).and_then(|value| value.to_str().ok());
     let refusal = number.and_then(|text| text.parse().ok()).and_then(ErrorKind::from_number);

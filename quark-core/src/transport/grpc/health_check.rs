@@ -124,8 +124,7 @@ impl ServerStreamingService<HealthCheckRequest> for HealthService {
 
     fn call(&mut self, request: Request<HealthCheckRequest>) -> Self::Future {
         if Self::check(&request).is_err() {
-            // The protocol keeps this stream open, because a server may add the service later. This one does
-            // not.
+            // The protocol keeps this stream open, because a server may add the service later. Quark never does.
             let unknown = stream::iter([Ok(HealthCheckResponse::UNKNOWN)]).chain(stream::pending());
             return ready(Ok(Response::new(unknown.boxed())));
         }

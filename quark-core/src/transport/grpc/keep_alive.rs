@@ -1,7 +1,7 @@
 //! Keep-alive of dialled connections: HTTP/2 pings and TCP keep-alive.
 //!
 //! Only peers that have sent a hello are pinged. A plain gRPC server closes a connection that pings it more than once
-//! in five minutes. There, TCP keep-alive detects a dead host.
+//! in five minutes. For such servers, TCP keep-alive detects a dead host.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -61,7 +61,8 @@ pub(super) fn set_keepalive(stream: &TcpStream, settings: &GrpcSettings) {
     // The option takes whole seconds and rejects 0.
     let interval = settings.probe_interval.max(Duration::from_secs(1));
     let _ = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(interval).with_interval(interval));
-    // Keep-alive does not probe while sent data is unacknowledged, so that time is limited too.
+    // Keep-alive does not probe while sent data is unacknowledged, so the wait for an acknowledgement needs its own
+    // limit.
     #[cfg(target_os = "linux")]
     let _ = socket.set_tcp_user_timeout(Some(settings.probe_interval + settings.probe_timeout));
 }

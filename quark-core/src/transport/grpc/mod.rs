@@ -68,13 +68,13 @@ struct GrpcSettings {
     max_message: usize,
     /// The largest header list, in bytes.
     max_metadata: u32,
-    /// The most open streams for each connection.
+    /// The maximum number of open streams per connection.
     max_streams: u32,
     /// The flow-control window of a connection, in bytes.
     connection_window: u32,
-    /// The time a connection may be silent before it is probed.
+    /// How long a connection may be silent before it is probed.
     probe_interval: Duration,
-    /// The time a probe may go unanswered before the connection is closed.
+    /// How long a probe may go unanswered before the connection is closed.
     probe_timeout: Duration,
     /// `None` without TLS.
     tls: Option<Arc<Credentials>>,

@@ -12,7 +12,7 @@ use super::envelope_codec;
 
 /// The gRPC frame header: a compression flag and the message length.
 const HEADER: usize = 5;
-/// Bytes kept of an oversized message. Ids and names come first.
+/// The number of bytes kept from the start of an oversized message, where its ids and names are.
 const KEPT_BYTES: usize = 8 * 1024;
 
 /// A request or response body in which oversized messages are replaced.
@@ -93,7 +93,7 @@ fn length(header: &[u8]) -> usize {
     (&header[1..]).get_u32() as usize
 }
 
-/// An envelope of the first fields, with the original length in `parts_bytes`.
+/// Builds a gRPC frame from the leading fields of an oversized message, with the original length in `parts_bytes`.
 fn replacement(beginning: &[u8], length: usize) -> Bytes {
     let mut envelope = envelope_codec::decode_prefix(beginning);
     envelope.parts_bytes = length as u64;

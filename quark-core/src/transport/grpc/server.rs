@@ -1,4 +1,5 @@
-//! Accepts streams: the service's only method, written by hand instead of generated.
+//! The gRPC server: listens over HTTP/2, and dispatches requests to `ActorStream` or the health service. HTTP/3 shares
+//! the dispatching.
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -31,11 +32,11 @@ use crate::types::endpoint::Endpoint;
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, ErrorKind, Result};
 
-/// Streams that we may reset because of the peer's errors before the connection is closed. h2's default is
-/// 1,024. A client that does not know `max_streams` yet may open a hundred at first.
+/// The maximum number of streams that we reset because of the peer's errors before the connection is closed. h2's
+/// default is 1,024. A client that does not know `max_streams` yet may open a hundred at first.
 const MAX_ERROR_RESETS: usize = 256;
-/// Streams that the peer may reset before we have accepted them. h2's default is 20, which one client can
-/// reach by cancelling its calls.
+/// The maximum number of streams that the peer may reset before we have accepted them. h2's default is 20, which one
+/// client can reach by cancelling its calls.
 const MAX_EARLY_RESETS: usize = 256;
 
 /// Binds the listening socket. Returns the endpoint with its actual port.
@@ -51,7 +52,7 @@ pub(super) async fn bind(at: &Endpoint) -> Result<(Endpoint, TcpListener)> {
     Ok((at.with_port(port), listener))
 }
 
-/// Serves until the signal, then waits for open streams.
+/// Serves until told to shut down, then waits for open streams to end.
 pub(super) async fn serve(
     settings: GrpcSettings,
     listener: TcpListener,
@@ -125,7 +126,7 @@ impl tower_service::Service<http::Request<Body>> for QuarkService {
     }
 }
 
-/// Answers a request of a peer with this proof. Calls `on_valid_request` if its path is known.
+/// Answers an HTTP request from the peer that `proof` identifies. Calls `on_valid_request` if the path is known.
 pub(super) async fn answer(
     settings: &GrpcSettings,
     accept: Arc<dyn Accept>,

@@ -15,7 +15,7 @@ use crate::transport::outbox::{Outbox, PartProgress, Piece};
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::names::SiloId;
 
-/// The most requests taken from the outbox at a time.
+/// The maximum number of requests taken from the outbox at a time.
 const MAX_TAKEN_REQUESTS: usize = 64;
 
 /// A stream of the messages to send, polled by the carrier.

@@ -13,7 +13,8 @@ const DEFAULT_GRPC_MESSAGE_LIMIT: usize = 4 * 1024 * 1024;
 const TIMEOUT_BYTES: usize = 11;
 
 impl Link {
-    /// Checks that the peer accepts a message of this size. Returns `None` while the peer's kind is unknown.
+    /// Checks that the peer accepts a message of this size. Returns `None` if that depends on the peer's kind, which is
+    /// not known yet.
     ///
     /// # Errors
     /// `PAYLOAD_TOO_LARGE`. On such a message, a plain peer would end the stream, and with it all other calls.

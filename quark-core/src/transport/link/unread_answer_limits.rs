@@ -9,13 +9,13 @@ use crate::types::envelope::Envelope;
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Delivered, Error, ErrorKind};
 
-/// The limit of unread answers; above the number of pending calls of any real peer. Lower in tests.
+/// The maximum number of unread answers; well above the default `max_pending` of a peer. Lower in tests.
 const MAX_UNREAD_ANSWERS: usize = if cfg!(any(test, quark_fuzzing)) { 1 << 10 } else { 1 << 20 };
 
 /// A generous estimate of the size of an unread answer, in bytes.
 const ANSWER_BYTES: usize = 1_024;
 
-/// Memory of a message in addition to its content, in bytes.
+/// The memory overhead of a message, in bytes.
 const MESSAGE_BYTES: usize = 512;
 
 /// Approximate memory of a waiting message. Includes the texts, whose length the peer chooses.

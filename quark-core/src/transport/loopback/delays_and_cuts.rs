@@ -19,9 +19,9 @@ pub(super) struct Paths {
 struct PathsState {
     random: fastrand::Rng,
     delay: (Duration, Duration),
-    /// Delays of single paths, by sender and receiver.
+    /// Delays of individual paths, by sender and receiver.
     delays: HashMap<(String, String), (Duration, Duration)>,
-    /// The time of each cut, by sender and receiver.
+    /// When each path was cut, by sender and receiver.
     cuts: HashMap<(String, String), Instant>,
 }
 
@@ -69,7 +69,7 @@ impl Paths {
         self.changed.notify_waiters();
     }
 
-    /// The time since which the path is cut; `None` if it is open.
+    /// Returns when the path was cut; `None` if it is open.
     pub(super) fn cut_since(&self, from: &SiloId, to: &SiloId) -> Option<Instant> {
         let state = self.lock();
         if state.cuts.is_empty() {
@@ -95,7 +95,8 @@ impl Paths {
         Instant::now() + min + Duration::from_micros(state.random.u64(0..=spread))
     }
 
-    /// Waits as long as a message takes from one host to the other; on a cut path until it is restored.
+    /// Waits as long as a message takes from one host to the other. If the path is cut, also waits until it is
+    /// restored.
     pub(super) async fn travel(&self, from: &SiloId, to: &SiloId) {
         tokio::time::sleep_until(self.arrival(from, to)).await;
         loop {

@@ -63,8 +63,8 @@ impl LoopbackNetwork {
         network
     }
 
-    /// Delays every message by a random time between `least` and `most`, in all directions. Messages on one
-    /// link stay in order.
+    /// Delays every message by a random duration between `least` and `most`, in all directions. Messages on one link
+    /// stay in order.
     pub fn delay(&self, least: Duration, most: Duration) {
         self.0.paths.delay(least, most);
     }
@@ -97,8 +97,7 @@ impl LoopbackNetwork {
         }
     }
 
-    /// Closes a host's links to another one. The other host notices only after all earlier messages have
-    /// arrived.
+    /// Closes the links from `host` to `other`, which notices only after all earlier messages have arrived.
     pub fn give_up(&self, host: &str, other: &str) {
         self.0.wires(other, host).iter().for_each(|wire| wire.reset());
     }
@@ -143,7 +142,7 @@ impl NetworkState {
 /// One host of a [`LoopbackNetwork`].
 pub(crate) struct LoopbackCarrier {
     network: Arc<NetworkState>,
-    /// The time after which the links on a cut path are closed.
+    /// How long a path may be cut before its links are closed.
     cut_timeout: Duration,
     endpoint: Mutex<Option<Endpoint>>,
 }

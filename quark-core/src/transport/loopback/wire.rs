@@ -16,14 +16,14 @@ use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, ErrorKind, Result};
 use crate::types::names::SiloId;
 
-/// The most messages and payload bytes in transit.
+/// The maximum numbers of messages and of payload bytes in transit.
 const WINDOW: (usize, usize) = (1024, 4 * 1024 * 1024);
 
 pub(super) struct Wire {
     network: Arc<NetworkState>,
     from: SiloId,
     to: SiloId,
-    /// The time after which the reader closes the link on a cut path.
+    /// How long the path may be cut before the reader closes the link.
     cut_timeout: Duration,
     state: Mutex<WireState>,
     /// Notified when a message is added or taken and when either end closes.
@@ -52,7 +52,7 @@ enum ReadOutcome {
     Message(Inbound),
     End,
     Broken(&'static str),
-    /// No message until this time or a change.
+    /// No message yet. Try again at this instant, or when the wire or a path changes.
     Nothing(Option<Instant>),
 }
 

@@ -72,13 +72,13 @@ impl Outbox {
 }
 
 impl OutboxState {
-    /// Counts a large request of this actor. Later requests to the actor are treated as large.
+    /// Counts a large request to this actor. Later requests to the actor are treated as large.
     pub(crate) fn add_large(&mut self, actor: u64) {
         *self.actors.entry(actor).or_default() += 1;
         self.has_large.store(true, Ordering::Release);
     }
 
-    /// Removes a large request of this actor from the count.
+    /// Removes a large request to this actor from the count.
     pub(crate) fn remove_large(&mut self, actor: u64) {
         if let Some(count) = self.actors.get_mut(&actor) {
             *count -= 1;

@@ -9,8 +9,8 @@ use crate::transport::control_messages;
 use crate::transport::link::Link;
 
 impl Peer {
-    /// Decides what to do with a link that the peer dialled. The link dialled by the smaller id is kept; the
-    /// other one is replaced without losing or reordering requests.
+    /// Decides what to do with a link that the peer dialled. The link dialled by the silo with the smaller id is kept;
+    /// the other one is replaced without losing or reordering requests.
     pub(crate) fn adopt(self: &Arc<Self>, accepted: &Arc<Link>, we_are_smaller: bool) {
         let mut state = self.lock();
         let current = self.outbox.lock().link().cloned();
@@ -35,7 +35,7 @@ impl Peer {
         self.changed.notify_one();
     }
 
-    /// The peer has delivered everything sent on `link`: switches to the other link.
+    /// Switches to the peer's link, now that the peer has delivered everything sent on `link`.
     pub(crate) fn fence_passed(&self, link: &Arc<Link>) {
         let mut state = self.lock();
         if let Some((ours, theirs)) = state.migration.take_if(|(ours, _)| Arc::ptr_eq(ours, link)) {

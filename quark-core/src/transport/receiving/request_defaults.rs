@@ -1,4 +1,4 @@
-//! Completes received requests: the default and maximum timeout, the default correlation id, and the caller.
+//! Fills in the deadline, correlation id and origin of received requests. Applies the default and maximum timeout.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -43,7 +43,7 @@ pub(in crate::transport::grpc) fn probe_result(error: &ConnectError) -> Probe {
     match error {
         ConnectError::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused => Probe::Refused,
         ConnectError::Handshake(HandshakeError::WrongPeer(_)) => Probe::Refused,
-        // An expired certificate does not mean that the silo is gone. Counting it as such could evict every
+        // An expired certificate does not mean that the silo is gone. Treating it as a failed probe could evict every
         // silo at once.
         ConnectError::Handshake(HandshakeError::Expired(_)) => Probe::Answered,
         ConnectError::Io(_) | ConnectError::Handshake(_) => Probe::Silent,

@@ -69,7 +69,7 @@ impl Http3Client {
         health_check::check_health(grpc, silo, &self.quic.cluster).await
     }
 
-    /// Closes all connections and waits until the peers have been told, for a limited time.
+    /// Closes all connections and waits briefly for the peers to be notified.
     pub(super) async fn close(&self) {
         self.sockets.close().await;
     }

@@ -13,7 +13,7 @@ use tokio::sync::broadcast;
 
 use super::CLOSE_UNREACHABLE;
 
-/// The time a peer has to answer the check, in addition to four round trips.
+/// How long a peer has to answer the check, in addition to four round trips.
 const ANSWER_GRACE: Duration = Duration::from_millis(150);
 
 /// Receives the addresses whose ports were reported as closed.

@@ -29,7 +29,7 @@ use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, ErrorKind, Result};
 use crate::types::names::SiloId;
 
-/// The most unidirectional streams; HTTP/3 itself needs three.
+/// The maximum number of unidirectional streams; HTTP/3 itself needs three.
 const MAX_UNI_STREAMS: u32 = 8;
 /// The time limit for closing connections.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(300);

@@ -30,7 +30,7 @@ use crate::types::error::{Error, ErrorKind, Result};
 /// With this many handshakes in progress, further clients must first prove their address. That costs them a
 /// round trip, but stops floods from forged addresses.
 const MAX_UNVALIDATED_HANDSHAKES: usize = 32;
-/// Bytes buffered for a connection before it is accepted, and in total for all of them.
+/// The maximum number of bytes buffered for connections not yet accepted: per connection, and in total.
 const MAX_INCOMING_BYTES: u64 = 64 * 1024;
 const MAX_TOTAL_INCOMING_BYTES: u64 = 8 * 1024 * 1024;
 
@@ -66,7 +66,7 @@ async fn config(quic: &QuicSettings) -> Result<ServerConfig> {
     Ok(config)
 }
 
-/// Serves until the signal, then waits for open streams.
+/// Serves until told to shut down, then waits for open streams to end.
 pub(super) async fn serve(
     quic: QuicSettings,
     socket: QuicSocket,
@@ -191,7 +191,7 @@ struct IncomingConnection {
     accept: Arc<dyn Accept>,
     closing: watch::Receiver<bool>,
     address: SocketAddr,
-    /// The time limit for the first valid request.
+    /// The deadline for the first valid request.
     deadline: Instant,
     /// True if a valid request has arrived.
     has_requested: Arc<AtomicBool>,

@@ -48,8 +48,8 @@ impl QuicSocket {
         let config = secret.map_or_else(EndpointConfig::default, |secret| {
             let label = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &secret), b"quark: resets of QUIC");
             let mut config = EndpointConfig::new(Arc::new(hmac::Key::new(hmac::HMAC_SHA256, label.as_ref())));
-            // By default, quinn signs connection ids with a key of the process, and sends no resets for ids that
-            // another process has signed.
+            // By default, quinn signs connection ids with a per-process key, and sends no resets for ids that another
+            // process has signed.
             config.cid_generator(|| Box::new(RandomConnectionIds));
             config
         });
@@ -110,7 +110,7 @@ impl SharedSockets {
         Err(io::ErrorKind::NotConnected.into())
     }
 
-    /// Closes all connections and waits until the peers have been told, for a limited time.
+    /// Closes all connections and waits briefly for the peers to be notified.
     pub(super) async fn close(&self) {
         let Sockets { v4, v6 } = std::mem::take(&mut *self.0.lock().expect("no panic while locked"));
         for socket in [v4, v6].into_iter().flatten() {
