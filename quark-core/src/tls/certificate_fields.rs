@@ -12,19 +12,12 @@ pub(super) const INTEGER: u8 = 0x02;
 pub(super) const OID: u8 = 0x06;
 pub(super) const SEQUENCE: u8 = 0x30;
 const BOOLEAN: u8 = 0x01;
-const BIT_STRING: u8 = 0x03;
+pub(super) const BIT_STRING: u8 = 0x03;
 const VERSION: u8 = 0xA0;
 const EXTENSIONS: u8 = 0xA3;
 
 const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1D, 0x13];
 const SUBJECT_KEY_IDENTIFIER: &[u8] = &[0x55, 0x1D, 0x0E];
-
-const RSA: &[u8] = &[0x2A, 0x86, 0x48, 0x86, 0xF7, 0x0D, 0x01, 0x01, 0x01];
-const ED25519: &[u8] = &[0x2B, 0x65, 0x70];
-const ECDSA: &[u8] = &[0x2A, 0x86, 0x48, 0xCE, 0x3D, 0x02, 0x01];
-const P256: &[u8] = &[0x2A, 0x86, 0x48, 0xCE, 0x3D, 0x03, 0x01, 0x07];
-const P384: &[u8] = &[0x2B, 0x81, 0x04, 0x00, 0x22];
-const P521: &[u8] = &[0x2B, 0x81, 0x04, 0x00, 0x23];
 
 /// Iterates over consecutive elements, up to the end or the first invalid one.
 pub(super) fn elements(mut der: &[u8]) -> impl Iterator<Item = DerElement<'_>> {
@@ -83,25 +76,5 @@ impl<'a> Subject<'a> {
             .is_some_and(|flag| flag.tag == BOOLEAN && flag.content != [0]);
         let key_identifier = extension(SUBJECT_KEY_IDENTIFIER).map(|identifier| identifier.content);
         Some(Self { name, key, key_identifier, is_authority })
-    }
-
-    /// Returns the kind of the key if Quark's TLS does not support it, otherwise `None`. Callers pass a higher `max_rsa_bits`
-    /// for keys that only verify than for keys that sign.
-    pub(super) fn unusable_key(&self, max_rsa_bits: usize) -> Option<String> {
-        let mut key = elements(elements(self.key).next()?.content);
-        let mut kind = elements(key.next()?.content).map(|part| part.content);
-        match (kind.next()?, kind.next()) {
-            (ED25519, _) | (ECDSA, Some(P256 | P384)) => None,
-            (ECDSA, Some(P521)) => Some("ECDSA P-521".to_owned()),
-            (ECDSA, _) => Some("ECDSA with another curve".to_owned()),
-            (RSA, _) => {
-                let bits = key.next().filter(|bits| bits.tag == BIT_STRING)?;
-                let modulus = elements(elements(bits.content.get(1..)?).next()?.content).next()?.content;
-                let modulus = modulus.strip_prefix(&[0]).unwrap_or(modulus);
-                let bits = modulus.len() * 8 - modulus.first()?.leading_zeros() as usize;
-                (!(2048..=max_rsa_bits).contains(&bits)).then(|| format!("RSA with {bits} bits"))
-            }
-            _ => Some("neither ECDSA, Ed25519 nor RSA".to_owned()),
-        }
     }
 }

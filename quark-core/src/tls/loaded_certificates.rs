@@ -13,9 +13,10 @@ use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use super::certificate_fields::Subject;
+use super::certificate_requirements::{SUPPORTED_KEYS, authority_defect, own_certificate_defect};
 use super::handshake_error::text;
+use super::peer_verification::{ChainVerifier, identity_of};
 use super::pem::{self, Certificate};
-use super::verify::{ChainVerifier, identity_of};
 use super::{Identity, Tls};
 use crate::telemetry::LINK;
 use crate::types::error::{Error, ErrorKind, Result};
@@ -253,37 +254,6 @@ fn authority_error(settings: &Tls, problem: &str) -> Error {
 fn own_certificate_error(settings: &Tls, problem: &str) -> Error {
     let path = settings.own.as_ref().map(|(certificate, _)| certificate.display().to_string());
     Error::invalid("tls.certificate", path.unwrap_or_default(), problem)
-}
-
-/// Kinds of keys that can sign in TLS 1.3 here.
-const SUPPORTED_KEYS: &str = "ECDSA P-256 or P-384, Ed25519, or RSA of 2,048 to 4,096 bits";
-const MAX_RSA_BITS: usize = 4096;
-/// The maximum size of an authority's RSA key, which is used here only to verify signatures.
-const MAX_AUTHORITY_RSA_BITS: usize = 8192;
-
-/// Returns why a certificate cannot serve as a trusted authority. Trusting a silo's certificate would let that silo
-/// issue certificates for others.
-fn authority_defect(subject: &Subject<'_>) -> Option<String> {
-    if !subject.is_authority {
-        return Some("is of no authority (it has no CA flag)".to_owned());
-    }
-    let kind = subject.unusable_key(MAX_AUTHORITY_RSA_BITS)?;
-    Some(format!("has a key that cannot be used here ({kind})"))
-}
-
-/// Returns why a certificate cannot be that of a silo or client.
-fn own_certificate_defect(certificate: &[u8]) -> Option<String> {
-    let subject = Subject::of(certificate)?;
-    if subject.is_authority {
-        return Some(
-            "is the certificate of an authority (it has the CA flag), not one that it issued".to_owned(),
-        );
-    }
-    let kind = subject.unusable_key(MAX_RSA_BITS)?;
-    let command = "openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256";
-    Some(format!(
-        "the key is {kind}; it must be {SUPPORTED_KEYS}. `{command}` makes one, which needs a new certificate"
-    ))
 }
 
 /// Creates the verifier for the certificates of connecting peers.

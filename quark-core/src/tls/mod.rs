@@ -5,18 +5,19 @@
 //! handshakes and get a [`Proof`] of the peer's identity.
 
 mod certificate_fields;
+mod certificate_requirements;
 #[cfg(any(test, quark_fuzzing))]
 pub(crate) mod fuzzing;
 mod handshake_error;
 mod identity;
 mod loaded_certificates;
+mod peer_verification;
 pub mod pem;
 #[cfg(feature = "http3")]
 mod quic;
 #[cfg(feature = "redis")]
 mod redis_tls;
 mod tcp;
-mod verify;
 
 use std::path::{Path, PathBuf};
 

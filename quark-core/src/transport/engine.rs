@@ -6,7 +6,7 @@
 mod calls_to_self;
 mod closed_links;
 mod known_peers;
-mod request_checks;
+mod outgoing_request_checks;
 mod resending;
 mod returned_request_delay;
 mod sending;

@@ -4,8 +4,9 @@
 //! while the outbox is attached to the link. The link does no I/O: a carrier polls [`Outgoing`] and passes received
 //! messages to the reader in `receiving`.
 
+mod answer_queues;
 mod outgoing;
-mod plain_peer_size_limit;
+mod outgoing_size_limit;
 mod unread_answer_limits;
 
 use std::collections::VecDeque;
@@ -17,28 +18,21 @@ use futures_util::task::AtomicWaker;
 use tokio::time::Instant;
 
 pub(crate) use self::outgoing::Outgoing;
-use self::unread_answer_limits::memory_bytes;
 use super::abandoned_requests::{Abandoned, OnAbandoned};
 use super::control_messages;
 use super::engine::Engine;
 use super::outbox::{Outbox, SentRanges};
 use super::part_window::PartWindow;
-use super::payload_parts::{self, LARGEST_PART, PART_BYTES};
 use super::reconnect_order::LinkEpoch;
 use super::sender_check::Origins;
 use super::write_signal::WriteSignal;
 use crate::requests::request::Request;
 use crate::requests::responder::ReplySink;
 use crate::transport::TransportConfig;
-use crate::types::envelope::EnvelopeKind;
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Delivered, Error};
 use crate::types::names::SiloId;
 use crate::wakeups::{self, Wake};
-
-/// The approximate limit on the bytes taken at a time, from the outbox and from the answers each. A higher limit would
-/// only lose more messages when the link breaks.
-const MAX_TAKEN_BYTES: usize = 256 * 1024;
 
 /// The two kinds of peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,67 +105,6 @@ struct LinkState {
     peer_quiesced: bool,
     /// The stream has ended; answers are dropped.
     closed: bool,
-}
-
-impl LinkState {
-    fn push_answer(&mut self, answer: PooledEnvelope, in_parts: bool) {
-        self.answer_bytes += memory_bytes(&answer);
-        if in_parts && answer.response_payload.len() > PART_BYTES {
-            self.large_answers.push_back(answer);
-        } else {
-            self.answers.push_back(answer);
-        }
-    }
-
-    /// Moves up to [`MAX_TAKEN_BYTES`] of answers into `into`. The rest stays here, where it counts towards
-    /// `answer_bytes`.
-    fn take_answers(&mut self, into: &mut VecDeque<PooledEnvelope>) {
-        let mut taken = 0;
-        while taken < MAX_TAKEN_BYTES {
-            let Some(answer) = self.answers.pop_front() else { break };
-            taken += memory_bytes(&answer);
-            if answer.kind != EnvelopeKind::Control {
-                self.part_window.small_message_sent();
-            }
-            into.push_back(answer);
-        }
-        self.answer_bytes -= taken;
-        self.take_large_answer(into);
-    }
-
-    /// The maximum size of the next part, in bytes.
-    fn max_part_bytes(&self) -> usize {
-        if self.peer_half_closed { LARGEST_PART } else { self.part_window.available() }
-    }
-
-    /// Takes the next part of the first large answer, or the answer itself with the rest of its payload.
-    fn take_large_answer(&mut self, into: &mut VecDeque<PooledEnvelope>) {
-        let Some(answer) = self.large_answers.front() else { return };
-        let payload = &answer.response_payload;
-        if let Some(part) = payload_parts::next_part(payload, self.large_answer_sent, self.max_part_bytes()) {
-            if !part.is_empty() {
-                let bytes = payload.slice(part.clone());
-                into.push_back(control_messages::part(
-                    control_messages::RESPONSE_PART,
-                    &answer.message_id,
-                    bytes,
-                    part.start,
-                ));
-                self.part_window.part_sent(part.len(), Instant::now());
-                self.large_answer_sent = part.end;
-            }
-        } else if let Some(mut answer) = self.large_answers.pop_front() {
-            self.answer_bytes -= memory_bytes(&answer);
-            let sent = std::mem::take(&mut self.large_answer_sent);
-            answer.parts_bytes = sent as u64;
-            answer.response_payload = answer.response_payload.slice(sent..);
-            into.push_back(answer);
-        }
-    }
-
-    fn has_answers(&self) -> bool {
-        !self.answers.is_empty() || !self.large_answers.is_empty()
-    }
 }
 
 impl Link {
@@ -370,7 +303,7 @@ impl Link {
         !self.owes_answer() && !self.lock().has_answers()
     }
 
-    /// The peer has confirmed that it sends no more requests.
+    /// Records the peer's confirmation that it sends no more requests.
     pub(crate) fn set_peer_quiesced(&self) {
         self.lock().peer_quiesced = true;
     }

@@ -6,7 +6,8 @@
 use std::collections::HashMap;
 
 use crate::types::envelope::Text;
-use crate::types::error::{Error, Result};
+use crate::types::error::{Error, ErrorKind, Result};
+use crate::types::names::MAX_MESSAGE_ID_BYTES;
 
 /// Characters needed for 64 bits. Two such numbers fit into a [`Text`] without a heap allocation.
 const DIGITS: usize = 11;
@@ -73,21 +74,34 @@ impl MessageIds {
     }
 }
 
+/// # Errors
+/// `PROTOCOL` if the id of a received message is too long.
+#[inline]
+pub(super) fn check_received_id(id: &str) -> Result<()> {
+    // The answer repeats the id, and stays in memory for as long as the peer does not read it.
+    let length = id.len();
+    if length > MAX_MESSAGE_ID_BYTES {
+        let message = format!("a message id of {length} bytes; the limit is {MAX_MESSAGE_ID_BYTES}");
+        return Err(Error::new(ErrorKind::Protocol, message));
+    }
+    Ok(())
+}
+
 fn encode_digits(number: u64) -> Digits {
-    std::array::from_fn(|place| ALPHABET[(number >> (6 * place) & 63) as usize])
+    std::array::from_fn(|index| ALPHABET[(number >> (6 * index) & 63) as usize])
 }
 
 /// The inverse of [`encode_digits`]; `None` for input that it cannot have produced.
 fn decode_digits(digits: &[u8]) -> Option<u64> {
     let digits: &Digits = digits.try_into().ok()?;
     let mut number = 0;
-    for (place, digit) in digits.iter().enumerate() {
+    for (index, digit) in digits.iter().enumerate() {
         let value = u64::from(VALUES[usize::from(*digit)]);
         // The last character holds the remaining four bits.
-        if value > if place == DIGITS - 1 { 15 } else { 63 } {
+        if value > if index == DIGITS - 1 { 15 } else { 63 } {
             return None;
         }
-        number |= value << (6 * place);
+        number |= value << (6 * index);
     }
     Some(number)
 }

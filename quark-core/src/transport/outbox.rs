@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+pub(super) use self::cancellation::cancelled_error;
 use super::call_result::Completion;
 use super::call_table::{Route, Ticket, ceil_millis};
 use super::engine::Dispatch;

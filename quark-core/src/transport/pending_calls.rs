@@ -13,12 +13,12 @@ use super::abandoned_requests::OnAbandoned;
 use super::call_result::Completion;
 use super::call_table::{CallRecord, CallTable, Route, Ticket};
 use super::engine::Engine;
-use super::outbox::{CancelOutcome, Outbox, SentRanges};
+use super::outbox::{CancelOutcome, Outbox, SentRanges, cancelled_error};
 use crate::requests::request::Request;
 use crate::requests::responder::{ReplyRoute, ReplySink};
 use crate::types::envelope::Envelope;
 use crate::types::envelope_pool::PooledEnvelope;
-use crate::types::error::{Delivered, Error, ErrorKind, Result, not_running};
+use crate::types::error::{Error, ErrorKind, Result, not_running};
 use crate::types::names::SiloId;
 use crate::wakeups;
 
@@ -281,15 +281,6 @@ impl Drop for FreedPermits<'_> {
     fn drop(&mut self) {
         self.release();
     }
-}
-
-/// The error for a call whose caller gave up.
-fn cancelled_error(outcome: CancelOutcome) -> Error {
-    let delivered = match outcome {
-        CancelOutcome::Unsent => Delivered::No,
-        CancelOutcome::Sent => Delivered::Unknown,
-    };
-    Error::new(ErrorKind::Cancelled, "the caller gave up").with_delivered(delivered)
 }
 
 /// Receives the response to a call from this silo to itself.

@@ -16,6 +16,7 @@ use super::carrier::{Inbound, Incoming};
 use super::control_messages;
 use super::engine::Engine;
 use super::link::{Link, PeerKind};
+use super::message_ids::check_received_id;
 use super::payload_parts::{AssembledPayload, PartAssembler};
 use super::pending_calls::FreedPermits;
 use super::reconnect_order::{LatestEpoch, LinkEpoch};
@@ -24,7 +25,6 @@ use crate::requests::responder::payload_too_large;
 use crate::types::envelope::{Envelope, EnvelopeKind};
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Delivered, Error, ErrorKind, Result, not_running};
-use crate::types::names::MAX_MESSAGE_ID_BYTES;
 use crate::wakeups;
 
 /// The maximum number of messages read from one link before other tasks run.
@@ -152,12 +152,7 @@ impl LinkReader<'_> {
 
     /// Handles one message. Returns the epoch if the message announces one.
     fn receive(&mut self, envelope: PooledEnvelope) -> Result<Option<LinkEpoch>> {
-        // The answer repeats the id, and stays in memory for as long as the peer does not read it.
-        let length = envelope.message_id.len();
-        if length > MAX_MESSAGE_ID_BYTES {
-            let message = format!("a message id of {length} bytes; the limit is {MAX_MESSAGE_ID_BYTES}");
-            return Err(Error::new(ErrorKind::Protocol, message));
-        }
+        check_received_id(&envelope.message_id)?;
         let kind = match self.link.kind() {
             Some(PeerKind::Announced) => envelope.kind,
             // A plain peer's messages are responses on a stream that we opened, and requests on one that it
@@ -240,11 +235,11 @@ impl LinkReader<'_> {
             }
         }
         if self.is_outdated {
-            self.check_unread_limit()?;
+            self.link.check_unread_limit()?;
             refusal =
                 Some(Error::new(ErrorKind::Unreachable, "came on a link that a later one has replaced"));
         } else if self.link.is_overloaded() {
-            self.check_unread_limit()?;
+            self.link.check_unread_limit()?;
             refusal = Some(Error::new(ErrorKind::Overloaded, "the caller reads its answers too slowly"));
         }
         let request = self.engine.request_from(self.link, envelope, self.now);
@@ -255,18 +250,8 @@ impl LinkReader<'_> {
         Ok(())
     }
 
-    /// # Errors
-    /// `OVERLOADED` if the peer keeps sending without reading any answers.
-    fn check_unread_limit(&self) -> Result<()> {
-        if !self.link.is_overloaded() || !self.link.exceeds_unread_limit() {
-            return Ok(());
-        }
-        let message = format!("silo {} sends messages and does not read the answers", self.link.peer());
-        Err(Error::new(ErrorKind::Overloaded, message))
-    }
-
     fn receive_control(&mut self, message: &Envelope) -> Result<Option<LinkEpoch>> {
-        self.check_unread_limit()?;
+        self.link.check_unread_limit()?;
         let (link, id) = (self.link, message.message_id.as_str());
         let peer = || self.engine.peer(link.peer().as_str());
         match message.method_name.as_str() {

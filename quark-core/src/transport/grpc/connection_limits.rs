@@ -20,21 +20,11 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep};
 use tonic::transport::server::Connected;
 
-use super::GrpcSettings;
 use super::flood_detector::FloodDetector;
 use crate::telemetry::{LINK, LogThrottle};
 
 /// The pause after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-impl GrpcSettings {
-    /// The flow-control window of a stream, in bytes. h2 closes a connection if the unread small frames need
-    /// more memory than half of the connection's window. A stream window of a sixteenth stays below that,
-    /// even when full of the smallest messages.
-    pub(super) fn window(&self) -> u32 {
-        self.connection_window / 16
-    }
-}
 
 /// The handshake before HTTP/2.
 pub(super) trait Handshake: Send + Sync + 'static {

@@ -20,6 +20,13 @@ const READ_BYTES_PER_TOKEN: f64 = 16.0;
 /// frames are much smaller, so answering a flood earns far fewer tokens than the flood uses.
 const WRITTEN_BYTES_PER_TOKEN: f64 = 1_024.0;
 
+/// The maximum number of streams that we reset because of the peer's errors before the connection is closed. h2's
+/// default is 1,024. A client that does not know `max_streams` yet may open a hundred at first.
+pub(super) const MAX_ERROR_RESETS: usize = 256;
+/// The maximum number of streams that the peer may reset before we have accepted them. h2's default is 20, which one
+/// client can reach by cancelling its calls.
+pub(super) const MAX_EARLY_RESETS: usize = 256;
+
 /// The length of the client's connection preface.
 const PREFACE_BYTES: usize = 24;
 /// Length, type, flags and stream id.

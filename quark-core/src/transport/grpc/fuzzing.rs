@@ -11,7 +11,7 @@ use super::client::poll_message;
 use super::envelope_codec::EnvelopeCodec;
 use super::headers_and_status::{error_from_status, read_hello, status_from_error, write_hello};
 use super::health_check::{HealthCheckRequest, HealthCheckResponse, HealthService};
-use super::oversized_messages::LimitedBody;
+use super::incoming_size_limit::LimitedBody;
 use crate::transport::carrier::Inbound;
 use crate::types::envelope::Envelope;
 use crate::types::error::{Error, ErrorKind};

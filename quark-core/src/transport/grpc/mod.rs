@@ -14,10 +14,11 @@ mod headers_and_status;
 mod health_check;
 #[cfg(feature = "http3")]
 mod http3;
+mod incoming_size_limit;
 mod keep_alive;
-mod oversized_messages;
 mod plaintext_permission;
 mod server;
+mod settings;
 mod tcp_socket;
 
 use std::sync::{Arc, Mutex};
@@ -27,12 +28,11 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::task::JoinHandle;
 
+use self::settings::GrpcSettings;
 use super::carrier::{Accept, Address, Carrier, Hello, Incoming};
 use super::link::Outgoing;
-use super::payload_parts::LARGEST_PART;
 use crate::silo_info::SiloInfo;
 use crate::silo_info::probe_result::{Probe, Prober};
-use crate::tls::{Credentials, CredentialsConfig};
 use crate::transport::TransportConfig;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::Result;
@@ -40,14 +40,6 @@ use crate::types::names::SiloId;
 
 /// The only method of the service.
 const PATH: &str = "/quark.QuarkTransport/ActorStream";
-
-/// The largest HTTP/2 frame that we accept, in bytes. With the minimum of 16 KiB, a large payload would spend
-/// most of its time in system calls.
-const FRAME_BYTES: u32 = LARGEST_PART as u32;
-
-/// Allowance for everything in an envelope except its payload: ids, names, trace context and error message,
-/// in bytes.
-const ENVELOPE_SLACK: usize = 64 * 1024;
 
 /// The carrier over gRPC and HTTP/2.
 pub(crate) struct GrpcCarrier {
@@ -59,58 +51,6 @@ pub(crate) struct GrpcCarrier {
 struct GrpcServerHandle {
     shutdown: tokio::sync::oneshot::Sender<()>,
     task: JoinHandle<()>,
-}
-
-/// Settings for both dialled and accepted connections, also used by HTTP/3.
-#[derive(Clone)]
-struct GrpcSettings {
-    /// The largest message, in bytes.
-    max_message: usize,
-    /// The largest header list, in bytes.
-    max_metadata: u32,
-    /// The maximum number of open streams per connection.
-    max_streams: u32,
-    /// The flow-control window of a connection, in bytes.
-    connection_window: u32,
-    /// How long a connection may be silent before it is probed.
-    probe_interval: Duration,
-    /// How long a probe may go unanswered before the connection is closed.
-    probe_timeout: Duration,
-    /// `None` without TLS.
-    tls: Option<Arc<Credentials>>,
-    allow_plaintext: bool,
-    /// Limits for incoming connections.
-    limits: connection_limits::ConnectionLimits,
-}
-
-impl GrpcSettings {
-    /// # Errors
-    /// `INVALID_ARGUMENT` if the certificates cannot be used.
-    fn new(local: &SiloId, config: &TransportConfig) -> Result<Self> {
-        let tls = config.tls.as_ref().map(|files| {
-            Credentials::load(CredentialsConfig {
-                files: files.clone(),
-                cluster: config.cluster.clone(),
-                local: local.clone(),
-                anonymous_clients: config.anonymous_clients,
-            })
-        });
-        Ok(Self {
-            max_message: config.max_payload.max(LARGEST_PART).saturating_add(ENVELOPE_SLACK),
-            max_metadata: config.max_metadata,
-            max_streams: config.max_streams,
-            connection_window: config.connection_window,
-            probe_interval: config.probe_interval,
-            probe_timeout: config.probe_timeout,
-            tls: tls.transpose()?,
-            allow_plaintext: config.allow_plaintext,
-            limits: connection_limits::ConnectionLimits {
-                total: config.max_connections,
-                per_address: config.max_connections_per_address,
-                handshake: config.handshake_timeout,
-            },
-        })
-    }
 }
 
 impl GrpcCarrier {
@@ -165,7 +105,7 @@ impl Carrier for GrpcCarrier {
                 let _ = shutdown.send(());
                 // tonic waits for open streams without limit. Our own have ended by now, but those of plain
                 // gRPC clients may still be open.
-                if tokio::time::timeout(Duration::from_millis(300), &mut task).await.is_err() {
+                if tokio::time::timeout(server::CLOSE_TIMEOUT, &mut task).await.is_err() {
                     task.abort();
                 }
             }

@@ -7,6 +7,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures_util::Stream;
 use futures_util::future::BoxFuture;
@@ -19,10 +20,12 @@ use super::burst_pacing::Paced;
 use super::client::poll_message;
 use super::connection_limits::{Handshake, RemotePeer, connections};
 use super::envelope_codec::EnvelopeCodec;
+use super::flood_detector::{MAX_EARLY_RESETS, MAX_ERROR_RESETS};
 use super::headers_and_status::{PROTOCOL, read_hello, status_from_error, write_hello};
-use super::oversized_messages::LimitedBody;
+use super::incoming_size_limit::LimitedBody;
+use super::settings::FRAME_BYTES;
 use super::tcp_socket::GrpcSocket;
-use super::{FRAME_BYTES, GrpcSettings, PATH, health_check};
+use super::{GrpcSettings, PATH, health_check};
 use crate::process::sigpipe::NoSigpipe;
 use crate::telemetry::{LINK, LogThrottle};
 use crate::tls::{Credentials, Proof};
@@ -32,12 +35,8 @@ use crate::types::endpoint::Endpoint;
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, ErrorKind, Result};
 
-/// The maximum number of streams that we reset because of the peer's errors before the connection is closed. h2's
-/// default is 1,024. A client that does not know `max_streams` yet may open a hundred at first.
-const MAX_ERROR_RESETS: usize = 256;
-/// The maximum number of streams that the peer may reset before we have accepted them. h2's default is 20, which one
-/// client can reach by cancelling its calls.
-const MAX_EARLY_RESETS: usize = 256;
+/// How long a closing server waits for open streams to end.
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Binds the listening socket. Returns the endpoint with its actual port.
 pub(super) async fn bind(at: &Endpoint) -> Result<(Endpoint, TcpListener)> {

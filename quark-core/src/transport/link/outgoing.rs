@@ -9,12 +9,15 @@ use std::task::{Context, Poll};
 use futures_util::Stream;
 use tokio::time::Instant;
 
-use super::{Link, MAX_TAKEN_BYTES};
+use super::Link;
 use crate::transport::engine;
 use crate::transport::outbox::{Outbox, PartProgress, Piece};
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::names::SiloId;
 
+/// The approximate limit on the bytes taken at a time, from the outbox and from the answers each. A higher limit would
+/// only lose more messages when the link breaks.
+pub(super) const MAX_TAKEN_BYTES: usize = 256 * 1024;
 /// The maximum number of requests taken from the outbox at a time.
 const MAX_TAKEN_REQUESTS: usize = 64;
 

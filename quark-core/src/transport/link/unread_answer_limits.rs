@@ -7,7 +7,7 @@ use std::task::Context;
 use super::{Link, LinkState};
 use crate::types::envelope::Envelope;
 use crate::types::envelope_pool::PooledEnvelope;
-use crate::types::error::{Delivered, Error, ErrorKind};
+use crate::types::error::{Delivered, Error, ErrorKind, Result};
 
 /// The maximum number of unread answers; well above the default `max_pending` of a peer. Lower in tests.
 const MAX_UNREAD_ANSWERS: usize = if cfg!(any(test, quark_fuzzing)) { 1 << 10 } else { 1 << 20 };
@@ -70,9 +70,19 @@ impl Link {
         }
     }
 
+    /// # Errors
+    /// `OVERLOADED` if the peer keeps sending without reading any answers.
+    pub(crate) fn check_unread_limit(&self) -> Result<()> {
+        if !self.is_overloaded() || !self.exceeds_unread_limit() {
+            return Ok(());
+        }
+        let message = format!("silo {} sends messages and does not read the answers", self.peer());
+        Err(Error::new(ErrorKind::Overloaded, message))
+    }
+
     /// Returns `true` if the peer keeps sending without reading any answers, refusals included. Such a link
     /// is closed.
-    pub(crate) fn exceeds_unread_limit(&self) -> bool {
+    fn exceeds_unread_limit(&self) -> bool {
         let replies = self.answer_capacity.saturating_mul(2).saturating_add(self.max_payload);
         let most = replies.saturating_add(MAX_UNREAD_ANSWERS * ANSWER_BYTES);
         let state = self.lock();

@@ -7,6 +7,7 @@ use crate::transport::call_table::{Route, Ticket};
 use crate::transport::control_messages;
 use crate::transport::outbox_capacity::actor_hash;
 use crate::transport::pending_calls::PendingCalls;
+use crate::types::error::{Delivered, Error, ErrorKind};
 
 impl Outbox {
     /// Handles a caller that gave up: removes its request if no link has taken it, else tells the peer to
@@ -77,4 +78,13 @@ impl OutboxState {
         }
         self.large.close_gaps(|request, number| moved_to(SizeClass::Large, request, number));
     }
+}
+
+/// The error for a call whose caller gave up.
+pub(crate) fn cancelled_error(outcome: CancelOutcome) -> Error {
+    let delivered = match outcome {
+        CancelOutcome::Unsent => Delivered::No,
+        CancelOutcome::Sent => Delivered::Unknown,
+    };
+    Error::new(ErrorKind::Cancelled, "the caller gave up").with_delivered(delivered)
 }

@@ -116,13 +116,7 @@ impl Peer {
         link.attach(&self.outbox);
         drop(state);
         if !expects_hello {
-            let link = Arc::downgrade(link);
-            engine.spawn(async move {
-                tokio::time::sleep(timeout).await;
-                if let Some(link) = link.upgrade() {
-                    link.set_seems_plain();
-                }
-            });
+            engine.assume_plain_after_timeout(link);
         }
         Ok(Some((attempt.succeeded(), incoming)))
     }

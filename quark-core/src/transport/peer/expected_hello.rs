@@ -54,6 +54,18 @@ impl Peer {
 }
 
 impl Engine {
+    /// Treats a dialled peer as plain if it sends no hello within `connect_timeout`.
+    pub(super) fn assume_plain_after_timeout(&self, link: &Arc<Link>) {
+        let timeout = self.config().connect_timeout;
+        let link = Arc::downgrade(link);
+        self.spawn(async move {
+            tokio::time::sleep(timeout).await;
+            if let Some(link) = link.upgrade() {
+                link.set_seems_plain();
+            }
+        });
+    }
+
     /// Verifies the identity of a dialled peer. Without a hello the peer is plain.
     pub(crate) fn check_hello(&self, link: &Arc<Link>, hello: Option<&Hello>) -> Result<()> {
         let Some(hello) = hello else {

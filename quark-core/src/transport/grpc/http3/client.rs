@@ -15,10 +15,11 @@ use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{ClientConfig, Connection};
 use tonic::body::Body;
 
+use super::QuicSettings;
 use super::body::{self, ReceivedBody};
 use super::closed_port_detection::UnreachableEvents;
+use super::connection_close::{CLOSE_NO_ERROR, CLOSE_REFUSED, connect_error};
 use super::udp_socket::SharedSockets;
-use super::{CLOSE_NO_ERROR, CLOSE_REFUSED, QuicSettings, connect_error};
 use crate::silo_info::SiloInfo;
 use crate::silo_info::probe_result::Probe;
 use crate::tls::HandshakeError;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quinn::Connection;
 use tokio::sync::broadcast;
 
-use super::CLOSE_UNREACHABLE;
+use super::connection_close::CLOSE_UNREACHABLE;
 
 /// How long a peer has to answer the check, in addition to four round trips.
 const ANSWER_GRACE: Duration = Duration::from_millis(150);

@@ -4,6 +4,8 @@
 mod body;
 mod client;
 mod closed_port_detection;
+mod connection_close;
+mod quic_parameters;
 mod server;
 mod udp_socket;
 
@@ -12,34 +14,21 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use quinn::VarInt;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use self::client::Http3Client;
+use self::connection_close::CLOSE_TIMEOUT;
 use super::GrpcSettings;
-use super::tcp_socket::ConnectError;
 use crate::silo_info::SiloInfo;
 use crate::silo_info::probe_result::{Probe, Prober};
-use crate::tls::{Credentials, HandshakeError};
+use crate::tls::Credentials;
 use crate::transport::TransportConfig;
 use crate::transport::carrier::{Accept, Address, Carrier, Hello, Incoming};
 use crate::transport::link::Outgoing;
 use crate::types::endpoint::Endpoint;
-use crate::types::error::{Error, ErrorKind, Result};
+use crate::types::error::{Error, Result};
 use crate::types::names::SiloId;
-
-/// The maximum number of unidirectional streams; HTTP/3 itself needs three.
-const MAX_UNI_STREAMS: u32 = 8;
-/// The time limit for closing connections.
-const CLOSE_TIMEOUT: Duration = Duration::from_millis(300);
-
-/// Close code: no error (RFC 9114, `H3_NO_ERROR`).
-const CLOSE_NO_ERROR: VarInt = VarInt::from_u32(0x100);
-/// Close code: the peer was refused. The reason text is human-readable.
-const CLOSE_REFUSED: VarInt = VarInt::from_u32(0x5155_0001);
-/// Close code: the peer's port is closed and it does not answer.
-const CLOSE_UNREACHABLE: VarInt = VarInt::from_u32(0x5155_0002);
 
 /// The carrier over HTTP/3.
 pub(crate) struct Http3Carrier {
@@ -74,30 +63,10 @@ impl Http3Carrier {
                 "needs tls: HTTP/3 is never spoken without",
             )
         })?;
-        let transport = Arc::new(transport(&settings));
+        let transport = Arc::new(quic_parameters::transport(&settings));
         let quic = QuicSettings { settings, cluster: config.cluster.clone(), credentials, transport };
         Ok(Self { client: Arc::new(Http3Client::new(quic.clone())), quic, server: Mutex::default() })
     }
-}
-
-/// The QUIC settings of both sides.
-fn transport(settings: &GrpcSettings) -> quinn::TransportConfig {
-    let mut transport = quinn::TransportConfig::default();
-    // A connection is closed after this much silence. Keep-alives must be sent more often than that, even if
-    // `probe_interval` is longer.
-    let silence = quinn::IdleTimeout::try_from(settings.probe_timeout);
-    transport
-        .max_idle_timeout(Some(silence.unwrap_or_else(|_| VarInt::MAX.into())))
-        .keep_alive_interval(Some(settings.probe_interval.min(settings.probe_timeout / 2)))
-        .max_concurrent_bidi_streams(VarInt::from_u32(settings.max_streams))
-        .max_concurrent_uni_streams(VarInt::from_u32(MAX_UNI_STREAMS))
-        .stream_receive_window(VarInt::from_u32(settings.window()))
-        .receive_window(VarInt::from_u32(settings.connection_window))
-        .send_window(u64::from(settings.window()))
-        // Empty datagrams are used to check whether the peer is alive.
-        .datagram_receive_buffer_size(Some(1024))
-        .datagram_send_buffer_size(1024);
-    transport
 }
 
 impl Carrier for Http3Carrier {
@@ -157,34 +126,5 @@ impl Prober for Http3Carrier {
 impl Drop for Http3Carrier {
     fn drop(&mut self) {
         self.abort();
-    }
-}
-
-/// Converts the reason for which a connection failed or was closed.
-fn connect_error(error: &quinn::ConnectionError) -> ConnectError {
-    use quinn::ConnectionError::{ApplicationClosed, ConnectionClosed, TimedOut, TransportError};
-    let broken = |kind, text: String| ConnectError::Io(std::io::Error::new(kind, text));
-    let handshake = match error {
-        TransportError(problem) => HandshakeError::of_quic(problem.code.into(), true, &problem.reason),
-        ConnectionClosed(closed) => HandshakeError::of_quic(closed.error_code.into(), false, ""),
-        ApplicationClosed(closed) if closed.error_code == CLOSE_REFUSED => {
-            let reason = String::from_utf8_lossy(&closed.reason);
-            let error = Error::new(ErrorKind::Unauthenticated, format!("the peer refused: {reason}"));
-            Some(HandshakeError::Untrusted(error))
-        }
-        _ => None,
-    };
-    match (handshake, error) {
-        (Some(error), _) => ConnectError::Handshake(error),
-        (None, ConnectionClosed(closed))
-            if closed.error_code == quinn::TransportErrorCode::CONNECTION_REFUSED =>
-        {
-            broken(
-                std::io::ErrorKind::ConnectionReset,
-                "the peer has as many connections as it takes".to_owned(),
-            )
-        }
-        (None, TimedOut) => broken(std::io::ErrorKind::TimedOut, "the peer is silent".to_owned()),
-        (None, other) => broken(std::io::ErrorKind::Other, other.to_string()),
     }
 }

@@ -15,9 +15,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use tonic::body::Body;
 
+use super::QuicSettings;
 use super::body::{self, ReceivedBody};
+use super::connection_close::{CLOSE_NO_ERROR, CLOSE_REFUSED, connect_error};
 use super::udp_socket::QuicSocket;
-use super::{CLOSE_NO_ERROR, CLOSE_REFUSED, QuicSettings, connect_error};
 use crate::telemetry::{LINK, LogThrottle};
 use crate::tls::Proof;
 use crate::transport::carrier::Accept;

@@ -11,7 +11,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::sync::broadcast;
 
 use super::closed_port_detection::{ErrorQueueReader, UnreachableEvents};
-use super::{CLOSE_NO_ERROR, CLOSE_TIMEOUT};
+use super::connection_close::{CLOSE_NO_ERROR, CLOSE_TIMEOUT};
 use crate::tls::SERVER_NAME;
 
 /// The length of connection ids; the same as quinn's default.

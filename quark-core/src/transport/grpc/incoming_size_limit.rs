@@ -1,3 +1,5 @@
+//! The size limit for received messages.
+//!
 //! Replaces oversized messages from plain gRPC peers, which do not know our limit. tonic would end the stream,
 //! and with it all other calls. The replacement contains only the first fields and the original length, so that
 //! this message alone is refused.
@@ -9,11 +11,21 @@ use bytes::{Buf as _, Bytes};
 use http_body::{Body, Frame};
 
 use super::envelope_codec;
+use crate::transport::payload_parts::LARGEST_PART;
 
 /// The gRPC frame header: a compression flag and the message length.
 const HEADER: usize = 5;
 /// The number of bytes kept from the start of an oversized message, where its ids and names are.
 const KEPT_BYTES: usize = 8 * 1024;
+
+/// Allowance for everything in an envelope except its payload: ids, names, trace context and error message,
+/// in bytes.
+const ENVELOPE_SLACK: usize = 64 * 1024;
+
+/// The maximum size of a received message, in bytes.
+pub(super) fn max_message_bytes(max_payload: usize) -> usize {
+    max_payload.max(LARGEST_PART).saturating_add(ENVELOPE_SLACK)
+}
 
 /// A request or response body in which oversized messages are replaced.
 pub(super) struct LimitedBody<B> {
