@@ -148,7 +148,7 @@ impl Caller {
         Ok(self.view().owner(actor_type, actor_id).cloned())
     }
 
-    /// Returns true if this silo owns an actor by its current view and serves it. False while the silo is cut off or
+    /// Returns true if this silo owns an actor in its current view and serves it. False while the silo is cut off or
     /// evicted, or cannot rule that out, and once it leaves or has stopped. Always false for clients. Never blocks.
     ///
     /// # Errors
@@ -157,7 +157,7 @@ impl Caller {
         self.0.owns(actor_type, actor_id)
     }
 
-    /// Explains the placement of an actor by the current view. Never blocks.
+    /// Explains the placement of an actor according to the current view. Never blocks.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` naming the type or the id.
@@ -174,9 +174,10 @@ impl Caller {
     /// arrive before the change is read. With [`SiloBuilder::start_closed`](crate::SiloBuilder::start_closed), none
     /// arrive before the first change.
     ///
-    /// A stop of the silo waits until each watch has reported the loss of everything and is read again or dropped.
+    /// A stopping silo waits until each watch has reported the loss of everything and is read again or dropped.
     ///
-    /// `None` selects the only type that the silo serves or, if it serves all types, those that no silo declares.
+    /// `None` selects the only type that the silo serves or, if it serves all types, the ring shared by the types that
+    /// no silo declares.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` naming the type if it is invalid or not served by this silo, or if it is missing and the silo
@@ -269,7 +270,7 @@ impl Message {
         self
     }
 
-    /// Sends the message to `silo`, even if that is leaving, instead of the actor's owner.
+    /// Sends the message to `silo` instead of the actor's owner, even if `silo` is leaving.
     #[must_use]
     pub fn to_silo(mut self, silo: SiloId) -> Self {
         self.envelope.target = Some(Box::new(silo));
@@ -336,7 +337,7 @@ impl Call {
         PartStream::new(self)
     }
 
-    /// Sends the request to `silo`, even if that is leaving, instead of the actor's owner.
+    /// Sends the request to `silo` instead of the actor's owner, even if `silo` is leaving.
     pub fn to_silo(mut self, silo: SiloId) -> Self {
         self.message = self.message.to_silo(silo);
         self

@@ -35,7 +35,8 @@ impl Silo {
         SiloBuilder::new(SiloId::new(silo_id))
     }
 
-    /// Creates a builder from environment variables; see [`SiloConfig::from_env`]. Its methods override them.
+    /// Creates a builder from environment variables; see [`SiloConfig::from_env`]. Settings made on the builder
+    /// override the variables.
     pub fn from_env() -> SiloBuilder {
         SiloBuilder::with_config(SiloConfig::from_env())
     }
@@ -78,8 +79,8 @@ impl Silo {
         self.caller.0.change(|membership| membership.set_virtual_nodes(virtual_nodes)).await
     }
 
-    /// Drains the silo: it keeps the actors it owns and gets no new ones, until [`resume`](Self::resume) or its stop;
-    /// see [`Membership::drain`].
+    /// Drains the silo: it keeps the actors it owns and gets no new ones, until [`resume`](Self::resume) is called or
+    /// it stops; see [`Membership::drain`].
     ///
     /// # Errors
     /// `NOT_RUNNING`, `INVALID_ARGUMENT` or `MEMBERSHIP_UNAVAILABLE`, as documented there.

@@ -28,8 +28,8 @@ pub struct SiloConfig {
     pub listen: Endpoint,
     /// The address that other silos connect to, if it differs from `listen`. Required for wildcard addresses.
     pub advertise: Option<Endpoint>,
-    /// The address of the HTTP server for probes (`/livez`, `/readyz`), metrics (`/metrics`) and the page about the cluster
-    /// (`/`). It has no TLS. If the cluster uses TLS, only callers on this machine get the page. Default none.
+    /// The address of the HTTP server for probes (`/livez`, `/readyz`), metrics (`/metrics`) and the status page (`/`).
+    /// It has no TLS. If the cluster uses TLS, only callers on this machine get the page. Default none.
     pub http: Option<Endpoint>,
     /// Number of points on the ring, which determines the silo's share of actors. Default 150.
     pub virtual_nodes: u32,
@@ -38,10 +38,10 @@ pub struct SiloConfig {
     pub zone: Option<String>,
     /// Arbitrary labels.
     pub labels: BTreeMap<String, String>,
-    /// Number of requests that one handler may have, queued or running. Default 65,536.
+    /// Maximum number of queued and running requests per handler. Default 65,536.
     pub inbox_capacity: usize,
-    /// Payload bytes that one handler may have, queued or running. A single request is admitted whatever its size.
-    /// Default 256 MiB.
+    /// Maximum payload bytes of queued and running requests per handler. A single request is admitted whatever its
+    /// size. Default 256 MiB.
     pub inbox_bytes: usize,
     /// Placement by actor type. Default for types not listed: consistent hash.
     pub placement: HashMap<String, Placement>,

@@ -24,14 +24,14 @@ use crate::types::health::Health;
 pub(crate) struct SiloMetrics {
     /// The requests that arrive here, by actor type and method.
     pub(crate) served: Durations,
-    /// The calls that leave this process.
+    /// The calls to other silos.
     pub(crate) called: Arc<Durations>,
     pub(crate) hot_actors: HotActors,
     pub(crate) events: EventLog,
     pub(crate) traffic: Traffic,
     /// Records spans, if the program has set a tracer.
     pub(crate) tracer: OnceLock<Arc<dyn Tracer>>,
-    /// Links that broke, by the position of the error in [`ErrorKind::ALL`].
+    /// The number of broken links per error kind, in the order of [`ErrorKind::ALL`].
     link_errors: [AtomicU64; ErrorKind::ALL.len()],
 }
 
@@ -57,7 +57,7 @@ impl SiloMetrics {
         }
     }
 
-    /// Returns the errors with which links broke.
+    /// Returns the number of broken links for each error kind that has occurred.
     pub(crate) fn link_errors(&self) -> impl Iterator<Item = (ErrorKind, u64)> {
         let errors = ErrorKind::ALL.iter().zip(&self.link_errors);
         errors.map(|(kind, count)| (*kind, count.load(Ordering::Relaxed))).filter(|(_, count)| *count > 0)
@@ -112,7 +112,7 @@ pub const HANDLER: &str = "quark::handler";
 pub(crate) fn health_changed(health: &Health) {
     match health {
         Health::Healthy => tracing::info!(target: SILO, "healthy again"),
-        // Normal whenever several silos start together, so it is no warning.
+        // Normal whenever several silos start together, so it is not a warning.
         Health::Degraded { part, .. } if part == "min_silos" => {
             tracing::info!(target: SILO, %health, "not healthy");
         }

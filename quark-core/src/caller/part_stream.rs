@@ -17,7 +17,7 @@ use crate::types::parts_messages::{
     PartBatch, StreamEnd, StreamOpened, StreamRequest, WANTS_PARTS, decode, encode,
 };
 
-/// Request timeout. A poll that times out is repeated.
+/// Timeout of polls, keep-alives and close requests. A poll that times out is repeated.
 const POLL_TIMEOUT: Duration = Duration::from_secs(20);
 /// The stream fails once polls have kept failing for this long.
 const RETRY_WINDOW: Duration = Duration::from_secs(10);
@@ -37,7 +37,7 @@ pub struct PartStream {
 }
 
 enum StreamState {
-    /// The call was not sent.
+    /// No reply has arrived yet. Holds the message until it is sent.
     New(Option<Box<Message>>),
     Open(RemoteStream),
     /// The reply that followed the last part, or the error.
@@ -159,14 +159,14 @@ impl PartStream {
     /// Returns the next part; `None` after the last one. Cancel-safe.
     ///
     /// # Errors
-    /// Those of any call. After the first part, the message includes the number received. `PROTOCOL` if the handler or its
-    /// silo does not support streaming.
+    /// Those of any call. After the first part, the message includes the number of parts received. `PROTOCOL` if the
+    /// handler or its silo does not support streaming.
     pub async fn next(&mut self) -> Result<Option<Bytes>> {
         self.fill().await?;
         Ok(self.ready.pop_front())
     }
 
-    /// Returns all buffered parts, at least one; none after the last one. Cancel-safe.
+    /// Returns all buffered parts, at least one; an empty list at the end of the stream. Cancel-safe.
     ///
     /// # Errors
     /// Those of [`next`](Self::next).
@@ -195,7 +195,7 @@ impl PartStream {
         self.count
     }
 
-    /// Waits until there are parts, or the end.
+    /// Waits until parts are buffered or the stream has ended.
     async fn fill(&mut self) -> Result<()> {
         while self.ready.is_empty() {
             if let StreamState::Ended(end) = &self.state {

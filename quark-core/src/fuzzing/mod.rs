@@ -14,7 +14,7 @@ mod values;
 pub(crate) use self::script::Script;
 use crate::{membership, tls, transport};
 
-/// The name of a target, which is also its folder in `testdata/fuzz`, and its function.
+/// A target's name and function. Its seeds are in the folder of that name in `testdata/fuzz`.
 pub type Target = (&'static str, fn(&[u8]));
 
 macro_rules! targets {

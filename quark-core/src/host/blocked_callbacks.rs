@@ -27,8 +27,8 @@ fn current_pool() -> Option<Arc<dyn BlockingPool>> {
 }
 
 /// Runs `wait`, which blocks. If this thread is a worker, another one takes over in the meantime, because the item that
-/// `wait` needs may be queued for the same pool. The number of blocked workers is not limited here, because a long wait
-/// may consist of many short ones.
+/// `wait` needs may be queued for the same pool. [`MAX_BLOCKED`] is not checked here, because a call that waits in many
+/// short steps must not fail halfway.
 pub(super) fn run_blocking<R>(wait: impl FnOnce() -> R) -> R {
     let pool = current_pool();
     match &pool {

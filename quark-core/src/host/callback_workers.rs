@@ -2,7 +2,7 @@
 //! [`runtime_driver`](super::runtime_driver) explains why.
 //!
 //! Items start in the order in which they were pushed, on up to `threads` threads at once. While a worker blocks in a
-//! call of Quark, another one takes over, so a handler may call its own silo, even its own actor, and wait for the
+//! call into Quark, another one takes over, so a handler may call its own silo, even its own actor, and wait for the
 //! reply. Short callbacks stay on one thread; see [`lead_worker`](super::lead_worker).
 
 use std::collections::VecDeque;
@@ -43,8 +43,8 @@ impl Default for WorkerHooks {
 }
 
 /// A pool of worker threads with a queue. The queue has no limit of its own: the inbox limits the number of requests,
-/// and the table of pending calls limits the number of replies. After a drop, the workers finish the queued items and
-/// end.
+/// and the table of pending calls limits the number of replies. When the pool is dropped, the workers finish the queued
+/// items and end.
 pub struct Workers<T: Send + 'static>(Arc<WorkerPool<T>>);
 
 /// Handles a group of items, given the current time. Must leave the vector empty.
@@ -56,7 +56,7 @@ struct WorkerPool<T> {
     run: Box<HandleItems<T>>,
     grouping: Grouping<T>,
     hooks: WorkerHooks,
-    /// The mask of the thread that created the pool.
+    /// The signal mask with which callbacks run.
     signals: SignalMask,
     refuse: OnceLock<fn(T, Error)>,
     refusals: LogThrottle,
@@ -73,7 +73,7 @@ struct PoolState<T> {
     queue: VecDeque<T>,
     /// Threads waiting for an item.
     idle: usize,
-    /// Existing threads, except those blocked in a call.
+    /// Number of threads, idle ones included, except those blocked in a call.
     active: usize,
     blocked: usize,
     /// A wake-up is on its way.
@@ -175,8 +175,8 @@ impl<T: Send + 'static> Workers<T> {
         }))
     }
 
-    /// Sets a function that gets all queued items, with the reason, if the pool has no thread and the system refuses
-    /// one. Without it, the items wait until there is a thread.
+    /// Sets a function that gets all queued items, with the reason, if the pool has no thread and the system refuses to
+    /// start one. Without this function, the items wait until there is a thread.
     #[must_use]
     pub fn refusing(self, refuse: fn(T, Error)) -> Self {
         let _ = self.0.refuse.set(refuse);
@@ -253,7 +253,7 @@ impl<T: Send + 'static> WorkerPool<T> {
         }
     }
 
-    /// Lets the watchdog check the lead worker while items wait for it.
+    /// Asks the watchdog to check the lead worker's progress if items are waiting.
     fn watch_lead(&self, state: &mut PoolState<T>) {
         if state.lead.is_taken() && !state.queue.is_empty() && !state.is_check_pending {
             state.is_check_pending = wakeups::wake_at_next_check(Arc::new(LeadCheck(self.this.clone())));
@@ -308,7 +308,8 @@ impl<T: Send + 'static> WorkerPool<T> {
             }
             let mut state = self.lock();
             let absence = begun.elapsed();
-            // During a backoff, competing with the I/O thread slows batches down. Those must not extend the backoff.
+            // During a backoff, competing with the I/O thread slows batches down. Such batches must not extend the
+            // backoff.
             if absence <= MAX_WORKER_ABSENCE || !state.drive_backoff.is_active() {
                 state.drive_backoff.record(absence, MAX_WORKER_ABSENCE);
             }
@@ -421,7 +422,7 @@ impl<T: Send + 'static> WorkerPool<T> {
             // Reset before another thread can start to drive.
             state.has_driver = false;
         } else {
-            // If this thread was woken for an item, another one has taken it.
+            // If this thread was woken for an item, another thread has taken the item.
             state.wakeup_pending = false;
         }
         has_work

@@ -1,5 +1,6 @@
 //! Decides when a host thread should leave driving to other threads. A thread that runs long callbacks between drives
-//! keeps the runtime waiting, so after several of them it pauses driving. An absence is the time between two drives.
+//! keeps the runtime waiting, so after several such callbacks it pauses driving. An absence is the time between two
+//! drives.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -18,7 +19,7 @@ const DURATION_RANGE: Range<Duration> = Duration::from_millis(10)..Duration::fro
 
 #[derive(Default)]
 pub(super) struct DriveBackoff {
-    /// Long absences not yet offset, counted in short ones.
+    /// The number of short absences needed to offset the long ones so far.
     score: u32,
     until: Option<Instant>,
     duration: Duration,
@@ -29,8 +30,8 @@ impl DriveBackoff {
         self.until.is_some_and(|then| Instant::now() < then)
     }
 
-    /// Records an absence of length `elapsed`. Single ones longer than `short` are tolerated, because the system may
-    /// have scheduled another process.
+    /// Records an absence of length `elapsed`. Occasional absences longer than `short` are tolerated, because the
+    /// system may have scheduled another process.
     pub(super) fn record(&mut self, elapsed: Duration, short: Duration) {
         if elapsed <= short {
             self.score = self.score.saturating_sub(1);

@@ -29,7 +29,7 @@ pub struct Mailbox<T> {
     wakeup_pending: AtomicBool,
     /// True after the mailbox was closed.
     closed: AtomicBool,
-    /// One of the three constants above.
+    /// [`BY_DESCRIPTOR`], [`BY_POLLING`] or [`BY_WAKER`].
     wake_mode: AtomicU8,
     /// Wakes a loop that drives the runtime.
     waker: AtomicWaker,
@@ -86,7 +86,8 @@ impl<T: Send + 'static> Mailbox<T> {
 
     /// Wakes the loop without a new item, because it has items left to handle or may drive the runtime now.
     pub fn wake(&self) {
-        // Signals even if a wake-up is pending: that one has no effect if its items have been taken in the meantime.
+        // Signals even if a wake-up is pending, because a pending wake-up has no effect if its items have been taken in
+        // the meantime.
         self.wakeup_pending.store(true, Ordering::SeqCst);
         self.signal();
     }

@@ -3,7 +3,8 @@
 //!
 //! The loop also waits for its own descriptors, timers, signals and other threads. While it drives, the runtime watches
 //! the descriptor of the loop's epoll, which is readable if any descriptor of the loop is ready. The loop drives only
-//! as long as messages keep arriving; otherwise it waits in its usual way, for the mailbox's descriptor too.
+//! as long as messages keep arriving; otherwise it waits in its usual way, which includes watching the mailbox's
+//! descriptor.
 
 use std::future::poll_fn;
 use std::io;
@@ -65,7 +66,7 @@ pub enum WaitOutcome {
 
 impl<T: Send + 'static> LoopWait<T> {
     /// Creates the wait of a loop that watches the mailbox's descriptor. `register_fd` registers a descriptor with the
-    /// process-wide [runtime](super::handle) that is readable whenever any descriptor of the loop is.
+    /// process-wide [runtime](super::handle). That descriptor must be readable whenever any descriptor of the loop is.
     #[must_use]
     pub fn new(mailbox: Arc<Mailbox<T>>, register_fd: RegisterFd) -> Self {
         Self {
@@ -221,7 +222,7 @@ impl<T: Send + 'static> LoopWait<T> {
 
 fn is_readable(descriptor: &OwnedFd) -> bool {
     let mut poll_fds = [PollFd::new(descriptor.as_fd(), PollFlags::POLLIN)];
-    // The loop will run into any error itself.
+    // An error counts as readable, so that the loop's own poll reports it.
     !matches!(nix::poll::poll(&mut poll_fds, PollTimeout::ZERO), Ok(0))
 }
 

@@ -3,11 +3,11 @@
 //! Waking a thread costs more than a short callback. So a worker whose callbacks were short takes the lead, and the other
 //! workers stay asleep. It loses the lead if a callback blocks.
 
-/// Callbacks are short if a batch has time for this many.
+/// Callbacks count as short if this many fit into the time limit of a batch.
 pub(super) const SHORT_PER_BATCH: u32 = 4;
 
-/// Batches without a lead after a callback has blocked. A callback that blocks the lead worker briefly stalls the whole
-/// queue.
+/// Number of batches that run without a lead worker after a callback has blocked, because a blocked lead worker stalls
+/// the whole queue until the watchdog notices.
 const SUSPENDED_BATCHES: u64 = 256;
 
 #[derive(Default)]
@@ -51,7 +51,7 @@ impl Lead {
         }
     }
 
-    /// Lets all workers take items.
+    /// Lets all workers take items for the next [`SUSPENDED_BATCHES`] batches.
     pub(super) fn revoke(&mut self) {
         (self.batch, self.suspended_until) = (None, self.last_batch + SUSPENDED_BATCHES);
     }

@@ -93,8 +93,8 @@ pub fn set_log_sink(max_level: i32, sink: Option<LogSink>) -> Result<()> {
 
 /// Delivers log messages of `max_level` and more severe ones to `receiver`, one at a time, on a dedicated thread;
 /// `None` ends the delivery. The previous receiver gets all earlier messages and is dropped before this returns, unless
-/// this is called from inside a receiver. If more than 4,096 messages are queued, further ones are dropped, and their
-/// number is logged. A forked child continues with the same receiver.
+/// this is called from inside a receiver. While 4,096 messages are queued, further ones are dropped, and their number
+/// is logged. A forked child continues with the same receiver.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` naming `max_level`; `NOT_RUNNING` in a child that was forked while Quark was running;

@@ -127,12 +127,12 @@ pub fn can_forward(request: &crate::Request) -> bool {
     request.envelope().hop_count == 0 && request.parts().is_err()
 }
 
-/// Forwards a request for which [`can_forward`] holds. Gives it back if the silo is not in the view.
+/// Forwards a request for which [`can_forward`] holds. Returns it to its caller if `silo` is not in the view.
 pub fn forward(caller: &crate::Caller, request: crate::Request, silo: &str) {
     caller.0.forward_admitted(request, silo);
 }
 
-/// Sets or clears the problem of an actor type, which the health of its silo reports.
+/// Sets or clears an actor type's problem. The problem is reported in the silo's health.
 pub fn set_actor_problem(caller: &crate::Caller, actor_type: &str, reason: Option<String>) {
     caller.0.membership().set_actor_problem(actor_type, reason);
 }
@@ -151,7 +151,7 @@ pub fn queued(mut request: crate::Request) -> crate::Request {
     request
 }
 
-/// Same as [`Request::refuse`](crate::Request::refuse), for a host that keeps the object.
+/// Same as [`Request::refuse`](crate::Request::refuse), for a host that keeps the request object.
 pub fn refuse_in_place(request: &mut crate::Request, error: crate::Error) {
     request.refuse_in_place(error);
 }
@@ -162,14 +162,14 @@ pub fn refuse(request: crate::Request, error: crate::Error) {
 }
 
 /// Returns the request, or refuses it as not delivered and returns `None` if its caller no longer waits. To be called
-/// right before the handler, because the request may have been queued for long.
+/// right before the handler, because the request may have been queued for a long time.
 #[must_use]
 pub fn unless_abandoned(mut request: crate::Request) -> Option<crate::Request> {
     request.start(tokio::time::Instant::now()).then_some(request)
 }
 
-/// Same as [`unless_abandoned`], for a host that keeps the object and has just read the clock. Returns false if the
-/// request was refused.
+/// Same as [`unless_abandoned`], for a host that keeps the request object and has just read the clock. Returns false if
+/// the request was refused.
 #[must_use]
 pub fn start_in_place(request: &mut crate::Request, now: std::time::Instant) -> bool {
     request.start(now.into())

@@ -1,6 +1,6 @@
-//! The process-wide runtime for programs in other languages. A forked child cannot use that of its parent.
+//! The process-wide runtime for programs in other languages. A forked child cannot use its parent's runtime.
 //!
-//! The runtime is single-threaded, because a pool of threads is slower and uses more CPU for wake-ups between them.
+//! The runtime is single-threaded, because a pool of threads is slower and spends more CPU time on wake-ups.
 
 mod blocking_calls;
 

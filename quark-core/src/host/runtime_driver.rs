@@ -1,9 +1,10 @@
 //! Decides which thread drives the runtime, that is, runs its tasks. One thread does so at a time; threads take turns.
 //!
 //! Passing a message from the thread that read it to another core is the largest part of its cost. So an idle worker
-//! drives the runtime itself, leaves it to run the callbacks for received messages, and then returns. Foreign code
-//! never runs inside the runtime. The I/O thread, `quark-io`, takes over if no worker may drive, if a callback blocks
-//! in a call of Quark, and if the [watchdog](crate::wakeups) finds in two consecutive checks that no thread drives.
+//! drives the runtime itself, stops driving to run the callbacks for received messages, and then drives again. Foreign
+//! code never runs inside the runtime. The I/O thread, `quark-io`, takes over if no worker may drive, if a callback
+//! blocks in a call into Quark, or if the [watchdog](crate::wakeups) finds in two consecutive checks that no thread
+//! drives.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -37,7 +38,7 @@ struct DriverState {
     candidates: Vec<Arc<dyn Wake>>,
 }
 
-/// The runtime, and the state of the thread that drives it.
+/// The runtime, and the record of which thread drives it.
 pub(super) struct Driver {
     runtime: Runtime,
     state: Mutex<DriverState>,

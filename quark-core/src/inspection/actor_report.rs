@@ -19,7 +19,7 @@ pub(super) struct ActorReport {
     position: u32,
     /// The number of silos that serve the type.
     serving: usize,
-    /// True if the ring alone decides; otherwise calls may go to other silos.
+    /// True if the type is placed by consistent hash; otherwise calls may go to other silos.
     is_placed_by_ring: bool,
     next_owners: Vec<String>,
     /// The owner's description of the actor; `None` if the actor is not live there.

@@ -50,7 +50,7 @@ pub(super) struct SiloSummary {
     pub(super) since: Option<f64>,
     /// In seconds.
     pub(super) uptime: f64,
-    /// The largest of its shares of the rings.
+    /// The largest share that it owns of any ring.
     pub(super) share: f64,
     /// The number of silos in its view.
     pub(super) sees: usize,
@@ -120,7 +120,7 @@ pub(super) struct RequestStats {
     /// Mean queueing time for the method's actor type, in milliseconds.
     pub(super) wait_ms: f64,
     pub(super) failed: BTreeMap<String, u64>,
-    /// Requests per second, and failed ones by code.
+    /// Requests per second. `failures` has the rates of failed requests by error code.
     rate: f64,
     pub(super) failures: BTreeMap<String, f64>,
 }

@@ -24,11 +24,12 @@ use crate::types::names::SiloId;
 
 /// The timeout of a status request.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// The time for which a report is cached.
+/// How long a report is cached.
 const REPORT_TTL: Duration = Duration::from_millis(900);
 /// The maximum number of concurrent status requests.
 const MAX_CONCURRENT_REQUESTS: usize = 64;
-/// The minimum window for comparing silos, because in a large cluster each gets few requests.
+/// The period over which the latencies of silos are compared. Longer than the interval between polls, because in a
+/// large cluster each silo gets few requests.
 const COMPARISON_WINDOW: Duration = Duration::from_secs(30);
 /// Equal events from several silos within this many seconds are merged.
 const EVENT_MERGE_WINDOW_SECS: f64 = 10.0;
@@ -48,7 +49,7 @@ pub struct ClusterWatch {
 struct LastPoll {
     at: Option<Instant>,
     report: Arc<str>,
-    /// The last report of each silo, with its time. Kept if the silo misses a poll.
+    /// The last report of each silo, with the time of its poll. Kept if the silo misses a poll.
     silos: HashMap<SiloId, (Instant, SiloReport)>,
     /// Two earlier reports of each silo, at least [`COMPARISON_WINDOW`] apart, the older one first.
     earlier: HashMap<SiloId, [Option<(Instant, SiloReport)>; 2]>,
@@ -216,15 +217,15 @@ impl LastPoll {
     }
 }
 
-/// Returns the actor type whose ring has the most silos and represents all rings in the report; `None` for the ring of
-/// all types that no silo declares.
+/// Returns the actor type whose ring has the most silos. The report shows the moves of this ring only. `None` stands
+/// for the ring of all types that no silo declares.
 fn representative_type(view: &View) -> Option<String> {
     let types = view.silos().filter_map(|silo| silo.actor_types.as_ref()).flatten();
     let rings = types.map(|actor_type| (view.ring(actor_type).len(), Some(actor_type)));
     rings.chain([(view.general_ring().len(), None)]).max()?.1.cloned()
 }
 
-/// Adds the requests of a silo's methods. Returns their sum.
+/// Adds the statistics of a silo's methods to `intervals`. Returns their sum.
 fn add_methods(
     intervals: &mut StatsByMethod,
     silo: &SiloInfo,
@@ -243,7 +244,7 @@ fn add_methods(
     all
 }
 
-/// Returns the mean queueing time for a method's actor type since the last report.
+/// Returns the mean queueing time for a method's actor type between two reports.
 fn mean_wait_ms(before: Option<&SiloReport>, now: &SiloReport, method: &str) -> f64 {
     let actor_type = method.split('/').next().unwrap_or_default();
     let find = |report: &SiloReport| {

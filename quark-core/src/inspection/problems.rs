@@ -1,10 +1,10 @@
-//! Detects problems that need an operator's attention. Pure.
+//! Detects problems that need an operator's attention. No I/O or clocks.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::cluster_report::{ActorSummary, ClusterProblem, EventSummary, RequestStats, SiloSummary};
 
-/// The time in seconds for which a silo that disappeared is reported.
+/// How long the disappearance of a silo is reported, in seconds.
 const LOST_SILO_RETENTION_SECS: f64 = 600.0;
 /// The queue length at which an actor counts as overloaded. The limit for a silo is ten times as high.
 const OVERLOAD_QUEUE_LENGTH: usize = 20;

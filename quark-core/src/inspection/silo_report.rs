@@ -23,7 +23,7 @@ const MAX_EVENTS: usize = 20;
 pub(super) struct SiloReport {
     /// The silo's start time, in Unix seconds.
     pub(super) started: f64,
-    /// The seconds since then, by the silo's own clock.
+    /// Seconds since the start, according to the silo's own clock.
     pub(super) uptime: f64,
     /// `healthy`, `degraded` or `isolated`. The next two fields give the reason and the time at which it arose.
     pub(super) health: String,
@@ -53,7 +53,7 @@ pub(super) struct TypeReport {
     /// The number of requests started so far, and their total queueing time in seconds.
     pub(super) started: u64,
     pub(super) waited: f64,
-    /// Live actors; `None` if the type is served by a handler.
+    /// Live actors; `None` if the type is served by a plain handler.
     pub(super) actors: Option<usize>,
     /// The actor with the longest queue, and the number of requests in it.
     pub(super) longest_queue: Option<(String, usize)>,
@@ -79,7 +79,7 @@ impl From<HandlerState> for TypeReport {
 pub(super) struct MethodReport {
     /// As in `Cart/add`.
     pub(super) name: String,
-    /// The number of answers in each bucket of [`BOUNDS`](crate::metrics::BOUNDS), without errors.
+    /// The number of successful requests in each bucket of [`BOUNDS`](crate::metrics::BOUNDS).
     pub(super) answered: Vec<u64>,
     /// Their total duration in seconds.
     pub(super) seconds: f64,
@@ -174,7 +174,7 @@ pub(super) fn unix_seconds(time: SystemTime) -> f64 {
     time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs_f64()
 }
 
-/// Returns a number that is equal for views with the same silos.
+/// Hashes the ids, incarnations and statuses of a view's silos.
 fn fingerprint(view: &View) -> u32 {
     let silos =
         view.silos().map(|silo| format!("{} {} {}\n", silo.silo_id, silo.incarnation, silo.status as u8));

@@ -14,12 +14,13 @@ use crate::types::error::ErrorKind;
 const MAX_NAMED: usize = 100;
 /// Maximum combined length of an operation's two names, in bytes.
 const MAX_NAME: usize = 256;
-/// More than [`MAX_NAMED`], so that searches are short.
+/// Size of the hash table. Larger than [`MAX_NAMED`], so that searches are short.
 const SLOTS: usize = 128;
 /// The name under which all remaining operations are counted.
 const OTHER: &str = "_OTHER";
 
-/// Counts the durations of operations. An operation gets histograms of its own when it succeeds for the first time.
+/// Histograms of the durations of operations. An operation named by a caller gets histograms of its own when it first
+/// succeeds.
 pub struct Durations {
     named: Box<[OnceLock<Box<OperationHistograms>>]>,
     count: AtomicUsize,
@@ -34,7 +35,7 @@ struct OperationHistograms {
 #[derive(Default)]
 struct Outcomes {
     succeeded: Histogram,
-    /// By the position in [`ErrorKind::ALL`]; created by the first error.
+    /// One histogram per error kind, in the order of [`ErrorKind::ALL`]; each is created on first use.
     failed: [OnceLock<Box<Histogram>>; ErrorKind::ALL.len()],
 }
 
@@ -174,7 +175,7 @@ impl Durations {
         Err(())
     }
 
-    /// Gives an operation a slot. Returns `None` if too many have one.
+    /// Gives an operation a slot. Returns `None` if [`MAX_NAMED`] slots are taken.
     #[cold]
     fn add(&self, names: &OperationName) -> Option<u8> {
         for slot in Self::slots(&names.0, &names.1) {

@@ -9,7 +9,7 @@ pub const BOUNDS: [f64; 17] = [
     30.0,
 ];
 
-/// The same, in nanoseconds.
+/// [`BOUNDS`] in nanoseconds.
 const NANOS: [u64; BOUNDS.len()] = {
     let mut nanos = [0; BOUNDS.len()];
     let mut index = 0;

@@ -74,7 +74,7 @@ pub enum Value {
     Number(f64),
     /// Durations.
     Histogram {
-        /// The number of durations in each bucket. Their upper bounds are [`BOUNDS`]; the last bucket has none.
+        /// The number of durations in each bucket. [`BOUNDS`] lists the upper bounds; the last bucket is unbounded.
         counts: Vec<u64>,
         /// The sum of all durations, in seconds.
         sum: f64,

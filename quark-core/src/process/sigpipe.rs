@@ -1,7 +1,7 @@
 //! TCP streams that never raise SIGPIPE, which would end a C program that does not handle it.
 //!
-//! Plain writes of the standard library suppress the signal, but vectored ones do not. So every stream that goes to
-//! another library, such as hyper, rustls or the Redis client, must be wrapped.
+//! Plain writes of the standard library suppress the signal, but vectored ones do not. So every stream that is passed
+//! to another library, such as hyper, rustls or the Redis client, must be wrapped.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

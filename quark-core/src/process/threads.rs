@@ -1,4 +1,5 @@
-//! Starts Quark's threads and chooses their stack size. Threads that run callbacks get that of the program's threads.
+//! Starts Quark's threads and chooses their stack size. Threads that run callbacks get the same size as the program's
+//! threads.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{Builder, Thread};

@@ -15,7 +15,7 @@ use crate::types::envelope::Envelope;
 use crate::types::error::{Error, ErrorKind};
 use crate::types::names::INTERNAL_PREFIX;
 
-/// The requests of one handler. The thread that admits them and those that run them use different cache lines.
+/// The requests of one handler. Admitting and running them write to different cache lines, to avoid false sharing.
 pub(crate) struct HandlerActivity {
     load: HandlerLoad,
     metrics: Arc<SiloMetrics>,
@@ -24,7 +24,7 @@ pub(crate) struct HandlerActivity {
 
 #[derive(Default)]
 struct StartedRequests {
-    /// The time between the arrival of requests and their start.
+    /// How long requests waited between arrival and start.
     waits: Histogram,
     /// The number of started requests that have ended.
     ended: AtomicU64,
@@ -43,7 +43,7 @@ impl HandlerActivity {
 
     /// Returns the number of requests that have started and not ended.
     pub(crate) fn running(&self) -> usize {
-        // In this order, so that the difference is never negative.
+        // `ended` is read first, so that the difference is never negative.
         let ended = self.started.ended.load(Ordering::Acquire);
         usize::try_from(self.started.waits.count().saturating_sub(ended)).unwrap_or(usize::MAX)
     }
@@ -105,7 +105,7 @@ impl Admission {
         })
     }
 
-    /// Begins the span of the request, if the program records any.
+    /// Begins the span of the request, if the program has set a tracer.
     pub(crate) fn begin_span(&mut self, request: &mut Envelope) {
         let Some(tracer) = self.activity.metrics.tracer.get().filter(|_| self.method.is_some()) else {
             return;

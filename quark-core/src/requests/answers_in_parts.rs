@@ -175,7 +175,7 @@ pub(crate) struct AnswerInParts {
     /// The time until which the caller waits for the first part.
     deadline: Instant,
     state: Mutex<AnswerState>,
-    /// Notified when the send buffer has capacity, and when the caller is gone.
+    /// Notified when the send buffer has capacity, and when the stream is closed.
     changed: watch::Sender<()>,
 }
 
@@ -186,7 +186,7 @@ struct AnswerState {
     first: Option<PooledEnvelope>,
     /// The stream was closed by the caller or by the silo's stop.
     is_closed: bool,
-    /// The pending poll.
+    /// The unanswered poll, and the sequence number that it asks for.
     pending_poll: Option<(Request, u64)>,
     /// The time of the caller's last request.
     last_seen: Option<Instant>,
@@ -204,7 +204,7 @@ impl AnswerInParts {
         self.state.lock().expect("no panic while locked")
     }
 
-    /// Sends a part. Returns false if the next one should wait.
+    /// Sends a part. Returns false if the send buffer is now full.
     fn push(self: &Arc<Self>, part: Bytes) -> Result<bool> {
         let limit = self.max_payload();
         if part.len() > limit {
@@ -283,7 +283,8 @@ impl AnswerInParts {
         let before = state.pending_poll.replace((request, from));
         self.answer_poll(state);
         self.changed.send_replace(());
-        // The caller retries an unanswered poll. The two may arrive in any order, so each is answered.
+        // The caller retries an unanswered poll. The original and the retry may arrive in any order, so each is
+        // answered.
         if let Some((mut before, _)) = before {
             let _ = before.reply(encode(&PartBatch::default()));
         }
@@ -336,7 +337,7 @@ impl ReplySink for AnswerInParts {
         self.route.sink().silo()
     }
 
-    /// The handler has replied or failed, which ends the parts.
+    /// The handler has replied or failed, which ends the stream.
     fn answer(self: Arc<Self>, _token: u64, mut response: PooledEnvelope) {
         let mut state = self.lock();
         let watchers = std::mem::take(&mut state.on_closed);
@@ -401,7 +402,7 @@ impl ReplySink for AnswerInParts {
     }
 }
 
-/// Sends the parts of an answer, from any thread. The reply or failure of the request ends them.
+/// Sends the parts of an answer, from any thread. Replying to the request, or failing it, ends the stream.
 #[derive(Clone)]
 pub struct PartSender(pub(crate) Arc<AnswerInParts>);
 

@@ -60,7 +60,7 @@ where
     }
 }
 
-/// Polls the handler once, which starts it in order; if it is not done, a task continues it.
+/// Polls the handler's future once, so that requests start in order. If the future is pending, spawns a task for it.
 fn start<F, Fut, R>(function: &Arc<F>, mut request: Request)
 where
     F: Fn(Request) -> Fut + Send + Sync + 'static,

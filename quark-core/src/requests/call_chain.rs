@@ -19,7 +19,7 @@ pub struct Turn {
     pub number: u64,
 }
 
-/// Writes the line of the chain. Names have no control characters.
+/// Writes the turn as one line of a chain. Tabs are safe separators, because names have no control characters.
 impl fmt::Display for Turn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}\t{}\t{:x}", self.actor_type, self.actor_id, self.number)

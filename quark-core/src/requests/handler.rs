@@ -18,7 +18,8 @@ pub trait Handler: Send + Sync + 'static {
     /// Called with the silo's runtime when the silo starts.
     fn start(&self, _runtime: &Handle) {}
 
-    /// Called when the silo begins to leave and is still reachable. Hands over to its peers by `deadline`.
+    /// Called when the silo begins to leave and is still reachable. The handler has until `deadline` to hand its work
+    /// over to other silos.
     fn hand_over(&self, _deadline: Instant) -> BoxFuture<'static, ()> {
         Box::pin(std::future::ready(()))
     }

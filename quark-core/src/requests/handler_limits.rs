@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 /// The unanswered requests of one handler: payload bytes in the lower [`BYTE_COUNT_BITS`] bits, the number of requests
-/// above. A single atomic, because every request changes both.
+/// in the upper bits. A single atomic, because every request changes both.
 #[derive(Default)]
 pub(crate) struct HandlerLoad(AtomicU64);
 
@@ -54,7 +54,7 @@ impl HandlerLoad {
     }
 }
 
-/// The load that one handler may have, counting queued and running requests.
+/// The maximum load of one handler, counting queued and running requests.
 #[derive(Clone, Copy)]
 pub(crate) struct HandlerCapacity {
     pub(crate) requests: usize,
@@ -78,8 +78,8 @@ pub(crate) struct Permit {
 }
 
 impl Permit {
-    /// Takes `amount` of `capacity` permits without waiting; `None` if they are not free. More than `capacity` counts
-    /// as all.
+    /// Takes `amount` of `capacity` permits without waiting; `None` if they are not free. `amount` is capped at
+    /// `capacity`.
     pub(crate) fn take(in_use: &PermitCounter, amount: usize, capacity: usize) -> Option<Self> {
         let amount = amount.min(capacity);
         if in_use.fetch_add(amount, Ordering::AcqRel) > capacity - amount {

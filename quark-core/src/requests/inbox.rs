@@ -1,4 +1,4 @@
-//! The inbox: finds the handler of each received request and passes it on in order, or refuses it immediately.
+//! The inbox: passes received requests to their handlers in order, or refuses them immediately.
 
 mod handler_shutdown;
 mod held_until_open;

@@ -62,7 +62,7 @@ impl RequestContext {
         Self { deadline: None, ..context }.with_turn(Some(turn))
     }
 
-    /// The context of `request`, in whose handler this turn began.
+    /// Returns the context of `request`, with the turn of `self`.
     pub(crate) fn within(&self, request: &Request) -> Self {
         Self::of(request).with_turn(self.lineage.as_ref().and_then(|lineage| lineage.turn.clone()))
     }
@@ -141,12 +141,12 @@ pub(crate) async fn inheriting<F: Future>(current: Option<RequestContext>, futur
     }
 }
 
-/// Returns the context of the request being handled here, if any.
+/// Returns the context of the request being handled by the current task, if any.
 pub(crate) fn current() -> Option<RequestContext> {
     CURRENT.try_with(Clone::clone).ok()
 }
 
-/// Returns true if a request is being handled here.
+/// Returns true if a request is being handled by the current task.
 pub(crate) fn is_in_handler() -> bool {
     CURRENT.try_with(|_| ()).is_ok()
 }

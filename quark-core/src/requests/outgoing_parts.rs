@@ -1,4 +1,4 @@
-//! The send buffer of a streamed reply: the parts that the caller has not acknowledged yet. Pure.
+//! The send buffer of a streamed reply: the parts that the caller has not acknowledged yet. No I/O or clocks.
 //!
 //! The caller polls with the sequence number of the next part, which acknowledges all earlier ones. So a lost response can
 //! be requested again, and each part arrives once and in order.
@@ -47,7 +47,7 @@ impl OutgoingParts {
         self.bytes < WINDOW_BYTES && self.parts.len() < WINDOW_PARTS
     }
 
-    /// Returns the number of parts so far.
+    /// Returns the number of parts pushed so far.
     pub(crate) fn count(&self) -> u64 {
         self.first + self.parts.len() as u64
     }

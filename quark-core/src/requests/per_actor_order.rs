@@ -13,12 +13,12 @@ use tokio::runtime::Handle;
 
 use crate::wakeups::{self, Wake};
 
-/// Number of items started before the first responses are sent.
+/// Maximum number of items started in one batch. The wake-ups for their responses wait until the batch ends.
 const START_BATCH: usize = 64;
 /// Buffers with a larger capacity are freed after use.
 const MAX_SPARE_CAPACITY: usize = 4096;
 
-/// The queues of items that wait for their start.
+/// The queues of items that wait to be started.
 pub struct Starters<T>(OnceLock<Shards<T>>);
 
 struct Shards<T>(Vec<Arc<Shard<T>>>);
@@ -49,7 +49,7 @@ impl<T> Default for Starters<T> {
 }
 
 impl<T: Send + 'static> Starters<T> {
-    /// Starts the tasks, which call `start` for each item. No effect the second time.
+    /// Starts the tasks, which call `start` for each item. Later calls have no effect.
     pub fn run(&self, runtime: &Handle, start: impl Fn(T) + Clone + Send + 'static) {
         self.0.get_or_init(|| {
             let shard = || {

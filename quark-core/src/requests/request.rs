@@ -42,7 +42,7 @@ struct RequestState {
     answered: bool,
     /// True while the request waits for its handler.
     queued: bool,
-    /// The number of the turn in which an actor handles the request; 0 without one.
+    /// The number of the turn in which an actor handles the request; 0 if there is no turn.
     turn: u64,
     /// True if a callback for abandonment was registered.
     watched: AtomicBool,
@@ -134,7 +134,7 @@ impl Request {
         self.0.admission.as_ref().map_or(Duration::ZERO, |admission| admission.since_arrival(Instant::now()))
     }
 
-    /// Returns the admission, unless a responder has taken it.
+    /// Takes the admission, unless a responder has taken it.
     pub(crate) fn take_admission(&mut self) -> Option<Admission> {
         self.0.admission.take()
     }
@@ -258,7 +258,7 @@ impl Request {
             &self.0.envelope.message_id,
             Box::new(then),
         );
-        // An error means that another owner of the response has answered; either way, the wait is over.
+        // An error means that the request was answered through its `Responder`; either way, the wait is over.
         tokio::select! {
             _ = receiver => {}
             () = tokio::time::sleep_until(self.0.deadline) => {}
@@ -293,7 +293,7 @@ impl Request {
     }
 
     /// Records that the handler gets the request. If the caller no longer waits, refuses it with `TIMEOUT` instead and
-    /// returns false. To be called right before the handler, because the request may have been queued for long.
+    /// returns false. To be called right before the handler, because the request may have been queued for a long time.
     pub(crate) fn start(&mut self, now: Instant) -> bool {
         let is_awaited = self.dequeue(now);
         if let Some(admission) = self.0.admission.as_mut().filter(|_| is_awaited) {
@@ -314,7 +314,7 @@ impl Request {
         false
     }
 
-    /// Returns the version of the view by which the sender chose this silo. Each silo numbers its own views.
+    /// Returns the version of the view that the sender used to choose this silo. Each silo numbers its own views.
     #[must_use]
     pub fn view_version(&self) -> u64 {
         self.0.envelope.view_version
@@ -351,9 +351,10 @@ impl Request {
         let _ = self.answer(Err(error));
     }
 
-    /// Returns the request to the silo or client that made it, which sends it again to the actor's owner by its newest
-    /// view, until the deadline. A one-way request, and one from an older version of Quark, is forwarded to the owner
-    /// instead. For handlers whose silo does not own the actor. The request must not have had any effect.
+    /// Returns the request to the silo or client that made it. Until the deadline, that caller resends it to the
+    /// actor's owner according to its newest view. One-way requests and requests from older versions of Quark are
+    /// forwarded to the owner instead. For handlers whose silo does not own the actor. The request must not have had
+    /// any effect.
     ///
     /// Has no effect in an async handler, whose result is always the answer. Use [`SiloBuilder::raw_handler`](crate::SiloBuilder::raw_handler).
     pub fn give_back(self) {
@@ -368,7 +369,7 @@ impl Request {
         self.0.reply_route.sink.clone().give_back(self, error);
     }
 
-    /// Converts an unanswered request into the response that returns it.
+    /// Converts an unanswered request into the response that returns it to its caller.
     pub(crate) fn into_returned(mut self, error: &Error) -> (u64, PooledEnvelope) {
         self.0.responder_taken = true;
         self.0.answered = true;

@@ -32,10 +32,10 @@ pub(crate) trait ReplySink: Send + Sync {
     fn repeats_names(&self) -> bool;
     /// Returns true if the caller of an unanswered request gave up or cannot be reached any more.
     fn is_abandoned(&self, token: u64, message_id: &str) -> bool;
-    /// Registers a callback for the time when the request is abandoned. The callback is dropped uncalled if the request
-    /// is answered first.
+    /// Registers a callback that runs when the request is abandoned. The callback is dropped uncalled if the request is
+    /// answered first.
     fn on_abandoned(&self, token: u64, message_id: &str, then: Box<dyn FnOnce() + Send>);
-    /// Removes the callback.
+    /// Removes the callback registered by [`on_abandoned`](Self::on_abandoned).
     fn unwatch(&self, message_id: &str);
     /// Returns the answer in parts, if the caller reads one.
     fn in_parts(self: Arc<Self>) -> Option<Arc<AnswerInParts>> {
@@ -93,7 +93,7 @@ impl Responder {
         Self(Some(Unanswered { reply_route, head, admission }))
     }
 
-    /// Registers a callback for the case that the caller gives up.
+    /// Registers a callback that runs if the caller gives up.
     pub(crate) fn on_abandoned(&self, then: Box<dyn FnOnce() + Send>) {
         if let Some(Unanswered { reply_route, head, .. }) = &self.0 {
             reply_route.sink.on_abandoned(reply_route.token, &head.message_id, then);
@@ -123,8 +123,8 @@ impl Responder {
         refused.map_or(Ok(()), Err)
     }
 
-    /// Sends the response of the silo to which the request was forwarded. If that silo returns the request, so does
-    /// this one.
+    /// Sends the response of the silo to which the request was forwarded. If that silo returns the request, this silo
+    /// returns it to the caller.
     pub(crate) fn pass_back(mut self, response: Result<PooledEnvelope>) {
         match response {
             Ok(mut returned) if returned.returned => {
@@ -132,7 +132,7 @@ impl Responder {
                 let sink = reply_route.sink;
                 if !sink.takes_returns() {
                     let mut head = head;
-                    // Without the returned payload.
+                    // The caller cannot resend the request, so it gets the error without the request's payload.
                     head.set_result(returned.into_result().map_err(|error| error.with_data(Bytes::new())));
                     return sink.answer(reply_route.token, head);
                 }

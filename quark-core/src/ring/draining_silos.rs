@@ -1,8 +1,8 @@
 //! Ownership while silos drain: a draining silo keeps the ranges it announced and gets no others.
 //!
 //! A position belongs to the next silo on the ring that does not drain or that keeps the position. If there is no such
-//! silo, it belongs to the next silo. The points of the ring already follow this rule, so a lookup costs the same as on
-//! any other ring.
+//! silo, it belongs to the next silo even though that silo drains. The points of the ring already follow this rule, so
+//! a lookup costs the same as on any other ring.
 
 use std::collections::BTreeMap;
 
@@ -67,8 +67,8 @@ struct DrainingSilo {
     points: Vec<usize>,
 }
 
-/// Computes points that express the ownership. Each owns the positions after the previous point, up to and including
-/// its own.
+/// Computes the points of the ring with the drains applied. Each point owns the positions after the previous point, up
+/// to and including its own.
 fn resolve(undrained: &RingSnapshot, kept: &BTreeMap<SiloId, HashRanges>) -> Vec<RingPoint> {
     let points = &undrained.points;
     let mut draining_at: Vec<Option<usize>> = vec![None; undrained.silos.len()];

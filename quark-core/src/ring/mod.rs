@@ -9,7 +9,7 @@
 //! step or two of the point. A change merges the new silo's points into a new snapshot without affecting readers of the
 //! old one, and each view's ring is derived from that of the previous view.
 //!
-//! A silo's *place* is its index in [`HashRing::silos`].
+//! In identifiers, `place` means a silo's index in [`HashRing::silos`].
 
 mod draining_silos;
 mod hash;
@@ -30,7 +30,7 @@ pub use ranges::{HashRange, HashRanges};
 use crate::types::error::{Error, Result};
 use crate::types::names::{MAX_SILO_ID_BYTES, SiloId, check_name};
 
-/// Highest number of virtual nodes per silo.
+/// Maximum number of virtual nodes per silo.
 pub(crate) const MAX_VIRTUAL_NODES: u32 = 100_000;
 
 /// A consistent hash ring, which can be used on its own. Clones are cheap snapshots: later changes to one do not affect
@@ -184,7 +184,7 @@ impl HashRing {
         moved.into_iter().map(|(pair, arcs)| (pair, fraction_of_circle(arcs))).collect()
     }
 
-    /// Returns the points of the silo at this place, sorted, as if no silo drained.
+    /// Returns the points of the silo at index `place`, sorted, as if no silo drained.
     fn points_of(&self, place: usize) -> Vec<RingPoint> {
         let (id, virtual_nodes) = &self.0.silos[place];
         points_of(id, *virtual_nodes, u32::try_from(place).expect("fewer silos than points"))
@@ -265,7 +265,7 @@ pub(crate) fn check_virtual_nodes(virtual_nodes: u32) -> Result<()> {
     Ok(())
 }
 
-/// Returns the ring with another silo, inserted at `place`.
+/// Returns the ring with one more silo, inserted at index `place`.
 fn with_added(ring: &RingSnapshot, place: usize, id: SiloId, virtual_nodes: u32) -> RingSnapshot {
     let place_u32 = u32::try_from(place).expect("fewer silos than points");
     let points = points_of(&id, virtual_nodes, place_u32);

@@ -5,9 +5,9 @@ use super::{HashRing, hash};
 use crate::types::names::SiloId;
 
 impl HashRing {
-    /// Returns the next owners of a key such as `"Counter:42"`: the silo that takes over if the owner leaves, then the
-    /// one that takes over from that, and so on. At most `count`, fewer if there are fewer silos. Draining silos come
-    /// last, except those that keep this key.
+    /// Returns the next owners of a key such as `"Counter:42"`: the silo that takes over if the owner leaves, then that
+    /// silo's successor, and so on. At most `count`, fewer if there are fewer silos. Draining silos come last, except
+    /// those that keep this key.
     #[must_use]
     pub fn next_owners(&self, key: &str, count: usize) -> Vec<&SiloId> {
         self.next_owners_at(hash(key), count)
@@ -42,7 +42,8 @@ impl HashRing {
 pub(crate) struct OwnerOrder<'a> {
     silos: &'a [(SiloId, u32)],
     points: PointsFrom<'a>,
-    /// By place: `None` if the silo was seen already, `Some(false)` if it is to be deferred, otherwise `Some(true)`.
+    /// For each silo: `None` if the silo was seen already, `Some(false)` if it is to be deferred, otherwise
+    /// `Some(true)`.
     unseen: Vec<Option<bool>>,
     unseen_count: usize,
     /// Draining silos that do not keep the position; they come last.

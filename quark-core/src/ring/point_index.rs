@@ -11,7 +11,7 @@ use crate::types::names::SiloId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RingPoint {
     pub(super) hash: u32,
-    /// The silo's place.
+    /// The silo's index in [`RingSnapshot::silos`].
     pub(super) silo: u32,
 }
 
@@ -20,9 +20,9 @@ pub(super) type PointsFrom<'a> = Chain<slice::Iter<'a, RingPoint>, slice::Iter<'
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RingSnapshot {
-    /// Silos with their numbers of virtual nodes, sorted by id, so that comparing places compares ids.
+    /// Silos with their numbers of virtual nodes, sorted by id, so that comparing indices compares ids.
     pub(super) silos: Vec<(SiloId, u32)>,
-    /// All points, sorted by (hash, place): at a shared hash the smallest id comes first and wins.
+    /// All points, sorted by (hash, silo): at a shared hash the smallest id comes first and wins.
     pub(super) points: Vec<RingPoint>,
     /// For each value of the top bits of a hash (a slot): the index of the first point in that slot or a later one.
     index: Vec<u32>,
@@ -52,12 +52,12 @@ impl RingSnapshot {
         Self { silos, points, index, shift, drain_inputs: None }
     }
 
-    /// Returns a silo's place, or as an error the place at which it would be inserted.
+    /// Returns a silo's index, or `Err` with the index at which it would be inserted.
     pub(super) fn place_of(&self, silo: &str) -> Result<usize, usize> {
         self.silos.binary_search_by(|(id, _)| id.as_str().cmp(silo))
     }
 
-    /// Returns a snapshot with another silo, whose sorted points are `new`.
+    /// Returns a snapshot with one more silo, whose sorted points are `new`.
     pub(super) fn with(&self, place: usize, silo: (SiloId, u32), new: &[RingPoint]) -> Self {
         let place_u32 = u32::try_from(place).expect("fewer silos than points");
         let moved = |p: &RingPoint| RingPoint { silo: p.silo + u32::from(p.silo >= place_u32), ..*p };
@@ -100,7 +100,7 @@ impl RingSnapshot {
         points_of: impl Fn(&SiloId, u32, u32) -> Vec<RingPoint>,
     ) -> Self {
         let mut before = (0usize..).zip(&self.silos).peekable();
-        // New place of each old silo, if it stays.
+        // New index of each old silo, if it stays.
         let mut places = vec![None; self.silos.len()];
         let mut new = Vec::new();
         for (place, silo) in (0u32..).zip(&silos) {
@@ -160,7 +160,7 @@ impl RingSnapshot {
         self.index.get((hash >> self.shift) as usize).map_or(0, |first| *first as usize)
     }
 
-    /// Returns the place of the silo that owns a position.
+    /// Returns the index of the silo that owns a position.
     pub(super) fn place_at(&self, position: u32) -> Option<usize> {
         let from = self.first_in_slot(position);
         let point = match self.points[from..].first_chunk() {
@@ -203,7 +203,7 @@ fn count_before<const N: usize>(points: &[RingPoint; N], position: u32) -> usize
     points.iter().map(|point| usize::from(point.hash < position)).sum()
 }
 
-/// Gives one slot per one or two points, so that a lookup touches one or two points.
+/// Returns the shift that gives one slot per one or two points, so that a lookup touches one or two points.
 fn shift_for(points: usize) -> u32 {
     32 - points.max(2).ilog2().min(24)
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::{HashRing, fraction_of_circle, hash_actor};
 use crate::types::names::SiloId;
 
-/// The positions from `first` to `last`, both inclusive. A range across the end of the circle is represented by two.
+/// The positions from `first` to `last`, both inclusive. A range across the end of the circle is split into two ranges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HashRange {
     /// The first position in the range.
@@ -185,7 +185,7 @@ impl HashRing {
     pub fn split(&self, positions: &HashRanges) -> Vec<(SiloId, HashRanges)> {
         let mut owned: BTreeMap<usize, Vec<HashRange>> = BTreeMap::new();
         for HashRange { mut first, last } in positions {
-            // Past the last point, positions belong to the first one.
+            // Past the last point, positions belong to the first point.
             let after_all = self.0.points.first().map(|point| (u32::MAX, point.silo));
             let points = self.0.points.iter().skip(self.0.points.partition_point(|point| point.hash < first));
             for (hash, silo) in points.map(|point| (point.hash, point.silo)).chain(after_all) {

@@ -106,7 +106,7 @@ fn first_words_baseline(blocks: &Blocks<LANES>) -> [u32; LANES] {
 
 /// RFC 1321 for one block per lane, up to the last step that changes the first word.
 ///
-/// Each step needs `b` from the previous one. The scalar version adds the operands that are known earlier first, so
+/// Each step needs `b` from the previous one. The scalar version first adds the operands that do not depend on `b`, so
 /// that few operations have to wait for `b`. The vector versions are written for the smallest number of operations.
 #[inline(always)]
 fn first_words<const N: usize>(blocks: &Blocks<N>) -> [u32; N] {

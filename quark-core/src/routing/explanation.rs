@@ -1,4 +1,4 @@
-//! Explains the placement of an actor by a view.
+//! Explains the placement of an actor according to a view.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::silo_info::SiloInfo;
 /// Maximum number of next owners listed.
 const NEXT_OWNERS: usize = 3;
 
-/// The placement of an actor by one view.
+/// The placement of an actor according to one view.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Explanation {
@@ -25,7 +25,7 @@ pub struct Explanation {
     pub serving: usize,
     /// True if the queried silo is the owner and currently serves.
     pub is_owned_here: bool,
-    /// True if calls from the queried silo go to the owner, because the ring alone decides on this type.
+    /// True if calls from the queried silo go to the owner, because the type is placed by consistent hash.
     pub is_placed_by_ring: bool,
 }
 

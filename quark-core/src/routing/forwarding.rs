@@ -54,7 +54,8 @@ impl Router {
         let owner = view.owner(actor_type, actor_id);
         let ours = owner.map_or(!routes.is_joining, |owner| owner == self.engine.local());
         let is_forwarded = request.envelope().hop_count > 0;
-        // A request forwarded by the owner in this view is accepted, because that silo is leaving or has a later view.
+        // If the owner according to this view forwarded the request, it is leaving or has a later view, so the request
+        // is accepted.
         let handed_over = is_forwarded && owner == request.forwarder();
         if ours || handed_over || (is_forwarded && self.leaving.load(Ordering::Acquire)) {
             return self.admit_with(handlers, request, now);
@@ -91,7 +92,7 @@ impl Router {
         }
     }
 
-    /// Forwards a request that has already reached a handler, or gives it back if the silo is not in the view.
+    /// Forwards a request that has already reached a handler, or returns it to its caller if `silo` is not in the view.
     pub(crate) fn forward_admitted(&self, mut request: Request, silo: &str) {
         let routes = self.routes.load();
         let Some(peer) = routes.peer(&self.engine, silo) else { return request.give_back() };
@@ -111,7 +112,7 @@ impl Router {
         }
         envelope.hop_count += 1;
         envelope.view_version = self.routes.load().view.version();
-        // The forwarded request gets an id of this silo; `responder` keeps the caller's.
+        // The forwarded request gets a new message id from this silo; `responder` keeps the caller's.
         envelope.message_id.clear();
         let (ticket, abandoned) = (Arc::new(OnceLock::new()), Arc::new(AtomicBool::new(false)));
         let completion = responder.map(|responder| {
@@ -157,7 +158,7 @@ impl RequestReceiver for Router {
         }
     }
 
-    /// Requests for `peer` wait for a view in which it leaves. `suspect` makes clients read it at once.
+    /// Requests for `peer` wait for a view that shows it as leaving. `suspect` makes clients fetch that view at once.
     fn peer_leaves(&self, peer: &SiloId) {
         if let Some(info) = self.view().silo(peer.as_str())
             && info.status != SiloStatus::ShuttingDown
@@ -170,7 +171,7 @@ impl RequestReceiver for Router {
         true
     }
 
-    /// Forwards a request whose caller cannot send it again. One-way requests may move several times.
+    /// Forwards a request whose caller cannot send it again. One-way requests may be forwarded several times.
     fn forward_returned(&self, mut request: Request) {
         if let Some(admission) = request.take_admission() {
             admission.undo();

@@ -40,7 +40,8 @@ impl Router {
         }
     }
 
-    /// Puts a one-way request into the outbox, in order with the others, and waits until a live link has taken it.
+    /// Puts a one-way request into the outbox, in order with the others, and, if there is no live link yet, waits until
+    /// a link has taken it.
     async fn post(&self, peer: &Arc<Peer>, envelope: PooledEnvelope, deadline: Instant) -> Result<()> {
         let (handoff, mut sender) = OneWayHandoff::new();
         let dispatch = Dispatch { envelope, deadline, completion: None, handoff: Some(handoff) };

@@ -24,9 +24,9 @@ use crate::types::names::{MAX_ACTOR_NAME_BYTES, SiloId, check_actor, check_name}
 pub struct OwnershipChange {
     /// The version of the view on which the change is based.
     pub view_version: u64,
-    /// Ranges that were owned at the last report and were not at some time since.
+    /// Ranges that were owned at the last report and have been lost since, even if only briefly.
     pub lost: HashRanges,
-    /// Ranges that are owned now and were not at the last report or at some time since.
+    /// Ranges that are owned now and have been gained or regained since the last report.
     pub gained: HashRanges,
     /// All ranges owned now.
     pub owned: HashRanges,
@@ -101,7 +101,7 @@ struct WatchState {
 
 impl OwnershipWatch {
     /// Waits for the next change. Returns `None` once the silo has stopped and the loss of everything has been
-    /// reported. Calling this confirms that the previous change was handled. Cancel safe.
+    /// reported. Calling this confirms that the previous change was handled. Cancel-safe.
     pub async fn changed(&mut self) -> Option<OwnershipChange> {
         self.ready().await;
         self.take()
@@ -249,7 +249,7 @@ impl Router {
         Ok(self.serves() && is_owner())
     }
 
-    /// Explains the placement of an actor by the current view.
+    /// Explains the placement of an actor according to the current view.
     pub(crate) fn explain(&self, actor_type: &str, actor_id: &str) -> Result<Explanation> {
         check_actor(actor_type, actor_id)?;
         let view = self.view();
@@ -384,7 +384,7 @@ mod tests {
             let (quick, slow) = (watches.begin(None, &me(), start), watches.begin(None, &me(), start));
             let (mut held_by_quick, mut held_by_slow) = (HashRanges::new(), HashRanges::new());
             let apply = |held: &mut HashRanges, change: &OwnershipChange| {
-                // Only owned ranges are lost, and only others are gained.
+                // Only owned ranges are lost, and only ranges that were not owned are gained.
                 assert!(change.lost.difference(held).is_empty());
                 *held = held.difference(&change.lost);
                 assert_eq!(change.gained.difference(held), change.gained);

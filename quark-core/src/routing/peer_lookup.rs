@@ -12,7 +12,7 @@ pub(super) struct Routes {
     pub(super) view: Arc<View>,
     /// True while this silo does not serve yet.
     pub(super) is_joining: bool,
-    /// By silo, in the order of the view.
+    /// One entry per silo, in the order of the view.
     peers: Box<[OnceLock<Arc<Peer>>]>,
 }
 

@@ -23,8 +23,8 @@ pub enum Placement {
     Random,
     /// The caller's own silo if it serves the type, otherwise the owner on the ring.
     PreferLocal,
-    /// Round-robin over the silos that serve the type, limited to the caller's zone if that has any. For
-    /// types whose silos are interchangeable.
+    /// Round-robin over the silos that serve the type, limited to the caller's zone if any of them are in it. For types
+    /// whose silos are interchangeable.
     StatelessWorker,
     /// A custom policy.
     Custom(Arc<dyn PlacementPolicy>),
@@ -46,8 +46,8 @@ pub trait PlacementPolicy: Send + Sync {
         local: &SiloId,
     ) -> Result<Option<SiloId>>;
 
-    /// Runs `ask`, which calls [`place`](Self::place) again for a request whose silo left before it was sent. Called on
-    /// the runtime's thread; override it if the policy must run elsewhere.
+    /// Runs `ask`, which calls [`place`](Self::place) again for a request that must be rerouted, for example because
+    /// its silo has left. Called on the runtime's thread; override it if the policy must run elsewhere.
     fn ask_again(&self, ask: Box<dyn FnOnce() + Send>) {
         ask();
     }
@@ -97,7 +97,7 @@ impl Placements {
         Self { by_type, zone }
     }
 
-    /// Returns true if the ring alone decides on this type.
+    /// Returns true if this type is placed by consistent hash.
     pub(crate) fn is_by_ring(&self, actor_type: &str) -> bool {
         matches!(self.by_type.get(actor_type), None | Some((Placement::ConsistentHash, _)))
     }
@@ -193,7 +193,7 @@ fn run_policy(
     }
 }
 
-/// Checks that no placement policy runs on this thread. Policies must not make calls: they run in the middle of one,
+/// Checks that no placement policy runs on this thread. Policies must not make calls: they run in the middle of a call,
 /// possibly on the thread that would have to deliver the reply.
 ///
 /// # Errors

@@ -164,7 +164,7 @@ impl Router {
         })
     }
 
-    /// Measures a call that leaves this process, unless it is internal to Quark.
+    /// Measures a call to another silo, unless it is internal to Quark.
     #[inline]
     pub(super) fn measure(&self, completion: &mut Completion, envelope: &Envelope, now: Instant) {
         if !envelope.method_name.starts_with(INTERNAL_PREFIX) {

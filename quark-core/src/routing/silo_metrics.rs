@@ -1,4 +1,4 @@
-//! The metrics of a silo or client. Most are read from its tables on demand.
+//! The metrics that a silo or client exports: their names, units and attributes. Values are read on demand.
 
 use std::sync::atomic::Ordering;
 
@@ -98,7 +98,7 @@ pub(crate) struct HandlerState {
     pub(crate) actor_type: String,
     pub(crate) queued: usize,
     pub(crate) running: usize,
-    /// Requests that have started, and the seconds that they had waited.
+    /// The number of requests started so far, and their total queueing time in seconds.
     pub(crate) started: u64,
     pub(crate) waited: f64,
     /// `None` if the handler has no actors.
@@ -219,8 +219,8 @@ impl Router {
         }
     }
 
-    /// Returns the shares that this silo owns of the rings of its actor types; `_OTHER` stands for all types that no
-    /// silo declares.
+    /// Returns this silo's share of the ring for each of its actor types; `_OTHER` stands for all types that no silo
+    /// declares.
     pub(crate) fn ring_shares(&self) -> Vec<(String, f64)> {
         if self.engine.local().is_client() {
             return Vec::new();

@@ -13,7 +13,7 @@ use crate::types::error::Result;
 const VIEW_UPDATE_LIMIT: Duration = Duration::from_secs(1);
 
 impl Router {
-    /// Applies a new view. Requests are routed by it from now on, including those not sent yet.
+    /// Applies a new view. Requests are routed according to it from now on, including those not sent yet.
     pub(crate) fn set_view(&self, view: Arc<View>) {
         self.engine.set_incarnation(self.membership.incarnation());
         let before = self.routes.swap(Arc::new(Routes::new(view.clone(), self.engine.local())));

@@ -108,7 +108,7 @@ impl SiloBuilder {
         self.configure(|config| config.zone = Some(zone.into()))
     }
 
-    /// Sets the address of the [HTTP server](SiloConfig::http) for probes, metrics and the page. Default none.
+    /// Sets the address of the [HTTP server](SiloConfig::http) for probes, metrics and the status page. Default none.
     pub fn http(self, endpoint: Endpoint) -> Self {
         self.configure(|config| config.http = Some(endpoint))
     }
@@ -144,7 +144,7 @@ impl SiloBuilder {
     }
 
     /// Sets the async function that handles requests for one actor type. A silo that has only such handlers declares
-    /// their types and owns no actors of others.
+    /// their types and owns no actors of other types.
     pub fn handler_for<F, Fut, R>(self, actor_type: impl Into<String>, function: F) -> Self
     where
         F: Fn(Request) -> Fut + Send + Sync + 'static,
@@ -183,8 +183,8 @@ impl SiloBuilder {
         self
     }
 
-    /// Sets the [`Handler`] that runs the actors of one type. Its requests follow the ring alone, which holds only
-    /// silos that run this type; requests sent to any silo are forwarded to the owner.
+    /// Sets the [`Handler`] that runs the actors of one type. These actors are always placed by consistent hash, among
+    /// the silos that run the type. Requests sent to another silo are forwarded to the owner.
     pub fn actors(mut self, actor_type: impl Into<String>, handler: Arc<dyn Handler>) -> Self {
         let actor_type = actor_type.into();
         self.handlers.actors.push(actor_type.clone());
@@ -202,8 +202,8 @@ impl SiloBuilder {
         this
     }
 
-    /// Sets the id of the store for the states of actors, which is read at the start. Silos that run the same actor
-    /// type must have the same store, or none.
+    /// Sets the function that reads the id of the actors' state store when the silo starts. Silos that run the same
+    /// actor type must have the same store, or none.
     pub fn storage_id<F>(mut self, read: impl FnOnce() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<String>> + Send + 'static,

@@ -114,7 +114,7 @@ impl ClientBuilder {
         Self(self.0.zone(zone))
     }
 
-    /// Sets the address of the [HTTP server](SiloConfig::http) for metrics and the page. Default none.
+    /// Sets the address of the [HTTP server](SiloConfig::http) for metrics and the status page. Default none.
     pub fn http(self, endpoint: Endpoint) -> Self {
         Self(self.0.http(endpoint))
     }

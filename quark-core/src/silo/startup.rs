@@ -135,7 +135,7 @@ pub(super) fn assemble(
     Ok((router.clone(), StartGuard { router, actor_types, armed: true }))
 }
 
-/// Starts the HTTP server, if there is one. Returns its address.
+/// Starts the HTTP server, if an address is configured. Returns its address.
 pub(super) async fn serve_http(router: &Arc<Router>, at: Option<&Endpoint>) -> Result<Option<Endpoint>> {
     let Some(at) = at else { return Ok(None) };
     let server = HttpServer::bind(at).await?;

@@ -132,7 +132,7 @@ impl SiloConfig {
                 self.timing.min_silos = usize::try_from(number).unwrap_or(usize::MAX);
             }
             ("allow_plaintext", Setting::Flag(allow)) => self.set_allow_plaintext(allow),
-            // `storage` belongs to the actors.
+            // `storage` configures the actors' store and is not part of `SiloConfig`.
             _ => {}
         }
         Ok(())

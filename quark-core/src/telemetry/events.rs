@@ -6,11 +6,11 @@ use std::time::{Duration, SystemTime};
 
 use crate::types::error::Error;
 
-/// The number of events that are kept.
+/// The maximum number of events that are kept.
 const MAX_EVENTS: usize = 256;
-/// The time within which equal events are counted as one.
+/// Equal events less than this far apart are merged.
 const MERGE_WINDOW: Duration = Duration::from_secs(10);
-/// The longest text, in characters.
+/// The maximum length of a text, in characters.
 const MAX_TEXT: usize = 300;
 
 /// An event.
@@ -41,14 +41,14 @@ impl EventLog {
         self.merge(kind, text.clone(), text);
     }
 
-    /// Records that a silo disappeared without announcing it.
+    /// Records that a silo disappeared without announcing its leave.
     pub(crate) fn lost(&self, silo: &str) {
         self.merge("lost", silo.to_owned(), format!("silo {silo} disappeared without a stop"));
     }
 
     /// Adds the failure of a request.
     pub(crate) fn failed(&self, actor_type: &str, method: &str, error: &Error) {
-        // An overloaded silo refuses many requests, which must cost little.
+        // An overloaded silo refuses many requests, so counting a repeated failure must be cheap.
         let (now, code) = (SystemTime::now(), error.kind().code());
         let names = [actor_type, "/", method, " ", code];
         let is_known = |event: &&mut Event| {
@@ -79,7 +79,7 @@ impl EventLog {
         events.push_back(Event { time: now, kind, subject, text, count: 1 });
     }
 
-    /// Returns up to `most` events, newest first, and all silos that disappeared.
+    /// Returns up to `most` events, newest first, plus all `lost` events.
     pub(crate) fn last(&self, most: usize) -> Vec<Event> {
         let mut events: Vec<_> = self.0.lock().expect("no panic while locked").iter().cloned().collect();
         events.sort_by_key(|event| std::cmp::Reverse(event.time));

@@ -16,7 +16,7 @@ pub(crate) type ActorName = (Text, Text);
 const WINDOW: Duration = Duration::from_secs(5);
 /// Tracking stops this long after the last poll.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
-/// The most actors that are counted in one window.
+/// The maximum number of actors that are counted in one window.
 const MAX_ACTORS: usize = 10_000;
 
 #[derive(Default)]
@@ -38,7 +38,7 @@ struct Windows {
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct ActorLoad {
     pub(crate) requests: u64,
-    /// The time during which its requests ran.
+    /// The total running time of its requests.
     pub(crate) busy: Duration,
 }
 
@@ -74,12 +74,12 @@ impl HotActors {
         }
         let counted = current.running.entry(actor).or_default();
         counted.requests += 1;
-        // A request may have begun before the windows.
+        // Counts only the running time that falls within the two windows.
         counted.busy += busy.min(now.saturating_duration_since(current.began) + current.before.1);
     }
 
-    /// Returns up to `most` actors by request count and as many by busy time, each with its load per second. Starts tracking
-    /// if it is off.
+    /// Returns up to `most` actors by request count and as many by busy time, each with its request rate and
+    /// utilization. Starts tracking if it is off.
     pub(crate) fn busiest(&self, most: usize, now: Instant) -> Vec<(ActorName, f64, f64)> {
         let mut windows = self.windows.lock().expect("no panic while locked");
         self.is_counting.store(true, Ordering::Relaxed);

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Limits log messages that remote peers can trigger at will to one per interval.
+/// Allows one log message per interval. For messages that remote peers can trigger at will.
 #[derive(Default)]
 pub(crate) struct LogThrottle(Mutex<(Option<Instant>, u64)>);
 
 impl LogThrottle {
     const INTERVAL: Duration = Duration::from_secs(10);
 
-    /// Returns the number of messages suppressed since the last one if a message may be logged now, else `None`.
+    /// Returns `None` if this message must be suppressed, otherwise the number suppressed since the last logged
+    /// message.
     pub(crate) fn allow(&self) -> Option<u64> {
         let mut state = self.0.lock().expect("no panic while locked");
         let (last_logged, suppressed) = &mut *state;

@@ -1,5 +1,5 @@
-//! Spans of calls and requests, recorded by the program's own tracing library. Quark links none, because two versions of
-//! OpenTelemetry in one program do not share their settings.
+//! Spans of calls and requests, recorded by the program's own tracing library. Quark does not link OpenTelemetry,
+//! because two versions of it in one program do not share their settings.
 
 use crate::types::envelope::Envelope;
 use crate::types::error::Error;
@@ -25,22 +25,22 @@ pub struct SpanStart<'a> {
     /// The W3C traceparent of the parent; empty if there is none. A client span may then use the tracing library's
     /// current span as its parent, because it begins on the thread that makes the call.
     pub traceparent: &'a str,
-    /// The W3C tracestate that belongs to it.
+    /// The W3C tracestate that belongs to the traceparent.
     pub tracestate: &'a str,
 }
 
-/// Begins spans. Called on the threads of the silo's runtime, so it must not block.
+/// Begins spans. Called on callers' threads and those of the silo's runtime, so it must not block.
 pub trait Tracer: Send + Sync + 'static {
     /// Begins a span; `None` records nothing and passes the parent on.
     fn begin(&self, start: &SpanStart<'_>) -> Option<Box<dyn Span>>;
 }
 
-/// A span that has begun. If it is dropped, its call or request ended without a result.
+/// A span that has begun. If it is dropped without [`end`](Self::end), its call or request ended without a result.
 pub trait Span: Send + Sync {
     /// Returns the W3C traceparent of this span, which is passed on.
     fn traceparent(&self) -> String;
 
-    /// Returns the W3C tracestate that belongs to it.
+    /// Returns the W3C tracestate that belongs to the traceparent.
     fn tracestate(&self) -> String {
         String::new()
     }

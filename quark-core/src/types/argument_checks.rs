@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::types::error::{Error, Result};
 
-/// The longest timeout, about a year. Longer ones are cut to it, so that the current time plus a timeout cannot
+/// The longest timeout, about a year. Longer ones are clamped to it, so that the current time plus a timeout cannot
 /// overflow.
 pub const MAX_TIMEOUT: Duration = Duration::from_secs(366 * 24 * 3600);
 

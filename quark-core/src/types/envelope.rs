@@ -14,7 +14,8 @@ use crate::types::names::SiloId;
 /// A string in an envelope; short ones are stored inline, without allocation.
 pub type Text = CompactString;
 
-/// The kind of a message. Peers that do not announce themselves leave it unspecified; the direction then decides.
+/// The kind of a message. Peers that do not announce themselves leave it unspecified; it then follows from the
+/// direction of the message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[repr(i32)]
 pub enum EnvelopeKind {
@@ -84,7 +85,7 @@ pub struct Envelope {
     pub origin: Text,
     /// W3C Trace Context.
     pub traceparent: Text,
-    /// The version of the view by which the sender chose the target; in an error response, the target's own view
+    /// The version of the view that the sender used to choose the target; in an error response, the target's own view
     /// version.
     pub view_version: u64,
     /// True if the target was not chosen by the ring: any silo that serves the type may handle the request.
@@ -93,13 +94,13 @@ pub struct Envelope {
     pub retryable: bool,
     /// W3C Trace Context: vendor data that accompanies `traceparent`.
     pub tracestate: Text,
-    /// The turns of actors that wait for the reply, one in each line.
+    /// The turns of actors that wait for the reply, one per line.
     pub chain: Text,
     /// The encoding of the payloads; empty if the method defines it.
     pub encoding: Text,
     /// True for an error response that returns the request, which its caller may send again.
     pub(crate) returned: bool,
-    /// The silo chosen by the caller instead of the ring. Not sent.
+    /// The silo that the caller chose, overriding placement. Not sent over the wire.
     pub(crate) target: Option<Box<SiloId>>,
     /// Payload bytes that the link transferred in separate parts before this message.
     pub(crate) parts_bytes: u64,

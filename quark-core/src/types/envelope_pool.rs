@@ -1,5 +1,5 @@
-//! A pool of envelopes. Bursts of messages allocate and free envelopes faster than the allocator's thread caches
-//! handle, and often on different threads, which contends for the allocator's locks. The pool raises the throughput
+//! A pool of envelopes. Bursts of messages allocate and free envelopes faster than the allocator's thread caches can
+//! handle, and often on different threads, which then contend for the allocator's locks. The pool raises the throughput
 //! of Rust programs by 11 % with 256 calls in flight.
 
 use std::cell::RefCell;
@@ -14,7 +14,7 @@ use crate::types::error::Result;
 
 /// Number of free boxes that threads exchange at a time.
 const BATCH: usize = 64;
-/// Limit of batches in the shared list, less than 200 KiB in total. A thread keeps fewer than two batches.
+/// Maximum number of batches in the shared list, less than 200 KiB in total. A thread keeps fewer than two batches.
 const MAX_SHARED_BATCHES: usize = 8;
 
 /// Boxes that hold empty envelopes.
@@ -27,7 +27,8 @@ thread_local! {
 /// Surplus batches from threads that free more envelopes than they need.
 static SHARED: Mutex<Vec<FreeList>> = Mutex::new(Vec::new());
 
-/// Locks the shared list, or returns nothing if it is locked: in a forked child the owner of the lock may not exist.
+/// Locks the shared list, or returns `None` if it is already locked: in a forked child the owner of the lock may not
+/// exist.
 fn shared() -> Option<MutexGuard<'static, Vec<FreeList>>> {
     SHARED.try_lock().ok()
 }

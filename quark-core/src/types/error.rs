@@ -115,7 +115,7 @@ impl fmt::Display for ErrorKind {
     }
 }
 
-/// The delivery of a request to its handler.
+/// Tells whether a request reached its handler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(i32)]
 pub enum Delivered {
@@ -215,14 +215,14 @@ impl Error {
         self
     }
 
-    /// Adds data for programs, which travels with the error like the payload of a reply.
+    /// Adds machine-readable data, which travels with the error like the payload of a reply.
     #[must_use]
     pub fn with_data(mut self, data: impl Into<Bytes>) -> Self {
         self.0.data = data.into();
         self
     }
 
-    /// Returns the data for programs; usually empty.
+    /// Returns the machine-readable data; usually empty.
     #[must_use]
     pub fn data(&self) -> &Bytes {
         &self.0.data
@@ -246,7 +246,7 @@ impl Error {
         self.0.delivered
     }
 
-    /// For `NOT_OWNER`: the version of the view by which the refusing silo is not the owner. Each silo numbers its own
+    /// For `NOT_OWNER`: the version of the view in which the refusing silo is not the owner. Each silo numbers its own
     /// views, and the numbers only grow.
     #[must_use]
     pub fn view_version(&self) -> Option<u64> {

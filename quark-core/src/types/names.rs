@@ -119,7 +119,7 @@ pub(crate) fn check_name(argument: &str, value: &str, max: usize) -> Result<()> 
             &format!("is {} bytes long, the limit is {max}", value.len()),
         ));
     }
-    // The test of the bytes is faster, and enough for ASCII.
+    // Checking bytes is faster than decoding characters, and enough for ASCII.
     if !is_printable_ascii(value.as_bytes()) && value.chars().any(char::is_control) {
         return Err(Error::invalid(argument, value, "must not contain control characters"));
     }

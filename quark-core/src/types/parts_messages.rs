@@ -48,7 +48,7 @@ impl StreamOpened {
     }
 }
 
-/// The next parts or, without any, the end.
+/// The next parts, or the end of the stream. An empty batch makes the caller poll again.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct PartBatch {
     #[prost(bytes = "bytes", repeated, tag = "1")]

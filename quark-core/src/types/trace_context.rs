@@ -40,12 +40,14 @@ pub(crate) fn check_state(tracestate: &str) -> Result<()> {
     ))
 }
 
-/// Returns true if a tracestate fits into a header. Its content is up to the tracers.
+/// Returns true if a tracestate has only characters that are allowed in an HTTP header. Its content is up to the
+/// tracers.
 pub(crate) fn is_valid_state(text: &str) -> bool {
     text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
 }
 
-/// Validates a traceparent. The parent id may be zero; later versions of the format may append fields.
+/// Validates a traceparent. The parent id may be zero if the flags are zero too; later versions of the format may
+/// append fields.
 pub(crate) fn is_valid(text: &str) -> bool {
     let bytes = text.as_bytes();
     if bytes.len() < 55 || !text.is_ascii() {

@@ -23,7 +23,7 @@ pub(crate) trait Wake: Send + Sync {
 enum Batch {
     /// For work that never blocks, Quark's own or an event loop's: no other thread needs access to the wake-ups.
     Local(Vec<Arc<dyn Wake>>),
-    /// For foreign code: the watchdog delivers the wake-ups if it takes long.
+    /// For foreign code: the watchdog delivers the wake-ups if the code runs for a long time.
     Watched(Arc<WakeupBuffer>),
     /// Part of a [`DeferredWakeups`], which delivers the wake-ups.
     Deferred(Arc<WakeupBuffer>),
@@ -109,7 +109,7 @@ impl Default for DeferredWakeups {
 }
 
 impl DeferredWakeups {
-    /// Runs `work` as a batch whose wake-ups are deferred. Inside another batch, it joins that one.
+    /// Runs `work` as a batch whose wake-ups are deferred. Inside another batch, it joins the outer batch.
     pub fn run<T>(&self, work: impl FnOnce() -> T) -> T {
         in_batch(|| Batch::Deferred(self.0.clone()), work)
     }

@@ -1,6 +1,6 @@
-//! The watchdog thread. Foreign code may block or run for long while its thread holds back wake-ups; the watchdog then
-//! delivers them. It also checks that some thread drives the runtime. One thread per process, asleep while there is
-//! nothing to watch.
+//! The watchdog thread. Foreign code may block or run for a long time while its thread holds back wake-ups; the
+//! watchdog then delivers them. It also checks that some thread drives the runtime. One thread per process, asleep
+//! while there is nothing to watch.
 
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -90,7 +90,7 @@ fn check() -> bool {
 /// The function set by [`set_driver_check`]. Returns true as long as no thread drives the runtime.
 static DRIVER_CHECK: OnceLock<fn() -> bool> = OnceLock::new();
 
-/// Sets a function that the watchdog calls at each check. It stays awake while the function returns true.
+/// Sets a function that the watchdog calls at each check. The watchdog stays awake while the function returns true.
 pub(crate) fn set_driver_check(check: fn() -> bool) {
     let _ = DRIVER_CHECK.set(check);
 }

@@ -27,7 +27,7 @@ pub fn check_may_block() -> Result<()> {
 /// Runs a future on the process-wide runtime and blocks until it completes.
 ///
 /// # Errors
-/// `REENTRANT` on the thread that drives the runtime, `NOT_RUNNING` in a forked child, and the future's own.
+/// `REENTRANT` on the thread that drives the runtime, `NOT_RUNNING` in a forked child, and any error of the future.
 pub fn run<T: Send + 'static>(future: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
     check_may_block()?;
     let (done, waiter) = result_channel();
@@ -59,7 +59,7 @@ impl<T> Waiter<T> {
     /// Blocks until the result arrives. If this thread is a worker, another one takes over in the meantime.
     ///
     /// # Errors
-    /// The result's own; `NOT_RUNNING` if the sender was dropped.
+    /// The error that was sent; `NOT_RUNNING` if the sender was dropped.
     pub fn wait(self) -> Result<T> {
         blocked_callbacks::run_blocking(|| self.0.recv())
             .unwrap_or_else(|_| Err(crate::types::error::not_running()))

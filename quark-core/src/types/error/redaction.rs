@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// Formats a value with `Debug`, cut to a length that fits into a message. Returns only `…` if the value may hold a
-/// secret, because programs pass the value of one argument as another by mistake.
+/// secret, because a program may pass a secret as the wrong argument.
 pub(crate) fn shortened(value: &impl fmt::Debug) -> String {
     const LIMIT: usize = 120;
     let mut text = format!("{value:?}");
