@@ -1,121 +1,12 @@
-//! Telemetry of a silo or client: log events, counters and [`SiloMetrics`].
-//!
-//! Events go through `tracing` with the targets below, which docs/OPERATIONS.md explains. Without a subscriber, an event
-//! costs one load and one branch.
+//! Telemetry of a silo or client: logging, counters, recent events, the busiest actors and spans.
 
+mod counters;
 pub(crate) mod events;
 pub(crate) mod hot_actors;
-mod log_throttle;
+mod logging;
 pub(crate) mod spans;
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
-
-use self::events::EventLog;
-use self::hot_actors::HotActors;
-pub(crate) use self::log_throttle::LogThrottle;
-use self::spans::Tracer;
-use crate::metrics::Durations;
-use crate::types::error::ErrorKind;
-use crate::types::health::Health;
-
-/// Measurements of a silo or client. `Router::collect_metrics` reads them.
-#[derive(Default)]
-pub(crate) struct SiloMetrics {
-    /// The requests that arrive here, by actor type and method.
-    pub(crate) served: Durations,
-    /// The calls to other silos.
-    pub(crate) called: Arc<Durations>,
-    pub(crate) hot_actors: HotActors,
-    pub(crate) events: EventLog,
-    pub(crate) traffic: Traffic,
-    /// Records spans, if the program has set a tracer.
-    pub(crate) tracer: OnceLock<Arc<dyn Tracer>>,
-    /// The number of broken links per error kind, in the order of [`ErrorKind::ALL`].
-    link_errors: [AtomicU64; ErrorKind::ALL.len()],
-}
-
-/// Payload bytes received and sent. Aligned to avoid false sharing, because the counters change with each batch.
-#[derive(Default)]
-#[repr(align(128))]
-pub(crate) struct Traffic {
-    pub(crate) received: AtomicU64,
-    pub(crate) sent: AtomicU64,
-}
-
-impl SiloMetrics {
-    pub(crate) fn link_broke(&self, error: ErrorKind) {
-        let errors = ErrorKind::ALL.iter().zip(&self.link_errors);
-        for (_, count) in errors.filter(|(kind, _)| **kind == error) {
-            count.fetch_add(1, Ordering::Relaxed);
-        }
-    }
-
-    pub(crate) fn set_tracer(&self, tracer: Option<Arc<dyn Tracer>>) {
-        if let Some(tracer) = tracer {
-            let _ = self.tracer.set(tracer);
-        }
-    }
-
-    /// Returns the number of broken links for each error kind that has occurred.
-    pub(crate) fn link_errors(&self) -> impl Iterator<Item = (ErrorKind, u64)> {
-        let errors = ErrorKind::ALL.iter().zip(&self.link_errors);
-        errors.map(|(kind, count)| (*kind, count.load(Ordering::Relaxed))).filter(|(_, count)| *count > 0)
-    }
-}
-
-/// Incidents that are counted instead of reported.
-#[derive(Default)]
-pub(crate) struct Counters {
-    pub(crate) late_responses: AtomicU64,
-    pub(crate) answers_without_link: AtomicU64,
-    pub(crate) unknown_messages: AtomicU64,
-    pub(crate) one_way_refused: AtomicU64,
-}
-
-/// A snapshot of the counters, which only grow.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct CounterValues {
-    /// Responses to calls that had already ended.
-    pub late_responses: u64,
-    /// Responses whose link was gone.
-    pub answers_without_link: u64,
-    /// Messages of an unknown kind, and invalid control messages.
-    pub unknown_messages: u64,
-    /// One-way requests that reached no handler.
-    pub one_way_refused: u64,
-}
-
-impl Counters {
-    pub(crate) fn values(&self) -> CounterValues {
-        let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        CounterValues {
-            late_responses: get(&self.late_responses),
-            answers_without_link: get(&self.answers_without_link),
-            unknown_messages: get(&self.unknown_messages),
-            one_way_refused: get(&self.one_way_refused),
-        }
-    }
-}
-
-/// Target of events about silos and clients.
-pub const SILO: &str = "quark::silo";
-/// Target of events about the cluster view.
-pub const MEMBERSHIP: &str = "quark::membership";
-/// Target of events about links between silos.
-pub const LINK: &str = "quark::link";
-/// Target of events about handlers.
-pub const HANDLER: &str = "quark::handler";
-
-/// Logs a change of health.
-pub(crate) fn health_changed(health: &Health) {
-    match health {
-        Health::Healthy => tracing::info!(target: SILO, "healthy again"),
-        // Normal whenever several silos start together, so it is not a warning.
-        Health::Degraded { part, .. } if part == "min_silos" => {
-            tracing::info!(target: SILO, %health, "not healthy");
-        }
-        _ => tracing::warn!(target: SILO, %health, "not healthy"),
-    }
-}
+pub use self::counters::CounterValues;
+pub(crate) use self::counters::{Counters, SiloMetrics};
+pub use self::logging::{HANDLER, LINK, MEMBERSHIP, SILO};
+pub(crate) use self::logging::{LogThrottle, health_changed};

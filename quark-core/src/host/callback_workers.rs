@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use futures_util::task::AtomicWaker;
 
 use super::blocked_callbacks::{BlockingPool, POOL};
-use super::callback_grouping::{Grouping, LONGEST_BATCH};
+use super::callback_batches::{Grouping, LONGEST_BATCH};
 use super::drive_backoff::{DriveBackoff, MAX_WORKER_ABSENCE};
 use super::lead_worker::{Lead, SHORT_PER_BATCH};
 use super::runtime::request_io_thread;

@@ -9,6 +9,11 @@ use super::silo_report::{MethodReport, SiloReport};
 use crate::metrics::BOUNDS;
 use crate::silo_info::{SiloInfo, SiloStatus};
 
+/// Equal events from several silos within this many seconds are merged.
+const EVENT_MERGE_WINDOW_SECS: f64 = 10.0;
+/// The maximum length of each list of methods, actors, events and ring moves.
+pub(super) const MAX_ROWS: usize = 50;
+
 /// A cluster at one moment. Rates are per second.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct ClusterReport {
@@ -89,6 +94,26 @@ pub(super) struct EventSummary {
     pub(super) subject: String,
     pub(super) text: String,
     pub(super) count: u64,
+}
+
+/// Merges reports of the same event from several silos.
+pub(super) fn merge_events(events: &mut Vec<EventSummary>) {
+    let mut merged = Vec::<(EventSummary, usize)>::new();
+    for event in events.drain(..) {
+        let is_same = |(other, _): &&mut (EventSummary, usize)| {
+            other.kind == event.kind
+                && other.text == event.text
+                && other.time - event.time < EVENT_MERGE_WINDOW_SECS
+        };
+        match merged.iter_mut().rev().find(is_same) {
+            Some((_, others)) => *others += 1,
+            None => merged.push((event, 0)),
+        }
+    }
+    events.extend(merged.into_iter().map(|(event, others)| match others {
+        0 => event,
+        _ => EventSummary { silo: format!("{} and {others} more", event.silo), ..event },
+    }));
 }
 
 /// A part of the ring that moved from one silo to another.

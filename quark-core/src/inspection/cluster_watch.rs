@@ -10,9 +10,10 @@ use tokio::time::Instant;
 
 use super::actor_report::{self, ActorReport};
 use super::cluster_report::{
-    ActorSummary, ClusterReport, EventSummary, MethodSummary, RequestStats, RingMove, SiloSummary,
+    ActorSummary, ClusterReport, EventSummary, MAX_ROWS, MethodSummary, RequestStats, RingMove, SiloSummary,
+    merge_events,
 };
-use super::problems::{self, StatsByMethod};
+use super::problems::{self, COMPARISON_WINDOW, StatsByMethod};
 use super::request_handler::{STATUS_METHOD, TYPE, to_json};
 use super::silo_report::{SiloReport, unix_seconds};
 use crate::caller::Caller;
@@ -28,13 +29,6 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const REPORT_TTL: Duration = Duration::from_millis(900);
 /// The maximum number of concurrent status requests.
 const MAX_CONCURRENT_REQUESTS: usize = 64;
-/// The period over which the latencies of silos are compared. Longer than the interval between polls, because in a
-/// large cluster each silo gets few requests.
-const COMPARISON_WINDOW: Duration = Duration::from_secs(30);
-/// Equal events from several silos within this many seconds are merged.
-const EVENT_MERGE_WINDOW_SECS: f64 = 10.0;
-/// The maximum length of each list of methods, actors, events and ring moves.
-const MAX_ROWS: usize = 50;
 
 /// Monitors a cluster for `quark top` and the status page: the state of its silos, its busiest actors, and problems.
 ///
@@ -161,26 +155,6 @@ async fn request_report(caller: Caller, silo: Arc<SiloInfo>) -> Option<Result<Si
     Some(answer.and_then(|answer| {
         serde_json::from_slice(&answer).map_err(|error| Error::invalid("report", "", &error.to_string()))
     }))
-}
-
-/// Merges reports of the same event from several silos.
-fn merge_events(events: &mut Vec<EventSummary>) {
-    let mut merged = Vec::<(EventSummary, usize)>::new();
-    for event in events.drain(..) {
-        let is_same = |(other, _): &&mut (EventSummary, usize)| {
-            other.kind == event.kind
-                && other.text == event.text
-                && other.time - event.time < EVENT_MERGE_WINDOW_SECS
-        };
-        match merged.iter_mut().rev().find(is_same) {
-            Some((_, others)) => *others += 1,
-            None => merged.push((event, 0)),
-        }
-    }
-    events.extend(merged.into_iter().map(|(event, others)| match others {
-        0 => event,
-        _ => EventSummary { silo: format!("{} and {others} more", event.silo), ..event },
-    }));
 }
 
 impl LastPoll {

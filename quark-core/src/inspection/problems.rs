@@ -1,6 +1,7 @@
 //! Detects problems that need an operator's attention. No I/O or clocks.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
 
 use super::cluster_report::{ActorSummary, ClusterProblem, EventSummary, RequestStats, SiloSummary};
 
@@ -14,6 +15,9 @@ const OVERLOAD_UTILIZATION: f64 = 0.9;
 const ERROR_RATE_THRESHOLD: f64 = 0.05;
 /// The minimum number of requests per interval for a meaningful error rate.
 const MIN_ERROR_RATE_SAMPLES: u64 = 10;
+/// The period over which the latencies of silos are compared. Longer than the interval between polls, because in a
+/// large cluster each silo gets few requests.
+pub(super) const COMPARISON_WINDOW: Duration = Duration::from_secs(30);
 /// The minimum number of successful requests per silo and comparison window for a meaningful latency.
 const MIN_LATENCY_SAMPLES: u64 = 5;
 /// A silo is slow if a method's latency exceeds the median of all silos by this factor and by [`SLOW_MARGIN_MS`].

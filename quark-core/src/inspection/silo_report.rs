@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::caller::Caller;
 use crate::membership::View;
-use crate::routing::silo_metrics::HandlerState;
+use crate::routing::exported_metrics::HandlerState;
 use crate::types::error::ErrorKind;
 use crate::types::health::Health;
 

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::requests::handler::{BoxFuture, Handler};
-use crate::requests::outgoing_parts::{OutgoingParts, PollOutcome};
+use crate::requests::parts_send_buffer::{OutgoingParts, PollOutcome};
 use crate::requests::request::Request;
 use crate::requests::responder::{ReplyRoute, ReplySink};
 use crate::types::envelope_pool::PooledEnvelope;

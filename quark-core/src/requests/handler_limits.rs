@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+use crate::requests::answers_in_parts;
+
 /// The unanswered requests of one handler: payload bytes in the lower [`BYTE_COUNT_BITS`] bits, the number of requests
 /// in the upper bits. A single atomic, because every request changes both.
 #[derive(Default)]
@@ -60,6 +62,17 @@ pub(crate) struct HandlerCapacity {
     pub(crate) requests: usize,
     /// Payload bytes.
     pub(crate) bytes: usize,
+}
+
+impl HandlerCapacity {
+    /// Returns the limits for an actor type. Polls for parts are cheap and long-lived, so they are exempt.
+    #[inline]
+    pub(crate) fn for_type(self, actor_type: &str) -> Self {
+        match actor_type {
+            answers_in_parts::TYPE => Self { requests: usize::MAX, bytes: usize::MAX },
+            _ => self,
+        }
+    }
 }
 
 /// The limit that a request would exceed.

@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::requests::admission::Admission;
-use crate::requests::answers_in_parts::{self, PartsTable};
+use crate::requests::answers_in_parts::PartsTable;
 use crate::requests::handler_limits::{HandlerCapacity, Overload};
 use crate::requests::handler_table::{HandlerTable, Handlers};
 use crate::requests::request::Request;
@@ -105,11 +105,7 @@ impl Inbox {
             let message = format!("no handler for actor type {actor_type:?}");
             return Err((request, Error::new(ErrorKind::NoHandler, message)));
         };
-        // Polls for parts are cheap and long-lived, so they are exempt from the limits.
-        let capacity = match actor_type {
-            answers_in_parts::TYPE => HandlerCapacity { requests: usize::MAX, bytes: usize::MAX },
-            _ => self.capacity,
-        };
+        let capacity = self.capacity.for_type(actor_type);
         match Admission::new(&entry.activity, request.envelope(), capacity, now) {
             Ok(admission) => {
                 request.set_admission(admission);

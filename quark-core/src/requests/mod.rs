@@ -9,7 +9,7 @@ pub(crate) mod handler_limits;
 pub(crate) mod handler_table;
 pub(crate) mod inbox;
 pub(crate) mod inherited_context;
-pub(crate) mod outgoing_parts;
+pub(crate) mod parts_send_buffer;
 pub(crate) mod per_actor_order;
 pub(crate) mod request;
 pub(crate) mod responder;

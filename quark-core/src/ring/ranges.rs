@@ -5,7 +5,8 @@ use std::fmt;
 use std::iter::FusedIterator;
 use std::sync::Arc;
 
-use super::{HashRing, fraction_of_circle, hash_actor};
+use super::shares_and_moves::fraction_of_circle;
+use super::{HashRing, hash_actor};
 use crate::types::names::SiloId;
 
 /// The positions from `first` to `last`, both inclusive. A range across the end of the circle is split into two ranges.

@@ -2,11 +2,12 @@
 
 pub(crate) mod callback_calls;
 pub(crate) mod explanation;
+pub(crate) mod exported_metrics;
 mod forwarding;
 mod one_way_requests;
 pub(crate) mod ownership;
 mod peer_lookup;
 pub(crate) mod placement;
 pub(crate) mod router;
-pub(crate) mod silo_metrics;
 mod view_changes;
+mod weight_and_drain_wait;

@@ -12,7 +12,6 @@ use tokio::sync::Notify;
 
 use crate::membership::View;
 use crate::ring::{HashRanges, HashRing};
-use crate::routing::explanation::Explanation;
 use crate::routing::router::Router;
 use crate::types::error::{Error, Result};
 use crate::types::names::{MAX_ACTOR_NAME_BYTES, SiloId, check_actor, check_name};
@@ -238,7 +237,7 @@ impl WatchState {
 
 impl Router {
     /// Returns true if this silo serves the actors it owns.
-    fn serves(&self) -> bool {
+    pub(super) fn serves(&self) -> bool {
         self.engine.is_running() && !self.leaving.load(Ordering::Acquire) && self.membership.may_serve()
     }
 
@@ -247,15 +246,6 @@ impl Router {
         check_actor(actor_type, actor_id)?;
         let is_owner = || self.routes.load().view.owner(actor_type, actor_id) == Some(self.engine.local());
         Ok(self.serves() && is_owner())
-    }
-
-    /// Explains the placement of an actor according to the current view.
-    pub(crate) fn explain(&self, actor_type: &str, actor_id: &str) -> Result<Explanation> {
-        check_actor(actor_type, actor_id)?;
-        let view = self.view();
-        let is_owner = view.owner(actor_type, actor_id) == Some(self.engine.local());
-        let is_by_ring = self.placements.is_by_ring(actor_type);
-        Ok(Explanation::of(&view, actor_type, actor_id, is_owner && self.serves(), is_by_ring))
     }
 
     /// Watches the ranges that this silo owns on the ring of a type.

@@ -1,16 +1,11 @@
 //! Applies new views and the health of the membership to the router and the transport.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::peer_lookup::Routes;
 use super::router::Router;
-use crate::membership::{Membership, MembershipEvent, View};
+use crate::membership::{MembershipEvent, View};
 use crate::silo_info::SiloStatus;
-use crate::types::error::Result;
-
-/// Maximum time that [`Router::change`] waits until routing reflects the change.
-const VIEW_UPDATE_LIMIT: Duration = Duration::from_secs(1);
 
 impl Router {
     /// Applies a new view. Requests are routed according to it from now on, including those not sent yet.
@@ -55,21 +50,6 @@ impl Router {
                 return;
             }
         }
-    }
-
-    /// Changes the description that this silo publishes. When this returns, routing reflects the change.
-    pub(crate) async fn change<'a, F: Future<Output = Result<()>>>(
-        &'a self,
-        change: impl FnOnce(&'a Membership) -> F,
-    ) -> Result<()> {
-        self.engine.check_running()?;
-        let changed = change(&self.membership).await;
-        // The router applies the new view promptly, unless the silo stops in the meantime.
-        let version = self.membership.view().version();
-        let mut followed = self.followed.subscribe();
-        let caught_up = followed.wait_for(|followed| *followed >= version);
-        let _ = tokio::time::timeout(VIEW_UPDATE_LIMIT, caught_up).await;
-        changed
     }
 
     /// Follows changes of health until the membership ends.

@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use compact_str::CompactString;
 
-use crate::types::error::{Delivered, Error, ErrorKind, Result};
+use crate::types::error::{Delivered, Error, ErrorKind, Result, truncated};
 use crate::types::names::SiloId;
 
 /// A string in an envelope; short ones are stored inline, without allocation.
@@ -263,12 +263,6 @@ impl Envelope {
     pub fn payload_len(&self) -> usize {
         self.payload.len() + self.response_payload.len()
     }
-}
-
-/// Truncates an error message to the wire limit of 16 KiB.
-fn truncated(message: &str) -> Text {
-    const LIMIT: usize = 16 * 1024;
-    message[..message.floor_char_boundary(LIMIT)].into()
 }
 
 /// Returns the current time in Unix milliseconds. On Linux it is the coarse clock, which lags by a few milliseconds and

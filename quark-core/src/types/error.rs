@@ -2,14 +2,14 @@
 //!
 //! The wire and both bindings use these numbers; tests compare the lists in C and Python with [`ErrorKind::ALL`].
 
-mod redaction;
+mod truncation_and_redaction;
 
 use std::fmt;
 use std::num::NonZero;
 
 use bytes::Bytes;
 
-pub(crate) use self::redaction::shortened;
+pub(crate) use self::truncation_and_redaction::{shortened, truncated};
 
 /// `Result` with Quark's [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;

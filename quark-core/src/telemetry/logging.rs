@@ -1,9 +1,35 @@
-//! The rate limit for repeated log messages.
+//! Log targets, the log level of health changes, and the rate limit for repeated messages.
+//!
+//! Events go through `tracing` with the targets below, which docs/OPERATIONS.md explains. Without a subscriber, an event
+//! costs one load and one branch.
 
 use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::time::Instant;
+
+use crate::types::health::Health;
+
+/// Target of events about silos and clients.
+pub const SILO: &str = "quark::silo";
+/// Target of events about the cluster view.
+pub const MEMBERSHIP: &str = "quark::membership";
+/// Target of events about links between silos.
+pub const LINK: &str = "quark::link";
+/// Target of events about handlers.
+pub const HANDLER: &str = "quark::handler";
+
+/// Logs a change of health.
+pub(crate) fn health_changed(health: &Health) {
+    match health {
+        Health::Healthy => tracing::info!(target: SILO, "healthy again"),
+        // Normal whenever several silos start together, so it is not a warning.
+        Health::Degraded { part, .. } if part == "min_silos" => {
+            tracing::info!(target: SILO, %health, "not healthy");
+        }
+        _ => tracing::warn!(target: SILO, %health, "not healthy"),
+    }
+}
 
 /// Allows one log message per interval. For messages that remote peers can trigger at will.
 #[derive(Default)]

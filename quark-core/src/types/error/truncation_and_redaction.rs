@@ -1,6 +1,8 @@
-//! Values quoted in error messages: long ones are truncated, and secrets are redacted.
+//! Truncates error messages and the values that they quote, and redacts secrets in those values.
 
 use std::fmt;
+
+use crate::types::envelope::Text;
 
 /// Formats a value with `Debug`, cut to a length that fits into a message. Returns only `…` if the value may hold a
 /// secret, because a program may pass a secret as the wrong argument.
@@ -26,4 +28,10 @@ fn holds_secret(text: &str) -> bool {
     let login = text.rsplit_once('@').is_some_and(|(login, _)| !login.ends_with(":***"));
     let option = text.split("password=").skip(1).any(|password| !password.starts_with("***"));
     text.contains("-----BEGIN ") || (text.contains("redis") && text.contains(":/") && (login || option))
+}
+
+/// Truncates an error message to the wire limit of 16 KiB.
+pub(crate) fn truncated(message: &str) -> Text {
+    const LIMIT: usize = 16 * 1024;
+    message[..message.floor_char_boundary(LIMIT)].into()
 }

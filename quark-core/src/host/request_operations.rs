@@ -1,0 +1,66 @@
+//! Operations on received requests that only hosts need: queueing, starting, forwarding and refusing them.
+
+/// Sets the number of the actor's turn that handles a request. Calls made by the handler carry the turn in their chain until
+/// the request is answered.
+pub fn set_turn(request: &mut crate::Request, number: u64) {
+    request.set_turn(number);
+}
+
+/// Replaces the method, payload and encoding of a request that wraps another call.
+pub fn redirect(
+    request: &mut crate::Request,
+    method: crate::Text,
+    payload: bytes::Bytes,
+    encoding: crate::Text,
+) {
+    request.redirect(method, payload, encoding);
+}
+
+/// Returns true unless the request was forwarded before or is answered in parts.
+#[must_use]
+pub fn can_forward(request: &crate::Request) -> bool {
+    request.envelope().hop_count == 0 && request.parts().is_err()
+}
+
+/// Forwards a request for which [`can_forward`] holds. Returns it to its caller if `silo` is not in the view.
+pub fn forward(caller: &crate::Caller, request: crate::Request, silo: &str) {
+    caller.0.forward_admitted(request, silo);
+}
+
+/// Returns the time since the arrival of a request; zero once it is answered.
+#[must_use]
+pub fn waited(request: &crate::Request) -> std::time::Duration {
+    request.since_arrival()
+}
+
+/// Marks a request as queued by the host. If it is dropped in this state, as when the silo stops, the caller learns
+/// that it was not delivered. [`unless_abandoned`] removes the mark.
+#[must_use]
+pub fn queued(mut request: crate::Request) -> crate::Request {
+    request.set_queued();
+    request
+}
+
+/// Same as [`Request::refuse`](crate::Request::refuse), for a host that keeps the request object.
+pub fn refuse_in_place(request: &mut crate::Request, error: crate::Error) {
+    request.refuse_in_place(error);
+}
+
+/// Refuses a request that reached no handler.
+pub fn refuse(request: crate::Request, error: crate::Error) {
+    request.refuse(error);
+}
+
+/// Returns the request, or refuses it as not delivered and returns `None` if its caller no longer waits. To be called
+/// right before the handler, because the request may have been queued for a long time.
+#[must_use]
+pub fn unless_abandoned(mut request: crate::Request) -> Option<crate::Request> {
+    request.start(tokio::time::Instant::now()).then_some(request)
+}
+
+/// Same as [`unless_abandoned`], for a host that keeps the request object and has just read the clock. Returns false if
+/// the request was refused.
+#[must_use]
+pub fn start_in_place(request: &mut crate::Request, now: std::time::Instant) -> bool {
+    request.start(now.into())
+}

@@ -1,0 +1,68 @@
+//! Lets hosts run their callbacks and futures in the context of a request.
+
+use crate::requests::call_chain::Turn;
+use crate::requests::inherited_context::{self, RequestContext};
+
+/// The context that calls inherit from the request being handled: correlation id, trace and, while the request is
+/// unanswered, the deadline.
+#[derive(Clone)]
+pub struct RequestScope(RequestContext);
+
+impl RequestScope {
+    /// Captures the context of a request.
+    #[must_use]
+    pub fn of(request: &crate::Request) -> Self {
+        Self(RequestContext::of(request))
+    }
+
+    /// Captures the context of the callback that runs on this thread; `None` outside of one.
+    #[must_use]
+    pub fn current() -> Option<Self> {
+        inherited_context::current().map(Self)
+    }
+
+    /// The context of an actor's start or end, of a timer's turn, or of a turn that an interleaved method
+    /// takes. If `request` waits for the start, calls inherit its context too.
+    #[must_use]
+    pub fn of_hook(request: Option<&crate::Request>, turn: Turn) -> Self {
+        Self(RequestContext::of_hook(request, turn))
+    }
+
+    /// Returns the context of `request`, whose interleaved method took this turn.
+    #[must_use]
+    pub fn within(&self, request: &crate::Request) -> Self {
+        Self(self.0.within(request))
+    }
+
+    /// Returns this context, or an empty one, with another trace.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` naming `traceparent` or `tracestate`.
+    pub fn with_trace(this: Option<Self>, traceparent: &str, tracestate: &str) -> crate::Result<Self> {
+        crate::types::trace_context::check(traceparent)?;
+        crate::types::trace_context::check_state(tracestate)?;
+        let context = this.map(|this| this.0).unwrap_or_default();
+        Ok(Self(context.with_trace(traceparent.into(), tracestate.into())))
+    }
+
+    /// Returns true if calls inherit a trace.
+    #[must_use]
+    pub fn has_trace(&self) -> bool {
+        self.0.has_trace()
+    }
+
+    /// Runs a future in this context; calls that it makes inherit it.
+    pub fn wrap<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
+        self.0.scope(future)
+    }
+
+    /// Runs a host's callback in this context; calls that it makes on this thread inherit it.
+    pub fn run<T>(self, callback: impl FnOnce() -> T) -> T {
+        self.0.sync_scope(callback)
+    }
+}
+
+/// Wraps a future so that its calls inherit the current context, regardless of the thread that polls it.
+pub fn inheriting<F: Future>(future: F) -> impl Future<Output = F::Output> {
+    inherited_context::inheriting(inherited_context::current(), future)
+}
