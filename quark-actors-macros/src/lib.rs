@@ -8,7 +8,7 @@ use syn::{
     parse_macro_input,
 };
 
-/// Implements `Actor` for a type and adds a typed reference to it.
+/// Implements `Actor` for a type and generates a typed reference for calling it: `CartRef` for `Cart`.
 ///
 /// The argument `state = Basket` names the type of the state; the default is `()`. `name = "Cart"` overrides the name of the
 /// actor type. Each `async fn` becomes a method that can be called from other silos and languages:
@@ -19,8 +19,8 @@ use syn::{
 /// - `fn upgrade(&self, schema: u32, state: Old) -> Option<Basket>` converts states stored with a different schema. `Old`
 ///   is any type that can be deserialized.
 ///
-/// Functions that are not `async`, and those whose names begin with `_`, stay private to the program. Timers and reminders can
-/// call the latter if they take a `&mut Turn`.
+/// Functions that are not `async`, and those whose names begin with `_`, cannot be called remotely. Timers and reminders can
+/// call an `async fn _name` if it takes a `&mut Turn`.
 #[proc_macro_attribute]
 pub fn actor(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let mut state: Type = syn::parse_quote!(());

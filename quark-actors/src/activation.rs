@@ -46,9 +46,9 @@ pub(crate) struct ActivationState<H: Host> {
     /// The number of the current or last turn, activation or deactivation.
     pub(crate) turn: u64,
     pub(crate) turn_began: Duration,
-    /// The end of the last call.
+    /// The time at which the last call ended.
     pub(crate) last_used: Duration,
-    /// The activation time of the current object.
+    /// The time at which the current object was activated.
     pub(crate) activated_at: Duration,
     /// Distinguishes the successive objects of this actor.
     pub(crate) generation: u32,
@@ -67,7 +67,7 @@ pub(crate) struct ActivationState<H: Host> {
     pub(crate) work_guard: WorkGuard,
 }
 
-/// Numbers the turns of all actors. Starts at a random value, so that two silos never give one actor the same number.
+/// Numbers the turns of all actors. Starts at a random value, so that turns on different silos are unlikely to share a number.
 static NEXT_TURN: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(fastrand::u64(1..1 << 62)));
 
 impl<H: Host> ActivationState<H> {

@@ -34,7 +34,7 @@ use crate::type_metrics::TypeMetrics;
 const SYSTEM: &str = "quark.";
 /// Asks for the type's methods and their signatures, as a JSON list of pairs.
 const METHODS: &str = "quark.methods";
-/// The shards of the actor table, each with a lock. Many, because calls block while a shard is resized.
+/// The number of separately locked shards in the actor table. High, because calls block while a shard is resized.
 const SHARDS: usize = 64;
 
 type Table<H> = HashSet<ById<H>>;
@@ -67,9 +67,9 @@ pub(crate) struct Type<H: Host> {
     pub(crate) name: Text,
     pub(crate) options: Options,
     pub(crate) host: H,
-    /// The creation time of the type, by its own clock.
+    /// The creation time of the type, according to `options.clock`.
     pub(crate) epoch: Instant,
-    /// The creation time by the system clock.
+    /// The creation time according to the system clock.
     began: Instant,
     /// The number of actors that are live or activating.
     pub(crate) live_count: AtomicUsize,
@@ -151,12 +151,12 @@ impl<H: Host> ActorType<H> {
 }
 
 impl<H: Host> Type<H> {
-    /// Returns the time since the type was created, by the type's clock.
+    /// Returns the time since the type was created, according to `options.clock`.
     pub(crate) fn now(&self) -> Duration {
         self.options.clock.instant().saturating_duration_since(self.epoch)
     }
 
-    /// Returns the type's age by the system clock, for timeouts that a test clock must not affect.
+    /// Returns the type's age according to the system clock, for timeouts that a test clock must not affect.
     pub(crate) fn elapsed(&self) -> Duration {
         self.began.elapsed()
     }
@@ -288,7 +288,7 @@ impl<H: Host> Handler for ActorType<H> {
             return request.refuse(error);
         }
         let (table, activation) = this.find_or_add(&request.envelope().actor_id);
-        // Read with the table locked, so that a stop finds every actor that is still accepted.
+        // Read with the table locked, so that a stop finds every actor that has accepted a request.
         if this.is_leaving.load(Ordering::Acquire) {
             drop(table);
             return request.give_back();

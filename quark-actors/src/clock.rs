@@ -8,13 +8,14 @@ use tokio::time::Instant;
 
 /// The time source for idle timeouts, timers, reminders, deferred saves and backoff. Call and turn timeouts do not use it.
 ///
-/// The default is the system's clock. Tests give all silos of a cluster a clock [`for_tests`](Self::for_tests), and advance it.
+/// The default is the system's clock. Tests create a clock with [`for_tests`](Self::for_tests), share it among all silos, and
+/// advance it.
 #[derive(Clone, Default)]
 pub struct Clock(Option<Arc<TestClock>>);
 
 #[derive(Default)]
 struct TestClock {
-    /// The time by which this clock is ahead of the system's.
+    /// How far this clock is ahead of the system clock.
     ahead: Mutex<Duration>,
     alarms: Mutex<Vec<Weak<Alarm>>>,
     readers: Mutex<Vec<Weak<dyn ReminderPoller>>>,
@@ -72,7 +73,7 @@ impl Clock {
         }
     }
 
-    /// Returns the time by which this clock is ahead of the system's.
+    /// Returns how far this clock is ahead of the system clock.
     pub(crate) fn ahead(&self) -> Duration {
         self.0.as_ref().map_or(Duration::ZERO, |test_clock| *locked(&test_clock.ahead))
     }
@@ -152,7 +153,7 @@ impl Alarm {
         this
     }
 
-    /// Returns the time of the clock.
+    /// Returns the clock's current time.
     pub(crate) fn now(&self) -> Instant {
         self.clock.instant()
     }

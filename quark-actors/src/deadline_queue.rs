@@ -1,4 +1,4 @@
-//! A FIFO queue of actor deadlines. All have the same delay, so they are due in insertion order.
+//! A FIFO queue of actor deadlines. It is not sorted, so an entry also waits for the entries ahead of it.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -23,7 +23,7 @@ impl<H: Host> DeadlineQueue<H> {
         self.0.lock().expect("no panic while locked")
     }
 
-    /// Adds an actor. Returns true if the queue was empty, so that no alarm is set for it yet.
+    /// Adds an actor. Returns true if the queue was empty, in which case the caller must set the alarm.
     pub(crate) fn push(&self, activation: &Arc<Activation<H>>, due: Duration) -> bool {
         let mut entries = self.lock();
         entries.push_back((Arc::downgrade(activation), due));

@@ -135,7 +135,7 @@ fn cycle(names: &[String]) -> Error {
     Error::new(ErrorKind::Reentrant, format!("the actors wait for each other: {}", names.join(" -> ")))
 }
 
-/// The actors with requests queued behind a running turn.
+/// The actors whose running turn holds up a request or a handover.
 pub(crate) struct WatchList<H: Host>(Mutex<Vec<Arc<Activation<H>>>>);
 
 impl<H: Host> Default for WatchList<H> {
@@ -240,7 +240,7 @@ async fn break_deadlock<H: Host>(
 ) {
     let Some(caller) = actor_type.caller.get() else { return };
     for turn in Turn::parse_chain(&chain).rev() {
-        // Of two turns in a cycle, only the one with the higher number fails.
+        // Of two turns in a cycle, only the one with the higher number has its call refused.
         if turn.number < running.number {
             continue;
         }

@@ -11,7 +11,7 @@ use crate::host::{Host, StoredState};
 use crate::lifecycle::EndReason;
 use crate::storage::{Record, Store, Tag};
 
-/// The number of loads that try to determine the outcome of an unanswered save.
+/// The maximum number of loads for determining the outcome of an unanswered save.
 const MAX_LOAD_ATTEMPTS: u32 = 60;
 const LOAD_RETRY_DELAY: Duration = Duration::from_millis(500);
 
@@ -25,7 +25,7 @@ enum SaveOutcome {
 }
 
 impl<H: Host> Type<H> {
-    /// Begins the saves that are due. Returns the time of the next one.
+    /// Begins the saves that are due. Returns the time at which the next save is due.
     pub(crate) fn begin_deferred_saves(&self, now: Duration) -> Option<Duration> {
         while let Some(activation) = self.unsaved.take_due(now) {
             if let Some(activation) = activation.upgrade() {

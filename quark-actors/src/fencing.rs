@@ -10,8 +10,8 @@ use crate::activation::Activation;
 use crate::host::{Host, StoredState};
 use crate::storage::{Record, Store, Tag};
 
-/// The longest time for which an actor is left to the silo that won a conflict. If the actor restarted here at once, the two
-/// silos would keep failing each other's turns.
+/// The maximum duration for which an actor is conceded to the silo that won a conflict. If the actor restarted here at once,
+/// the two silos would keep failing each other's turns.
 const CONCEDED_FOR: Duration = Duration::from_secs(5);
 
 /// The actors that lost a conflict, by id, each with the silo that won.
@@ -118,7 +118,7 @@ impl<H: Host> Activation<H> {
         Err(Error::new(ErrorKind::Conflict, format!("the new state of {name} is not stored: {reason}")))
     }
 
-    /// Leaves the actor to another silo of the view until the view changes, for [`CONCEDED_FOR`] at most.
+    /// Concedes the actor to `winner`, if that is an active peer, until the view changes or [`CONCEDED_FOR`] has passed.
     fn concede(&self, winner: &Text) {
         let actor_type = self.actor_type();
         let Some(caller) = actor_type.caller.get().filter(|caller| caller.id().as_str() != *winner) else {

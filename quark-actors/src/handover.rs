@@ -1,4 +1,4 @@
-//! Moves actors between silos: sends and answers the messages for the decisions of [`Rights`], for one actor type.
+//! Moves the actors of one type between silos. [`Rights`] makes the decisions; this module sends and answers the messages.
 
 mod claim_backoff;
 mod encoding;
@@ -32,11 +32,11 @@ const NO_ACTOR: &str = "-";
 
 /// The delay before a retry.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
-/// The request timeout.
+/// The timeout of [`TAKE`] and [`CLAIM`] requests.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
-/// The maximum size of the states, or of the list of actors, in one message, unless a single state is larger.
+/// The size at which the states or the actor list of a message are cut off. The last entry may go over it.
 const MAX_BYTES: usize = 512 << 10;
-/// The retry delay if the receiver's settings reject a message, and the interval of checks for absent silos.
+/// The retry delay if a message is too large for its receiver. Also the interval between checks for absent silos.
 const LONG_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Grace period after the stop deadline, for cancelled turns to end and their actors to be handed over.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ pub(crate) struct HandoverState<H: Host> {
     rights: Mutex<Option<Rights>>,
     seen: Mutex<ProcessedView>,
     queue: Mutex<HandoverQueue>,
-    /// Actors with requests that may not start yet.
+    /// Actors that have requests but may not start yet.
     blocked: Mutex<Vec<Arc<Activation<H>>>>,
     /// Silos for which a sender task is running.
     receivers: Mutex<BTreeSet<SiloId>>,
@@ -63,7 +63,7 @@ struct ProcessedView {
     /// The silos that serve the type and are not leaving.
     ring: HashRing,
     owned: HashRanges,
-    /// Set while positions are missing.
+    /// Set while this silo owns ring positions that it has not been handed.
     claim_backoff: Option<ClaimBackoff>,
     /// The time of the next check for silos absent from the view.
     next_release: Duration,
@@ -156,7 +156,7 @@ pub(crate) async fn run_handovers<H: Host>(of: Weak<Type<H>>, mut views: watch::
 impl<H: Host> Type<H> {
     /// Initializes the rights as empty. A silo without peers takes all of them at once.
     pub(crate) fn start_handovers(self: &Arc<Self>, caller: &Caller) {
-        // Higher than all numbers of an earlier incarnation.
+        // Message numbers start from the current time, so that they exceed those of earlier incarnations.
         let millis = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
         let max_listed = MAX_BYTES.min(caller.max_payload() / 2);
         *locked(&self.handover.rights) = Some(Rights::new(caller.id().clone(), millis << 20, max_listed));
@@ -192,7 +192,7 @@ impl<H: Host> Type<H> {
         misses || waits
     }
 
-    /// Periodically releases actors held by silos that are absent from the view.
+    /// Periodically stops waiting for actors held by silos that are absent from the view.
     fn release_absent(&self, seen: &mut ProcessedView) {
         let now = self.elapsed();
         if now < seen.next_release {
@@ -230,7 +230,7 @@ impl<H: Host> Type<H> {
                 locked(&self.handover.queue).add(again);
             }
         }
-        // An incarnation is lower than the last one if Redis has lost its data.
+        // A silo's incarnation can decrease if Redis has lost its data.
         let is_new = |new: &&Arc<quark_core::SiloInfo>| {
             before.silo(new.silo_id.as_str()).is_none_or(|old| new.incarnation < old.incarnation)
         };
@@ -366,7 +366,7 @@ impl<H: Host> Type<H> {
         !locked(&self.handover.blocked).is_empty()
     }
 
-    /// Returns the silo that owns an actor by the newest view.
+    /// Returns the silo that owns an actor according to the newest view.
     pub(crate) fn owner(&self, ring_key: &RingKey) -> Option<SiloId> {
         self.caller.get()?.view().ring(&self.name).owner_at(ring_key.0).cloned()
     }

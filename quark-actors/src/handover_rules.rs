@@ -1,4 +1,4 @@
-//! The right to run the actors of one type, handed from silo to silo. Pure: no clock, locks or I/O.
+//! The right to run the actors of one type, handed from silo to silo. No I/O, clocks or locks.
 //!
 //! For each position on the ring, one silo has the right to start the actors there. When the right moves, the actors move with
 //! it:
@@ -26,7 +26,7 @@ use crate::host::StoredState;
 /// A message that hands actors to another silo.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct HandoverMessage {
-    /// Increases with each message of a silo, also from one incarnation to the next.
+    /// Increases with each message that a silo sends, even across incarnations.
     pub(crate) number: u64,
     /// The sender is leaving the cluster.
     pub(crate) leaves: bool,
@@ -70,12 +70,12 @@ pub(crate) struct HandoverReply {
     pub(crate) not_here: Vec<u32>,
 }
 
-/// Retention of handed-over rights and granted claims. Longer than a message is in flight.
+/// How long handed-over rights and granted claims are remembered. Longer than a message is in flight.
 const REMEMBERED_FOR: Duration = Duration::from_secs(1);
-/// A silo that still has an actor counts as gone after this time outside the view. Longer than a new silo takes to appear in
-/// the view.
+/// A silo that still has an actor counts as gone once it has been missing from the view for this long. Longer than a new silo
+/// takes to appear in the view.
 const LONGEST_ABSENCE: Duration = Duration::from_secs(10);
-/// The number of silos that are remembered as gone.
+/// The maximum number of silos that are remembered as gone.
 const MAX_GONE: usize = 64;
 
 /// One silo's rights to ring positions, with its handovers and claims in progress.
@@ -87,13 +87,13 @@ pub(crate) struct Rights {
     /// This silo is leaving the cluster.
     leaves: bool,
     held: HashRanges,
-    /// Actors at held positions that other silos still have.
+    /// Actors that are still on other silos, although this silo holds their positions.
     elsewhere: BTreeMap<RingKey, Holder>,
-    /// Holders of such actors that are absent from the view, with the start of the absence.
+    /// The holders in `elsewhere` that are missing from the view, each with the time at which that was first noticed.
     absent: BTreeMap<(SiloId, u64), Duration>,
     /// The last incarnations of silos that have gone, the latest at the end. A late message may still name them.
     gone: VecDeque<(SiloId, u64)>,
-    /// Actors that this silo still has at positions that it handed over.
+    /// Actors that are still on this silo, although it has handed over their positions.
     owed: BTreeMap<RingKey, Owed>,
     /// Messages to each silo. Only the first of each queue is in flight.
     outgoing: BTreeMap<SiloId, VecDeque<HandoverMessage>>,
@@ -106,7 +106,7 @@ pub(crate) struct Rights {
     claim: Option<Claim>,
     /// Another silo has gone.
     has_lost_silos: bool,
-    /// Positions that this silo claimed after a peer had gone. That silo may believe that it still has them.
+    /// Positions that this silo claimed after a peer had gone. That peer may believe that it still has them.
     claimed: HashRanges,
     /// Positions granted to peers that claimed them.
     granted: BTreeMap<SiloId, (Duration, HashRanges)>,
@@ -526,7 +526,7 @@ impl Rights {
     }
 }
 
-/// Returns the position at which a list of actors exceeds a size in bytes.
+/// Returns the ring position at which a list of actors exceeds a size in bytes.
 fn full_at(listed: &[(RingKey, Holder)], max: usize) -> Option<u32> {
     const SIZE_OF_NUMBERS: usize = 24;
     let mut bytes = 0;

@@ -1,4 +1,4 @@
-//! Deactivates actors that had no turn within their type's idle timeout.
+//! Deactivates actors that had no call within their type's idle timeout.
 //!
 //! An actor is queued once, when it starts. Later calls only change `last_used`. When its entry is due, the actor is
 //! deactivated if it is idle, and is queued again if not.

@@ -36,7 +36,7 @@ pub enum Work<H: Host> {
 pub struct DueCall {
     /// The reminder's name.
     pub reminder: Text,
-    /// The time at which it was due, by the clock of the store.
+    /// The time at which it was due, according to the store's clock.
     pub due: SystemTime,
     /// The number of later occurrences that were missed.
     pub missed: u64,
@@ -75,7 +75,7 @@ pub enum Then {
 /// A turn that did not succeed.
 #[derive(Debug)]
 pub struct Failure {
-    /// The caller's error.
+    /// The error to send to the caller.
     pub error: Error,
     /// The state of the live object differs from the stored one.
     pub changed: bool,
@@ -130,7 +130,7 @@ impl<H: Host> Job<H> {
         self.activation.host()
     }
 
-    /// Returns the encoded state of an actor that has none yet.
+    /// Returns the encoded default state, for an actor that has stored nothing yet.
     #[must_use]
     pub fn default_state(&self) -> &Bytes {
         &self.activation.actor_type().options.default_state
@@ -157,7 +157,7 @@ impl<H: Host> Job<H> {
     /// Checks that the actor can have reminders.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` if there is no store, or one without reminders.
+    /// `INVALID_ARGUMENT` if there is no store, or it does not support reminders.
     pub fn check_reminders(&self) -> Result<()> {
         self.activation.check_reminders()
     }

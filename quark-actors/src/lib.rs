@@ -28,7 +28,7 @@
 //!
 //! Language bindings implement [`Host`](host::Host) instead.
 
-// The macro refers to this crate by its name, also in the tests of this crate.
+// The macro refers to this crate by name, even when used inside it.
 extern crate self as quark_actors;
 
 mod activation;

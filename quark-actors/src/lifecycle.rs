@@ -1,4 +1,4 @@
-//! The lifecycle of one actor as a state machine. Pure: no clock, locks or I/O.
+//! The lifecycle of one actor as a state machine. No I/O, clocks or locks.
 //!
 //! An actor is absent until its first request. It starts, then takes one turn at a time, in the order of its mailbox, until
 //! it is deactivated. Interleaved methods run concurrently with its turns.
@@ -17,9 +17,9 @@ pub enum EndReason {
     Moved,
     /// The actor's silo is stopping.
     Stopped,
-    /// A turn failed after it had changed the state, or the type's policy demands it.
+    /// A turn failed after it had changed the state, or under a failure policy that deactivates the actor.
     Failed,
-    /// The actor deleted itself with its state.
+    /// The actor deleted itself and its state.
     Deleted,
 }
 
@@ -135,7 +135,7 @@ impl<R> ActorLifecycle<R> {
         self.phase == Phase::Absent && self.backoff.as_ref().is_some_and(|backoff| backoff.is_paused(now))
     }
 
-    /// Returns true if failures of the last minute count against the actor.
+    /// Returns true if recent failures still count against the actor.
     pub(crate) fn failed_recently(&self, now: Duration) -> bool {
         self.backoff.as_ref().is_some_and(|backoff| !backoff.has_expired(now))
     }
@@ -159,7 +159,7 @@ impl<R> ActorLifecycle<R> {
         self.queue.iter()
     }
 
-    /// Removes the requests that match from those that wait for a turn.
+    /// Removes the matching requests from the turn queue.
     pub(crate) fn remove(&mut self, matches: impl Fn(&R) -> bool) -> Vec<R> {
         extract(&mut self.queue, matches)
     }

@@ -37,7 +37,7 @@ pub(crate) struct CachedRecord {
     pub(crate) state: Option<StoredState>,
     /// The tag of the stored record; `None` if there is none. The next write succeeds only if the record still has it.
     pub(crate) tag: Option<Tag>,
-    /// Set by the first write.
+    /// The tags that this activation has used; `None` before its first write.
     pub(crate) own_tags: Option<Box<OwnTags>>,
     /// The state was read from the store.
     pub(crate) is_loaded: bool,
@@ -247,7 +247,7 @@ impl<H: Host> Activation<H> {
         Ok(())
     }
 
-    /// Returns the new record; `None` after a deletion.
+    /// Writes a change to the store. Returns the new record; `None` after a deletion.
     async fn write(
         &self,
         store: &dyn Store,

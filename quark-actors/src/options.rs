@@ -12,7 +12,7 @@ use crate::lifecycle::OnFailure;
 use crate::storage::Store;
 use crate::typed_calls::JSON;
 
-/// Returns the supervisor of an actor, which is notified of its failures.
+/// Maps an actor's id to the type and id of its supervisor, the actor that is notified of its failures.
 pub type Supervisor = Arc<dyn Fn(&str) -> Option<(Text, Text)> + Send + Sync>;
 
 /// The settings of an actor type.
@@ -42,7 +42,7 @@ pub struct Options {
     /// With a store, defers saves: replies are sent at once, and changes are stored after this delay or on deactivation,
     /// whichever comes first. A crash loses unsaved changes. Default none: each reply waits for its save.
     pub save_every: Option<Duration>,
-    /// The largest state in memory, in bytes. A store has a limit of its own.
+    /// The maximum size of a state in memory, in bytes. A store has a limit of its own.
     pub max_state: usize,
     /// The clock for idle timeouts, timers, reminders, deferred saves and backoff. Tests can advance it.
     pub clock: Clock,

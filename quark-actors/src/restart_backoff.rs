@@ -1,8 +1,8 @@
-//! Backoff after failed starts and frequent restarts of one actor. Pure.
+//! Backoff after failed starts and frequent restarts of one actor. No I/O or clocks.
 
 use std::time::Duration;
 
-/// Restarts within [`WINDOW`] that cause no pause.
+/// The number of restarts allowed within [`WINDOW`] before backoff begins.
 const FREE_RESTARTS: u32 = 3;
 const WINDOW: Duration = Duration::from_secs(60);
 const FIRST_AFTER_START: Duration = Duration::from_millis(100);

@@ -151,7 +151,8 @@ struct Live<A: Actor> {
     unstored: Mutex<Unstored>,
 }
 
-/// Encodings of the stored state whose bytes differ from those in the store. Boxed, because most actors have none.
+/// Baselines other than the stored bytes, for detecting and rolling back a turn's changes. Boxed, because most actors have
+/// none.
 #[derive(Default)]
 struct Unstored {
     /// The stored bytes that were read, and the same state as this program encodes it, if that differs.

@@ -1,4 +1,4 @@
-//! The task that runs an actor type's timer ticks, idle checks and deferred saves, by the type's clock.
+//! The task that runs an actor type's timer ticks, idle checks and deferred saves according to the type's clock.
 
 use std::sync::Weak;
 use std::time::Duration;

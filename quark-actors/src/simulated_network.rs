@@ -14,14 +14,14 @@ fn networks() -> MutexGuard<'static, HashMap<String, SimulatedNetwork>> {
     NETWORKS.lock().expect("no panic while locked")
 }
 
-/// A network between silos in this process that can be cut and delayed, and the clock of their actors.
+/// An in-process network whose links can be cut and delayed, with the clock that its silos' actors use.
 #[derive(Clone)]
 pub struct SimulatedNetwork {
     /// The network.
     pub network: LoopbackNetwork,
     /// The clock of the actors.
     pub clock: Clock,
-    /// The time after which silos give up on an unresponsive peer.
+    /// How long silos wait before giving up on an unresponsive peer.
     patience: Duration,
 }
 

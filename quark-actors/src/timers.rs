@@ -12,7 +12,7 @@ use crate::actor_type::Type;
 use crate::host::Host;
 use crate::lifecycle::Phase;
 
-/// The interval of a timer. A [`Duration`] converts to it.
+/// The settings of a timer. A [`Duration`] converts to a timer with that interval.
 #[derive(Clone, Copy, Debug)]
 pub struct Timer {
     pub(crate) every: Duration,

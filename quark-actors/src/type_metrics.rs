@@ -36,10 +36,10 @@ const REASONS: [EndReason; 5] =
 #[derive(Default)]
 pub(crate) struct TypeMetrics {
     starts: Durations,
-    /// By the position of the reason in [`REASONS`].
+    /// Deactivation counts, in the order of [`REASONS`].
     ends: [AtomicU64; REASONS.len()],
     reminder_delay: Histogram,
-    /// The operations of the type's store.
+    /// The latencies of store operations.
     pub(crate) store: Arc<Durations>,
 }
 

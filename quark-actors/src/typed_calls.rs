@@ -90,7 +90,7 @@ impl<T: DeserializeOwned> Parts<T> {
     /// Returns the next part; `None` after the last one.
     ///
     /// # Errors
-    /// Those of any call; `PROTOCOL` if a part has another type.
+    /// Those of any call; `PROTOCOL` if a part cannot be decoded as `T`.
     pub async fn next(&mut self) -> Result<Option<T>> {
         let Some(part) = self.stream.next().await? else { return Ok(None) };
         serde_json::from_slice(&part).map(Some).map_err(|error| {
@@ -115,7 +115,7 @@ pub(crate) fn encode_arguments(arguments: &impl Serialize) -> Result<Bytes> {
     Ok(if encoded == "null" { Bytes::new() } else { encoded })
 }
 
-/// Encodes the result of a method.
+/// Encodes a value as JSON. `what` names the value in the error.
 #[doc(hidden)]
 pub fn encode(what: &str, value: &impl Serialize) -> Result<Bytes> {
     // A copy without spare capacity, which a state would keep for the life of its actor.

@@ -13,7 +13,8 @@ impl<H: Host> Activation<H> {
     /// Completes a deactivation. `encoded` is the final state, if it changed.
     pub(crate) fn ended(self: &Arc<Self>, generation: u32, encoded: Option<Bytes>) -> Option<Job<H>> {
         let mut state = self.current(generation)?;
-        // The next activation must see a running save. If that fails, the state is written again below.
+        // Waits for a running save, so that the next activation reads its result. If the save fails, the state is written
+        // again below.
         if let Some(saving) = state.stored.take_saving() {
             let (end, _) = state.stored.begin_save();
             let this = self.clone();

@@ -14,7 +14,7 @@ struct Description {
     age: f64,
     /// The duration of the running turn, activation or deactivation, in seconds; `None` while idle.
     turn: Option<f64>,
-    /// The time since its last call, in seconds.
+    /// The time since the last call, in seconds; `None` unless idle.
     idle: Option<f64>,
     /// The number of queued requests.
     waiting: usize,

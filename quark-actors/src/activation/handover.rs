@@ -76,13 +76,14 @@ impl<H: Host> Activation<H> {
         has_something
     }
 
-    /// Returns the stored state if the actor has no object.
+    /// Returns the stored state, if any. The outer `Option` is `None` while the actor has an object.
     pub(crate) fn state_if_ended(&self) -> Option<Option<StoredState>> {
         let state = self.lock();
         (state.lifecycle.phase() == Phase::Absent).then(|| state.stored.state.clone())
     }
 
-    /// Adopts the state from another silo. A live actor keeps its own, and so does an inactive one unless `replaces`.
+    /// Adopts the state from another silo. Does nothing if the actor is live. Overwrites a local state only if `replaces` is
+    /// true.
     pub(crate) fn adopt(&self, stored: Option<StoredState>, replaces: bool) {
         let mut state = self.lock();
         if state.lifecycle.phase() == Phase::Absent && (replaces || state.stored.state.is_none()) {

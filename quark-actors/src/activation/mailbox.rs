@@ -12,7 +12,7 @@ use crate::lifecycle::Phase;
 /// An entry of a mailbox.
 pub(crate) enum MailboxEntry<H: Host> {
     Request(Request),
-    /// An interleaved method that wants a turn.
+    /// An interleaved method's request for a turn, with the generation of its object.
     Ticket(u32, H::Ticket),
     /// The timer of a method is due.
     Tick(Text, WorkGuard),

@@ -1,4 +1,4 @@
-//! Completes an activation: the actor is live, or its requests are refused and it backs off.
+//! Completes an activation. On success the actor goes live; on failure its requests are refused and it backs off.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

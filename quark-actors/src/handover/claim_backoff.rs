@@ -1,7 +1,7 @@
 //! Decides when a silo claims ring positions that it owns but was not handed. No clock, locks or I/O.
 //!
-//! A claim sends a request to every other silo, and is usually needless, because the positions are on their way. Without these
-//! delays, dozens of silos that start together overload each other until they are evicted.
+//! A claim sends a request to every other silo, and is usually unnecessary, because the positions are on their way. Without
+//! these delays, dozens of silos that start together overload each other until they are evicted.
 
 use std::time::Duration;
 

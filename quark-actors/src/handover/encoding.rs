@@ -13,7 +13,7 @@ struct WireHandover {
     number: u64,
     #[prost(bool, tag = "2")]
     leaves: bool,
-    /// Pairs of the first and the last position.
+    /// The first and last position of each range.
     #[prost(fixed32, repeated, tag = "3")]
     ranges: Vec<u32>,
     #[prost(message, repeated, tag = "4")]

@@ -7,7 +7,7 @@
 //! Views get changes one by one, late, in any order; messages are reordered. As with Redis, a silo is announced before it
 //! reads the member list, and a claim begins with such a read. There is no clock: a delayed event may happen at any step.
 //!
-//! `QUARK_MODEL=large` explores more.
+//! `QUARK_MODEL=large` also explores clusters of three and four silos.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -63,7 +63,7 @@ struct Bounds {
     silos: usize,
     leaves: usize,
     losses: u8,
-    /// The silo that has the right and the actor at the start; without one, all start from nothing.
+    /// The silo that has the right and the actor at the start; with `None`, no silo is running yet.
     settled: Option<usize>,
 }
 
@@ -79,7 +79,7 @@ fn index(silo: &SiloId) -> usize {
     silo.as_str().parse().unwrap()
 }
 
-/// A step: its description, true unless it is a join, leave or message loss, and the resulting world.
+/// A step: its description, whether it is spontaneous (not a join, leave or message loss), and the resulting world.
 type Transition = (String, bool, Result<World, String>);
 
 impl World {
@@ -339,8 +339,7 @@ impl World {
         }
     }
 
-    /// Renames the numbers of each silo to the smallest ones in the same order, so that equal states are equal, and sorts the
-    /// messages.
+    /// Replaces each silo's message numbers with their ranks and sorts the messages, so that equivalent states compare equal.
     fn normalized(mut self) -> Self {
         for i in 0..self.silos.len() {
             let mut numbers = BTreeSet::new();

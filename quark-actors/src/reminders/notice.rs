@@ -16,7 +16,7 @@ pub(crate) const REMIND: &str = "quark.remind";
 pub(super) struct Notice {
     #[prost(string, tag = "1")]
     pub(super) name: String,
-    /// The time of the reminder in Unix milliseconds.
+    /// The due time in Unix milliseconds.
     #[prost(uint64, tag = "2")]
     due: u64,
     /// The number of failed attempts.

@@ -39,7 +39,7 @@ pub(super) fn notify(caller: &Caller, clock: &Clock, partition: u16, due: Durati
     }
 }
 
-/// Adds the reader of a store to a silo, once.
+/// Adds a reminder reader to a silo, unless it already has one.
 pub(crate) fn add_to(silo: SiloBuilder, store: &Arc<dyn Store>, clock: &Clock) -> SiloBuilder {
     if store.reminders().is_none() {
         return silo;
@@ -201,11 +201,11 @@ impl Reader {
     async fn read(&mut self, partitions: Vec<u16>) -> quark_core::Result<()> {
         let store = self.store.clone();
         let Some(reminders) = store.reminders() else { return Ok(()) };
-        // In this order, so that the next poll is never late. An early poll is repeated.
+        // The local clock is read first, so that the next poll is never late. An early poll is repeated.
         let instant = self.clock.instant();
         let now = reminders.now().await? + self.clock.ahead();
         self.next_polls.extend(partitions.iter().map(|partition| (*partition, None)));
-        // Few partitions have due reminders.
+        // Reads only one reminder per partition at first, because few partitions have any that are due.
         let first = reminders.next_reminders(partitions, 1).await?;
         let (due, later) = first.into_iter().partition::<Vec<_>, _>(|reminder| reminder.due <= now);
         later.iter().for_each(|reminder| self.poll_when_due(reminder, now, instant));

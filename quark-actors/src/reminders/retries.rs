@@ -1,4 +1,4 @@
-//! Decides when failed reminders are retried, and when they are set aside (kept, but no longer called). Pure.
+//! Decides when failed reminders are retried, and when they are set aside (kept, but no longer called). No I/O or clocks.
 
 use std::time::Duration;
 

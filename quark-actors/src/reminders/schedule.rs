@@ -10,12 +10,12 @@ use tokio::time::Instant;
 use crate::storage::{Reminder, ReminderChange, whole_millis};
 use crate::typed_calls::encode_arguments;
 
-/// The shortest interval. Timers allow shorter intervals.
+/// The minimum interval of a repeating reminder. Timers allow shorter intervals.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
-/// Longer times are clamped to this, so that dates do not overflow.
+/// Longer delays and intervals are clamped to this, so that dates do not overflow.
 const MAX_DELAY: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
 
-/// The time, the arguments and the name of a reminder. A [`Duration`] converts to the time until a single call.
+/// The timing, arguments and name of a reminder. A [`Duration`] converts to a single call after that delay.
 #[derive(Clone, Debug)]
 pub struct Schedule {
     after: Option<Duration>,
@@ -25,7 +25,7 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Calls the method once, after this time.
+    /// Calls the method once, after this delay.
     #[must_use]
     pub fn after(delay: Duration) -> Self {
         Self { after: Some(delay), every: None, arguments: Ok(Bytes::new()), name: None }
@@ -58,7 +58,8 @@ impl Schedule {
         self
     }
 
-    /// Sets the name, by which an actor can have several reminders for one method. The default is the name of the method.
+    /// Sets the reminder's name, so that an actor can have several reminders for one method. The default is the name of the
+    /// method.
     #[must_use]
     pub fn name(mut self, name: impl Into<Text>) -> Self {
         self.name = Some(name.into());
@@ -119,7 +120,7 @@ impl ReminderOp {
         }
     }
 
-    /// `now` is the time of the store.
+    /// `now` is the store's current time.
     fn into_change(self, now: SystemTime, encoding: &Text) -> ReminderChange {
         match self {
             Self::Cancel(name) => ReminderChange::Cancel(name),
@@ -142,7 +143,7 @@ impl ReminderOp {
     }
 }
 
-/// The changes of reminders that are stored with a state.
+/// The reminder changes that are stored with a state.
 #[derive(Clone, Default)]
 pub(crate) struct ReminderOps {
     /// Deletes or reschedules the reminder that triggered the turn.
@@ -160,7 +161,7 @@ impl ReminderOps {
         self.ops.iter().any(|op| op.name() == name)
     }
 
-    /// Converts to the stored form. `now` is the time of the store.
+    /// Converts to the stored form. `now` is the store's current time.
     pub(crate) fn into_changes(self, now: SystemTime, encoding: &Text) -> Vec<ReminderChange> {
         let requested = self.ops.into_iter().map(|op| op.into_change(now, encoding));
         self.done.into_iter().chain(requested).collect()

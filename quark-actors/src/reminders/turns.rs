@@ -15,7 +15,7 @@ use crate::activation::{Activation, ActivationState};
 use crate::host::{DueCall, Host, Job, Work};
 use crate::storage::{Record, Reminder, ReminderChange, ReminderStore, Store, Tag};
 
-/// Changes of reminders for the next save. Few actors have any.
+/// Reminder changes for the next save. Few actors have any.
 pub(crate) struct PendingReminders {
     /// The reminder that triggered the running turn.
     called: Option<RunningReminder>,
@@ -31,7 +31,7 @@ impl PendingReminders {
 
 struct RunningReminder {
     reminder: Reminder,
-    /// The next time; `None` if the reminder ends with this call.
+    /// The next due time; `None` if the reminder ends with this call.
     next: Option<SystemTime>,
     /// The turn itself sets or cancels this reminder, so the end of its call changes nothing.
     is_replaced: bool,
@@ -87,7 +87,7 @@ impl<H: Host> Activation<H> {
         Err(Error::new(ErrorKind::InvalidArgument, format!("storage: {problem}")))
     }
 
-    /// Stores a state together with changes of reminders.
+    /// Stores a state together with reminder changes.
     pub(crate) async fn save_with_reminder_ops(
         &self,
         store: &dyn Store,
@@ -163,7 +163,7 @@ impl<H: Host> Activation<H> {
         let store = self.actor_type().options.store.clone();
         let Some(reminders) = store.as_ref().and_then(|store| store.reminders()) else { return Ok(None) };
         let found = reminders.load_reminder(self.key(), notice.name.into()).await?;
-        // Otherwise it was cancelled or rescheduled, or the notice is a duplicate from another silo.
+        // The reminder may have been cancelled, rescheduled or set aside, or the notice may be a duplicate from another silo.
         let is_due = |reminder: &Reminder| reminder.due == due && reminder.problem.is_empty();
         let Some(mut reminder) = found.filter(is_due) else { return Ok(None) };
         let now = self.store_time(reminders).await?;

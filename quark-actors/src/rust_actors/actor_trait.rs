@@ -17,7 +17,7 @@ pub trait Actor: Send + Sync + 'static {
     const NAME: &'static str;
     /// The methods that run concurrently with turns.
     const INTERLEAVED: &'static [&'static str];
-    /// All methods with their signatures.
+    /// The remotely callable methods with their signatures.
     const METHODS: &'static [(&'static str, &'static str)];
     /// The methods that only timers and reminders can call.
     const PRIVATE: &'static [&'static str] = &[];

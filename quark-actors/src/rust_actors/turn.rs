@@ -23,7 +23,7 @@ pub struct Turn<S> {
     pub(crate) caller: Caller,
     pub(crate) changes: TurnChanges,
     pub(crate) saves: Saves,
-    /// Returns true for a method that can be a turn of this actor.
+    /// Returns true for a method that timers and reminders can call.
     pub(crate) is_turn: fn(&str) -> bool,
     pub(crate) reminder: Option<DueCall>,
 }
@@ -107,7 +107,8 @@ impl<S> Turn<S> {
     /// a [`Schedule`] for repetitions and arguments. The method's name may begin with `_`. Replaces the reminder with the same
     /// name.
     ///
-    /// The reminder is stored with this turn, or not at all. The call is repeated until it succeeds.
+    /// The reminder is stored with this turn, or not at all. A failed call is retried until it succeeds or the reminder is
+    /// set aside.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` without a store, for an unknown or interleaved method, and for an interval shorter than 1 s.

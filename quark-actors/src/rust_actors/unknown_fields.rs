@@ -18,7 +18,7 @@ type JsonFields = BTreeMap<String, Box<RawValue>>;
 pub(crate) struct UnknownFields(Option<Arc<JsonFields>>);
 
 impl UnknownFields {
-    /// Returns the fields of the `stored` state that are missing when `state`, which was read from it, is encoded.
+    /// Returns the fields of `stored` that were ignored when it was decoded into `state`.
     pub(crate) fn of<S: Serialize + DeserializeOwned>(stored: &[u8], state: &S) -> Self {
         let Ok(known) = serde_json::to_vec(state) else { return Self::default() };
         if known == stored {

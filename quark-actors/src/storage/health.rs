@@ -9,7 +9,7 @@ use tokio::time::Instant;
 /// and monitoring would miss a short outage.
 const REPORTED_FOR: Duration = Duration::from_secs(30);
 
-/// The first of a series of failures, and the time of the last one.
+/// The message of the first failure in a series, and the timestamp of the last.
 #[derive(Default)]
 pub(crate) struct StoreHealth(Mutex<Option<(String, Instant)>>);
 
@@ -26,7 +26,7 @@ impl StoreHealth {
         *recent = Some((first, Instant::now()));
     }
 
-    /// Reports that the store has lost writes. This replaces the outage that usually comes first.
+    /// Reports that the store has lost writes. This replaces the report of the outage that usually comes first.
     pub(crate) fn report_rollback(&self) {
         let problem = "the store was set back to an older copy and has lost writes";
         *self.recent() = Some((problem.to_owned(), Instant::now()));

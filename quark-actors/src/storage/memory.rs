@@ -1,4 +1,4 @@
-//! The store in the memory of this process, for tests.
+//! An in-memory store, for tests.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
@@ -71,10 +71,10 @@ impl Tables {
     }
 }
 
-/// By name and cluster.
+/// Keyed by store name and cluster.
 type NamedStores = HashMap<(String, String), Arc<Contents>>;
 
-/// The stores with names. They are never removed, so that the states outlive the silos of a test.
+/// The named stores. They are never removed, so that the states outlive the silos of a test.
 static NAMED: LazyLock<Mutex<NamedStores>> = LazyLock::new(Mutex::default);
 
 impl Default for Contents {

@@ -3,7 +3,7 @@
 //! A [`Store`] keeps one [`Record`] for each actor. Each write names the tag of the record that it replaces, and is refused if
 //! another write came first. So two silos that both run an actor cannot overwrite each other's states.
 //!
-//! [`open`] opens the store of a [`StorageUrl`]: a SQLite file, a Redis, or the memory of this process. Programs can implement
+//! [`open`] opens the store of a [`StorageUrl`]: a SQLite file, Redis, or the memory of this process. Programs can implement
 //! [`Store`] for other databases, and test it with [`check_store`].
 //!
 //! ```
@@ -77,7 +77,7 @@ impl ActorKey {
 
 /// Identifies one write of a record: a number other than 0, new with each write.
 ///
-/// Each activation begins at a random number. A counter in the record could return to a number that another silo still holds.
+/// Each activation begins at a random number. A counter in the record could repeat a number that another silo still holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Tag(pub u64);
 
@@ -145,8 +145,8 @@ pub trait Store: Send + Sync + 'static {
     /// Deletes the record if it has the tag `over`, and with it the actor's reminders. Returns false if that was refused.
     fn delete(&self, actor: ActorKey, over: Tag) -> BoxFuture<'static, Result<bool>>;
 
-    /// Returns up to `most` records that follow `after`, or the first ones, in an order that never changes. Only those of
-    /// `actor_type`, if given. There may be fewer than `most`: only an empty list is the end.
+    /// Returns a page of up to `most` records in a stable order, starting after `after` or at the beginning. Filters by
+    /// `actor_type`, if given. A page may be short: only an empty page marks the end.
     fn list(
         &self,
         actor_type: Option<Text>,
@@ -169,7 +169,7 @@ pub trait Store: Send + Sync + 'static {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct StoreOptions {
-    /// The largest state that is stored, in bytes. Default 1 MiB.
+    /// The maximum size of a stored state, in bytes. Default 1 MiB.
     pub max_state: usize,
     /// Supplies the credentials for Redis if the URL has none. Default none.
     pub redis_credentials: Option<RedisCredentials>,
@@ -191,7 +191,7 @@ pub fn open(url: &StorageUrl, cluster: &str) -> Result<Arc<dyn Store>> {
 
 /// Opens the store of a URL. Clusters with different names have separate records.
 ///
-/// The store connects with its first operation, [`Store::id`] for example, which reports a store that cannot be used.
+/// The store connects lazily, so problems show up only in its first operation, such as [`Store::id`].
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` if an argument cannot be used.
@@ -246,7 +246,7 @@ impl KnownId {
     }
 
     /// # Errors
-    /// The problem, if the store had another id before.
+    /// A message if the store's id has changed.
     fn check(&self, found: &str) -> Result<(), String> {
         let mut known = self.0.lock().expect("no panic while locked");
         match known.as_deref() {
@@ -263,7 +263,7 @@ impl KnownId {
 }
 
 /// # Errors
-/// The problem, if a store has a later format than the newest known one.
+/// A message if the store's format is newer than this release can read.
 fn check_format(found: u32, newest: u32) -> Result<(), String> {
     if found <= newest {
         return Ok(());
@@ -283,7 +283,7 @@ fn to_millis(time: SystemTime) -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Returns the time as stores keep it.
+/// Truncates a timestamp to whole milliseconds, as stores do.
 pub(crate) fn whole_millis(time: SystemTime) -> SystemTime {
     from_millis(to_millis(time))
 }

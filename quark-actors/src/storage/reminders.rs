@@ -12,7 +12,7 @@ use super::{ActorKey, Record, Tag};
 pub struct Reminder {
     /// The name, unique per actor.
     pub name: Text,
-    /// The time of the call, by the clock of the store. Stores keep whole milliseconds.
+    /// The due time, according to the store's clock. Stores keep whole milliseconds.
     pub due: SystemTime,
     /// The interval of a reminder that repeats, in whole milliseconds.
     pub every: Option<Duration>,
@@ -50,12 +50,13 @@ pub struct DueReminder {
 
 /// The part of a [`Store`](super::Store) that keeps reminders.
 ///
-/// They are deleted together with their actor's record by [`Store::delete`](super::Store::delete). Errors are those of the store.
+/// Reminders are deleted together with their actor's record by [`Store::delete`](super::Store::delete). Errors are those of
+/// the store.
 pub trait ReminderStore: Send + Sync {
-    /// Returns the time by the clock of the store, which is the same for all silos.
+    /// Returns the current time on the store's clock, which is the same for all silos.
     fn now(&self) -> BoxFuture<'static, Result<SystemTime>>;
 
-    /// Same as [`Store::save`](super::Store::save), together with changes of the actor's reminders: all or nothing.
+    /// Same as [`Store::save`](super::Store::save), but also changes the actor's reminders in the same atomic write.
     fn save_with_reminders(
         &self,
         actor: ActorKey,
@@ -67,7 +68,7 @@ pub trait ReminderStore: Send + Sync {
     /// Returns a reminder.
     fn load_reminder(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<Reminder>>>;
 
-    /// Replaces the reminder with the same name and the same time. Returns false if there is none.
+    /// Replaces the reminder with the same name and due time. Returns false if there is none.
     fn update_reminder(&self, actor: ActorKey, reminder: Reminder) -> BoxFuture<'static, Result<bool>>;
 
     /// Returns the next `most` reminders of each of these [partitions](ActorKey::partition), sorted by due time within each

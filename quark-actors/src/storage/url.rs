@@ -16,7 +16,7 @@ pub enum StorageUrl {
     Redis {
         /// The URL without the option `replicas`.
         server: RedisUrl,
-        /// `?replicas=N`: the replicas that must have a write before it counts as stored. Default 0.
+        /// `?replicas=N`: the number of replicas that must confirm a write before it counts as stored. Default 0.
         replicas: u16,
     },
     /// `memory://name`: the memory of this process, for tests.

@@ -125,7 +125,7 @@ impl Deliveries {
                 Ok(()) => drop(of_partition.remove(&key(reminder))),
                 Err(error) => {
                     known.failures.count += 1;
-                    // A storage outage is no sign of a silo crash.
+                    // A storage outage does not indicate a silo crash.
                     known.failures.is_last_unknown = error.delivered() == Delivered::Unknown
                         && error.kind() != ErrorKind::StorageUnavailable;
                     known.failures.problem = error.message().into();
@@ -150,7 +150,7 @@ impl Deliveries {
         }
     }
 
-    /// Forgets the reminders of other partitions. Running calls continue.
+    /// Forgets the reminders of partitions that this silo no longer owns. Running calls continue.
     pub(super) fn retain(&mut self, is_owned: impl Fn(u16) -> bool) {
         self.known.retain(|partition, _| is_owned(*partition));
         self.queues.retain(|actor, _| is_owned(actor.partition()));

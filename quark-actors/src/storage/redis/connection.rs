@@ -1,4 +1,4 @@
-//! The connection that all operations share. Opened lazily, reopened after errors, and checks the server on connecting.
+//! Connections to Redis: connecting lazily, checking the server, retrying commands, and waiting for replicas.
 
 use std::time::{Duration, Instant};
 
@@ -8,8 +8,8 @@ use tokio::sync::Mutex;
 use super::keys_and_records::{FORMAT, store_key};
 use crate::storage::{KnownId, STORAGE, check_format, new_store_id, unavailable};
 
-/// Time after a failed connection attempt in which operations fail at once. Otherwise each would make an attempt of its own, one
-/// after the other.
+/// Operations fail at once for this long after a failed connection attempt. Otherwise each would make an attempt of its own,
+/// one after the other.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct LazyConnection {
@@ -24,7 +24,7 @@ pub(super) struct LazyConnection {
 #[derive(Default)]
 struct ConnectionSlot {
     connection: Option<RedisConnection>,
-    /// Counts the connections.
+    /// Incremented for each new connection.
     number: u64,
     /// The last attempt, if it failed.
     failure: Option<(Instant, Error)>,
@@ -122,7 +122,7 @@ impl LazyConnection {
         Ok(())
     }
 
-    /// Runs the commands of the scripts directly, because the error of a script does not name the refused command.
+    /// Tries the commands that the Lua scripts use, because a script's error does not name the refused command.
     async fn check_permissions(&self, connection: &RedisConnection) -> Result<()> {
         const COMMANDS: [&str; 10] = [
             "HSET KEY a b",
@@ -143,7 +143,7 @@ impl LazyConnection {
             words.fold(command, RedisCommand::arg)
         });
         connection.run(commands).await.map_err(|error| self.named(&error))?;
-        // This command has no key that would choose a server of a Redis Cluster.
+        // This command has no key by which a Redis Cluster could route it.
         let time = connection.run_on_all_servers(RedisCommand::new("TIME")).await;
         time.map(drop).map_err(|error| self.named(&error))
     }

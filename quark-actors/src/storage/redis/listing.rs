@@ -35,8 +35,8 @@ impl Inner {
         }
     }
 
-    /// Finds up to `most` names in an index of all partitions, with their partitions. They follow `after` and begin with the
-    /// type.
+    /// Scans the sorted set `index` of each partition, starting after `after`. Returns up to `most` entries with their
+    /// partitions, filtered by `actor_type` if given.
     pub(super) async fn find(
         &self,
         index: &str,
@@ -94,7 +94,7 @@ impl Inner {
     }
 }
 
-/// Iterates over the texts in a list.
+/// Iterates over the strings in a list.
 pub(super) fn entries(list: &RedisValue) -> impl Iterator<Item = &[u8]> {
     let entries = if let RedisValue::List(entries) = list { &entries[..] } else { &[] };
     entries.iter().filter_map(|entry| match entry {

@@ -57,7 +57,7 @@ if ARGV[3] == '' then redis.call('ZREM', KEYS[1], ARGV[2]) else redis.call('ZADD
 redis.call('HSET', KEYS[2], ARGV[2], ARGV[4])
 return 1";
 
-/// Returns the time in microseconds.
+/// Returns the server's Unix time in microseconds.
 pub(super) const TIME: &str = "
 local time = redis.call('TIME')
 return time[1] * 1000000 + time[2]";

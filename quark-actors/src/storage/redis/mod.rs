@@ -15,7 +15,7 @@ use quark_core::{
 use self::connection::LazyConnection;
 use super::{ActorKey, Record, ReminderStore, Store, StoreOptions, Tag, unavailable};
 
-/// Time in which the replicas must confirm a write, in milliseconds.
+/// How long the replicas have to confirm a write, in milliseconds.
 const REPLICAS_LIMIT: &str = "1000";
 
 #[derive(Clone)]
@@ -78,7 +78,7 @@ impl Inner {
         command.arg(over).arg(accepted).arg(keys_and_records::index_entry(actor))
     }
 
-    /// Runs a script that writes. The argument of `command` is another tag that is accepted.
+    /// Runs a script that writes. `command` builds it, given a tag to accept in addition to `over`.
     ///
     /// An unanswered attempt is retried. The retry also accepts the tag `left`, which the first attempt may have written.
     async fn write(&self, command: impl Fn(&str) -> RedisCommand, over: &str, left: &str) -> Result<bool> {
@@ -150,7 +150,7 @@ impl Store for RedisStateStore {
     fn delete(&self, actor: ActorKey, over: Tag) -> BoxFuture<'static, Result<bool>> {
         self.run(move |store| async move {
             let over = over.0.to_string();
-            // The next character after a colon is a semicolon.
+            // In ASCII, `;` follows `:`, so this range covers all the actor's reminders.
             let names = reminders::entry(&actor, "");
             let (first, end) = (format!("[{names}"), format!("({};", names.trim_end_matches(':')));
             let delete = |accepted: &str| {

@@ -1,5 +1,5 @@
-//! Reminders in Redis: by time in the sorted set `due`, their contents in the hash `rem`, and their names in the sorted set
-//! `reminders`. This format is frozen.
+//! Reminders in Redis: their due times in the sorted set `due`, their contents in the hash `rem`, and their names in the
+//! sorted set `reminders`. This format is frozen.
 
 use std::time::{Duration, SystemTime};
 
@@ -55,7 +55,7 @@ fn parse_value(name: &str, value: &[u8]) -> Option<Reminder> {
     })
 }
 
-/// The time in the sorted set; empty for a reminder that was set aside.
+/// Returns the due time as a score for the sorted set `due`; empty for a reminder that was set aside.
 fn score(reminder: &Reminder) -> String {
     if reminder.problem.is_empty() { to_millis(reminder.due).to_string() } else { String::new() }
 }

@@ -12,7 +12,7 @@ use super::file_system;
 use super::schema::{CREATE_REMINDER, CREATE_STATE, CREATE_STORE, FORMAT, Write};
 use crate::storage::{KnownId, check_format, new_store_id, unavailable};
 
-/// Time for which an operation waits while other processes write.
+/// How long an operation waits while other processes write.
 const LOCK_LIMIT: Duration = Duration::from_secs(5);
 
 /// The location of the database, shared by all its connections.
@@ -229,7 +229,7 @@ fn problem(error: &rusqlite::Error, path: &Path) -> String {
 mod tests {
     use super::*;
 
-    /// Otherwise a power failure could lose acknowledged writes, or damage the file.
+    /// Without these settings, a power failure could lose acknowledged writes, or damage the file.
     #[test]
     fn each_commit_reaches_the_disk() {
         let path = std::env::temp_dir().join(format!("quark-test-settings-{}.db", std::process::id()));

@@ -9,7 +9,7 @@ const UNSUITABLE: [&str; 27] = [
     "beegfs",
     "ceph",
     "cifs",
-    // Folders of the host in containers of Docker Desktop.
+    // Host folders mounted into Docker Desktop containers.
     "fakeowner",
     "fuse.ceph",
     "fuse.gcsfuse",
@@ -35,7 +35,7 @@ const UNSUITABLE: [&str; 27] = [
 ];
 
 /// # Errors
-/// The problem, if the folder is on an unsuitable file system. Without `/proc`, no problem is found.
+/// A message if the folder is on an unsuitable file system. Without `/proc`, the check always passes.
 pub(super) fn check(folder: &Path) -> Result<(), String> {
     let mounts = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
     let Ok(folder) = folder.canonicalize() else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! The store in a SQLite file, which several processes of one machine can use.
+//! The store in a SQLite file, which several processes on one machine can share.
 //!
 //! Two [`threads`] have a connection each, so that reads never wait for a commit. A forked child has neither thread, so it can
 //! neither use nor close the connections.

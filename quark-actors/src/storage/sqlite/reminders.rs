@@ -1,4 +1,4 @@
-//! The table of reminders and its statements. Frozen like the other tables.
+//! The SQL statements that read and write reminders.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The tables and statements. The tables are frozen: files of every release stay readable.
+//! The table definitions. They are frozen: files of every release stay readable.
 
 use rusqlite::{Connection, OptionalExtension as _, Row, params};
 
@@ -71,7 +71,7 @@ pub(super) enum Operation {
     Save(Option<Tag>, Record, Vec<ReminderChange>),
     /// Deletes the record with this tag and all reminders.
     Delete(Tag),
-    /// Replaces the stored reminder if it has the same time.
+    /// Replaces the stored reminder if it has the same due time.
     Update(Reminder),
 }
 
@@ -137,7 +137,7 @@ pub(super) fn load(
     Ok(found.map(|(_, record)| record))
 }
 
-/// Reads records until there are `most` of them or `max_bytes`.
+/// Reads records until there are `most` of them, or their total size reaches `max_bytes`.
 pub(super) fn list(
     connection: &Connection,
     cluster: &str,
