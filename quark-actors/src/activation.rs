@@ -79,15 +79,6 @@ impl<H: Host> ActivationState<H> {
     pub(crate) fn is_removable(&self, now: Duration) -> bool {
         self.lifecycle.is_over() && self.stored.state.is_none() && !self.lifecycle.failed_recently(now)
     }
-
-    /// Subtracts the payloads of requests removed from the mailbox.
-    pub(crate) fn release_bytes(&mut self, gone: &[MailboxEntry<H>]) {
-        for one in gone {
-            if let MailboxEntry::Request(request) = one {
-                self.waiting_bytes -= request.payload().len();
-            }
-        }
-    }
 }
 
 impl<H: Host> Activation<H> {

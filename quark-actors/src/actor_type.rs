@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quark_core::host::queued;
 use quark_core::metrics::MetricSet;
-use quark_core::{BoxFuture, Caller, Error, ErrorKind, Handler, MAX_TIMEOUT, Request, SiloBuilder, Text};
+use quark_core::{BoxFuture, Caller, Error, ErrorKind, Handler, Request, SiloBuilder, Text};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
@@ -18,7 +18,7 @@ use crate::activation::Activation;
 use crate::clock::Alarm;
 use crate::deadline_queue::DeadlineQueue;
 use crate::deadlocks_and_timeouts::{self, WatchList, run_watchdog};
-use crate::fencing::Conceded;
+use crate::fencing_and_write_conflicts::Conceded;
 use crate::handover::{self, HandoverState, run_handovers};
 use crate::handover_rules::RingKey;
 use crate::host::{Host, Options, StoredState};
@@ -99,12 +99,7 @@ pub struct ActorType<H: Host>(Arc<Type<H>>);
 impl<H: Host> ActorType<H> {
     /// Creates a type without actors.
     pub fn new(name: impl Into<Text>, mut options: Options, host: H) -> Self {
-        for limit in [&mut options.idle, &mut options.turn_timeout, &mut options.start_timeout] {
-            *limit = (*limit).min(MAX_TIMEOUT);
-        }
-        if let Some(delay) = &mut options.save_every {
-            *delay = (*delay).min(MAX_TIMEOUT);
-        }
+        options.clamp_durations();
         let (metrics, store_health) = (TypeMetrics::default(), Arc::<StoreHealth>::default());
         options.store = options.store.map(|store| {
             let measured: Arc<dyn Store> =

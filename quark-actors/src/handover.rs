@@ -3,16 +3,15 @@
 mod claim_backoff;
 mod encoding;
 mod queue;
+mod shutdown;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use quark_core::host;
 use quark_core::{Caller, ErrorKind, HashRanges, HashRing, Request, SiloId, SiloStatus, View};
 use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
 
 use self::claim_backoff::ClaimBackoff;
 use self::encoding::Incarnations;
@@ -38,8 +37,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 const MAX_BYTES: usize = 512 << 10;
 /// The retry delay if a message is too large for its receiver. Also the interval between checks for absent silos.
 const LONG_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Grace period after the stop deadline, for cancelled turns to end and their actors to be handed over.
-const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 
 /// The handover state of one actor type.
 pub(crate) struct HandoverState<H: Host> {
@@ -407,38 +404,6 @@ impl<H: Host> Type<H> {
         }
         self.handover.wake.notify_one();
         Some(encoding::encode_reply(&reply))
-    }
-
-    /// Deactivates all actors and hands them over. Turns still running at the deadline are cancelled.
-    pub(crate) async fn leave(self: Arc<Self>, deadline: Instant) {
-        self.handover.with(Rights::leave);
-        if let Some(caller) = self.caller.get() {
-            // A silo that joined a moment ago may be missing from the view, and may be the only peer.
-            let _ = tokio::time::timeout_at(deadline, host::refresh_view(caller)).await;
-            self.reconcile(&caller.watch().borrow().clone());
-        }
-        self.end_all_within(&HashRanges::all(), EndReason::Stopped);
-        if !self.has_left(deadline).await {
-            // Callers still get an answer, and no turn overlaps with the activations on the new owners.
-            self.all(|_| true).iter().for_each(Activation::abort_current_step);
-            self.has_left(Instant::now() + SHUTDOWN_GRACE).await;
-        }
-    }
-
-    /// Waits until all actors are deactivated and handed over. Returns false at the deadline.
-    async fn has_left(&self, deadline: Instant) -> bool {
-        while !(self.has_ended() && self.has_handed_over()) {
-            if Instant::now() >= deadline {
-                return false;
-            }
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-        true
-    }
-
-    /// Returns true if no handover is outstanding.
-    fn has_handed_over(&self) -> bool {
-        self.handover.with(|rights| rights.is_free()) || locked(&self.handover.seen).ring.is_empty()
     }
 }
 

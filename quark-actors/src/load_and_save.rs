@@ -9,7 +9,7 @@ use quark_core::{Delivered, Error, ErrorKind, Result};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::activation::{Activation, ActivationState};
-use crate::fencing::OwnTags;
+use crate::fencing_and_write_conflicts::OwnTags;
 use crate::host::{Host, Job, StoredState, Work};
 use crate::lifecycle::EndReason;
 use crate::reminders::{ReminderOp, ReminderOps};
@@ -121,6 +121,18 @@ impl<H: Host> Activation<H> {
                 this.host().run(job);
             }
         });
+    }
+
+    /// # Errors
+    /// `ACTIVATION_FAILED` if the record's encoding differs from the type's.
+    pub(crate) fn check_encoding(&self, record: &Record) -> Result<()> {
+        let encoding = &self.actor_type().options.encoding;
+        if record.encoding != *encoding {
+            let message =
+                format!("the stored state has the encoding {}, but the type has {encoding}", record.encoding);
+            return Err(Error::new(ErrorKind::ActivationFailed, message));
+        }
+        Ok(())
     }
 
     pub(crate) fn record(&self, state: StoredState) -> Record {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_core::Text;
+use quark_core::{MAX_TIMEOUT, Text};
 
 use crate::clock::Clock;
 use crate::idle_timeout::DEFAULT_IDLE;
@@ -55,6 +55,16 @@ pub struct Options {
 }
 
 impl Options {
+    /// Limits all durations to [`MAX_TIMEOUT`].
+    pub(crate) fn clamp_durations(&mut self) {
+        for limit in [&mut self.idle, &mut self.turn_timeout, &mut self.start_timeout] {
+            *limit = (*limit).min(MAX_TIMEOUT);
+        }
+        if let Some(delay) = &mut self.save_every {
+            *delay = (*delay).min(MAX_TIMEOUT);
+        }
+    }
+
     /// Returns the delay of deferred saves, if they are enabled.
     pub(crate) fn save_delay(&self) -> Option<Duration> {
         self.save_every.filter(|_| self.store.is_some())

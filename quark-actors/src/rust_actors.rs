@@ -1,8 +1,10 @@
-//! Runs actors written in Rust on the silo's tokio runtime. The submodules have the API that those actors use.
+//! Runs actors written in Rust on the silo's tokio runtime.
 
 pub(crate) mod actor_trait;
+mod commit_and_rollback;
 pub(crate) mod interleaved_methods;
 pub(crate) mod method_arguments;
+pub(crate) mod method_errors;
 pub(crate) mod turn;
 mod unknown_fields;
 
@@ -10,7 +12,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, OnceLock};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,8 +20,10 @@ use futures_util::FutureExt as _;
 use quark_core::host::{RequestScope, Starters};
 use quark_core::{Caller, Error, ErrorKind, Request, Result, SiloBuilder, Text};
 
-use self::actor_trait::{Actor, MethodError};
+use self::actor_trait::Actor;
+use self::commit_and_rollback::end_turn;
 use self::interleaved_methods::{Beside, TakeTurn, TurnFn};
+use self::method_errors::{MethodError, caller_error, panicked, with_timeout};
 use self::turn::{SaveState, Saves, Turn};
 use self::unknown_fields::UnknownFields;
 use crate::activation::Activation;
@@ -373,54 +377,6 @@ impl<A: Actor> TakeTurn<A::State> for Turns<RustHost<A>> {
     }
 }
 
-/// Ends a turn: stores the changed state, or rolls it back.
-fn end_turn<A: Actor>(
-    shared: &Shared<A>,
-    job: RustJob<A>,
-    live: &Live<A>,
-    turn: Turn<A::State>,
-    ended: Result<Bytes, MethodError>,
-    answer: impl FnOnce(Result<Bytes>) + Send + 'static,
-) -> Option<RustJob<A>> {
-    let stored = data(&job).unwrap_or_else(|| shared.default_state.clone());
-    let not_stored = turn.saves.last.as_ref().and_then(|saved| saved.as_ref().err());
-    let mut unstored = live.unstored.lock().expect("no panic while locked");
-    if let Some(Ok(())) = turn.saves.last {
-        *unstored = Unstored::default();
-    }
-    let encoded = turn.unknown_fields.encode(&turn.state);
-    let (error, is_failure, encoded) = match (ended, encoded) {
-        (Ok(reply), Ok(encoded)) => {
-            unstored.started = None;
-            let is_new = encoded != stored && Some(&encoded) != unstored.as_loaded(&stored);
-            drop(unstored);
-            live.keep(turn.state);
-            let changed = is_new.then_some(encoded);
-            return job.done(|stored| answer(stored.map(|()| reply)), changed, turn.changes);
-        }
-        (Ok(_), Err(error)) => (error, true, None),
-        (Err(error), encoded) => {
-            let is_failure = matches!(error, MethodError::Failed(_));
-            (caller_error(error, not_stored), is_failure, encoded.ok())
-        }
-    };
-    let before = unstored.started.as_deref().or(unstored.as_loaded(&stored)).unwrap_or(&stored).clone();
-    drop(unstored);
-    let changed = encoded.as_ref() != Some(&before);
-    if !is_failure && !changed {
-        live.keep(turn.state);
-        return job.failed(|error| answer(Err(error)), Failure::refusal(error));
-    }
-    let failure = match decode(Some(before)) {
-        Ok(state) => {
-            live.keep(state);
-            if is_failure { Failure::new(error, changed) } else { Failure::refusal(error) }
-        }
-        Err(unreadable) => Failure::new(unreadable, true),
-    };
-    job.failed(|error| answer(Err(error)), failure)
-}
-
 fn data<A: Actor>(job: &RustJob<A>) -> Option<Bytes> {
     job.state().map(|stored| stored.data)
 }
@@ -435,44 +391,4 @@ fn answer(mut request: Request, result: Result<Bytes>) {
 /// Reads a state with the type's schema; the default if there is none.
 fn decode<S: Default + serde::de::DeserializeOwned>(stored: Option<Bytes>) -> Result<S> {
     stored.map_or_else(|| Ok(S::default()), |stored| crate::typed_calls::decode(&stored))
-}
-
-/// Runs a method for at most `limit`. A panic is a failure.
-async fn with_timeout<T>(
-    limit: Duration,
-    method: impl Future<Output = Result<T, MethodError>> + Unpin,
-) -> Result<T, MethodError> {
-    let mut method = AssertUnwindSafe(method).catch_unwind();
-    // Most methods never wait, and need no timer.
-    let ended = match std::future::poll_fn(|cx| Poll::Ready(method.poll_unpin(cx))).await {
-        Poll::Ready(ended) => Ok(ended),
-        Poll::Pending => tokio::time::timeout(limit, method).await,
-    };
-    match ended {
-        Ok(ended) => ended.unwrap_or_else(|panic| Err(panicked(&*panic))),
-        Err(_) => {
-            let message = format!("the actor took longer than {limit:?}");
-            Err(MethodError::Failed(Error::new(ErrorKind::HandlerFailed, message)))
-        }
-    }
-}
-
-fn panicked(panic: &(dyn std::any::Any + Send)) -> MethodError {
-    let text = panic.downcast_ref::<&str>().copied();
-    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    let message = format!("the actor panicked: {}", text.unwrap_or("(no message)"));
-    MethodError::Failed(Error::new(ErrorKind::HandlerFailed, message))
-}
-
-/// Maps errors of the actor's own calls to `HANDLER_FAILED`, because their delivery state would mislead its caller.
-/// `not_stored`, the error of the actor's save, passes unchanged.
-fn caller_error(error: MethodError, not_stored: Option<&Error>) -> Error {
-    match error {
-        MethodError::Rejected(error) => error,
-        MethodError::Refused(error) | MethodError::Failed(error) => match error.kind() {
-            ErrorKind::HandlerFailed => error,
-            _ if not_stored == Some(&error) => error,
-            _ => Error::new(ErrorKind::HandlerFailed, error.to_string()),
-        },
-    }
 }

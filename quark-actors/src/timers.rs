@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
-use quark_core::{MAX_TIMEOUT, Text};
+use quark_core::{Error, MAX_TIMEOUT, Result, Text};
 
 use crate::activation::{Activation, ActivationState, MailboxEntry};
 use crate::actor_type::Type;
@@ -31,6 +31,15 @@ impl Timer {
     pub fn keep_alive(mut self) -> Self {
         self.keeps_alive = true;
         self
+    }
+
+    /// Rejects an interval of zero, and limits the interval to [`MAX_TIMEOUT`].
+    pub(crate) fn checked(mut self) -> Result<Self> {
+        if self.every.is_zero() {
+            return Err(Error::invalid("every", self.every, "must be longer than zero"));
+        }
+        self.every = self.every.min(MAX_TIMEOUT);
+        Ok(self)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The side effects that a turn requests: timers, reminders and deactivation. They apply only if the turn succeeds.
 
-use quark_core::{Error, MAX_TIMEOUT, Result, Text};
+use quark_core::{Result, Text};
 
 use crate::host::Then;
 use crate::reminders::{ReminderOp, Schedule};
@@ -28,11 +28,7 @@ impl TurnChanges {
     /// # Errors
     /// `INVALID_ARGUMENT` if the interval is zero.
     pub fn set_timer(&mut self, method: impl Into<Text>, timer: impl Into<Timer>) -> Result<()> {
-        let mut timer = timer.into();
-        if timer.every.is_zero() {
-            return Err(Error::invalid("every", timer.every, "must be longer than zero"));
-        }
-        timer.every = timer.every.min(MAX_TIMEOUT);
+        let timer = Timer::checked(timer.into())?;
         self.timers.push((method.into(), Some(timer)));
         Ok(())
     }

@@ -18,6 +18,17 @@ pub(crate) enum MailboxEntry<H: Host> {
     Tick(Text, WorkGuard),
 }
 
+impl<H: Host> ActivationState<H> {
+    /// Subtracts the payloads of requests removed from the mailbox.
+    pub(crate) fn release_bytes(&mut self, gone: &[MailboxEntry<H>]) {
+        for one in gone {
+            if let MailboxEntry::Request(request) = one {
+                self.waiting_bytes -= request.payload().len();
+            }
+        }
+    }
+}
+
 impl<H: Host> Activation<H> {
     /// Adds a request to the mailbox.
     ///

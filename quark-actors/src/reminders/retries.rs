@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quark_core::Text;
+use quark_core::{Delivered, Error, ErrorKind, Text};
 
 use crate::storage::Reminder;
 
@@ -27,6 +27,15 @@ pub(crate) struct Failures {
 }
 
 impl Failures {
+    /// Counts a failed call.
+    pub(crate) fn record(&mut self, error: &Error) {
+        self.count += 1;
+        // A storage outage does not indicate a silo crash.
+        self.is_last_unknown =
+            error.delivered() == Delivered::Unknown && error.kind() != ErrorKind::StorageUnavailable;
+        self.problem = error.message().into();
+    }
+
     /// Returns the time until the next attempt.
     pub(crate) fn pause(&self) -> Duration {
         Duration::from_secs(1 << self.count.saturating_sub(1).min(6)).min(MAX_PAUSE)

@@ -1,11 +1,12 @@
-//! Actors written in Rust: the trait that `#[actor]` implements, and the errors of its methods.
+//! Actors written in Rust: the trait that `#[actor]` implements.
 
 use bytes::Bytes;
-use quark_core::{Error, Result};
+use quark_core::Result;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::interleaved_methods::Beside;
+use super::method_errors::MethodError;
 use super::turn::Turn;
 use crate::lifecycle::EndReason;
 
@@ -69,29 +70,5 @@ pub trait Actor: Send + Sync + 'static {
         _reason: EndReason,
     ) -> impl Future<Output = ()> + Send {
         std::future::ready(())
-    }
-}
-
-/// The reason why a method gave no reply.
-#[derive(Debug)]
-pub enum MethodError {
-    /// There is no such method, or it does not take these arguments. Nothing ran.
-    Rejected(Error),
-    /// The method returned an error.
-    Refused(Error),
-    /// The method panicked or took too long.
-    Failed(Error),
-}
-
-impl MethodError {
-    pub(crate) fn into_inner(self) -> Error {
-        let (Self::Rejected(error) | Self::Refused(error) | Self::Failed(error)) = self;
-        error
-    }
-}
-
-impl From<Error> for MethodError {
-    fn from(error: Error) -> Self {
-        Self::Refused(error)
     }
 }

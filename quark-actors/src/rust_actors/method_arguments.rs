@@ -3,7 +3,7 @@
 use quark_core::Error;
 use serde::de::DeserializeOwned;
 
-use super::actor_trait::MethodError;
+use super::method_errors::MethodError;
 
 /// Decodes a method's arguments, passed by position or by name.
 #[doc(hidden)]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use quark_core::{Caller, Delivered, ErrorKind, Result, Text};
+use quark_core::{Caller, Result, Text};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -124,11 +124,7 @@ impl Deliveries {
             match result {
                 Ok(()) => drop(of_partition.remove(&key(reminder))),
                 Err(error) => {
-                    known.failures.count += 1;
-                    // A storage outage does not indicate a silo crash.
-                    known.failures.is_last_unknown = error.delivered() == Delivered::Unknown
-                        && error.kind() != ErrorKind::StorageUnavailable;
-                    known.failures.problem = error.message().into();
+                    known.failures.record(error);
                     known.retry_at = Some(self.alarm.now() + known.failures.pause());
                 }
             }

@@ -5,12 +5,16 @@ use std::time::{Duration, Instant};
 use quark_core::{Delivered, Error, RedisClient, RedisCommand, RedisConnection, RedisValue, Result};
 use tokio::sync::Mutex;
 
+use super::Inner;
 use super::keys_and_records::{FORMAT, store_key};
 use crate::storage::{KnownId, STORAGE, check_format, new_store_id, unavailable};
 
 /// Operations fail at once for this long after a failed connection attempt. Otherwise each would make an attempt of its own,
 /// one after the other.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long the replicas have to confirm a write, in milliseconds.
+const REPLICAS_LIMIT: &str = "1000";
 
 pub(super) struct LazyConnection {
     client: RedisClient,
@@ -177,5 +181,56 @@ impl LazyConnection {
     fn named(&self, error: &Error) -> Error {
         let named = unavailable(&self.url, error.message()).with_delivered(error.delivered());
         named.with_retryable(error.is_retryable())
+    }
+}
+
+impl Inner {
+    /// Runs read commands. Retries once on a new connection, because Redis may have closed an idle one.
+    pub(super) async fn read(&self, commands: impl Fn() -> Vec<RedisCommand>) -> Result<Vec<RedisValue>> {
+        match self.connection.run(commands()).await {
+            Err(error) if error.is_retryable() || error.delivered() != Delivered::No => {
+                self.connection.run(commands()).await
+            }
+            result => result,
+        }
+    }
+
+    /// Runs a script that writes. `command` builds it, given a tag to accept in addition to `over`.
+    ///
+    /// An unanswered attempt is retried. The retry also accepts the tag `left`, which the first attempt may have written.
+    pub(super) async fn write(
+        &self,
+        command: impl Fn(&str) -> RedisCommand,
+        over: &str,
+        left: &str,
+    ) -> Result<bool> {
+        let run = |accepted| {
+            let wait = || RedisCommand::new("WAIT").arg(self.replicas.to_string()).arg(REPLICAS_LIMIT);
+            let wait = (self.replicas > 0).then(wait);
+            let connection = self.write_connection.as_ref().unwrap_or(&self.connection);
+            connection.run(std::iter::once(command(accepted)).chain(wait).collect())
+        };
+        let (values, is_in_doubt) = match run(over).await {
+            Err(error) if error.delivered() != Delivered::No => (run(left).await, true),
+            Err(error) if error.is_retryable() => (run(over).await, false),
+            result => (result, false),
+        };
+        let in_doubt = |error: Error| {
+            if is_in_doubt { error.with_delivered(Delivered::Unknown).with_retryable(false) } else { error }
+        };
+        match &values.map_err(in_doubt)?[..] {
+            [RedisValue::Integer(_)] => Ok(true),
+            [RedisValue::Integer(_), RedisValue::Integer(reached)] if *reached >= self.replicas.into() => {
+                Ok(true)
+            }
+            [RedisValue::Integer(_), RedisValue::Integer(reached)] => {
+                let problem =
+                    format!("{reached} of the {} required replicas confirmed a write", self.replicas);
+                Err(unavailable(&self.url, &problem).with_delivered(Delivered::Unknown))
+            }
+            // Refused, but the first attempt may have been carried out, and its record replaced since.
+            _ if is_in_doubt => Err(in_doubt(unavailable(&self.url, "did not answer a write"))),
+            _ => Ok(false),
+        }
     }
 }

@@ -8,15 +8,10 @@ mod reminders;
 
 use std::sync::Arc;
 
-use quark_core::{
-    BoxFuture, Delivered, Error, RedisClient, RedisCommand, RedisUrl, RedisValue, Result, Text,
-};
+use quark_core::{BoxFuture, RedisClient, RedisCommand, RedisUrl, RedisValue, Result, Text};
 
 use self::connection::LazyConnection;
 use super::{ActorKey, Record, ReminderStore, Store, StoreOptions, Tag, unavailable};
-
-/// How long the replicas have to confirm a write, in milliseconds.
-const REPLICAS_LIMIT: &str = "1000";
 
 #[derive(Clone)]
 pub(super) struct RedisStateStore(Arc<Inner>);
@@ -58,16 +53,6 @@ impl RedisStateStore {
 }
 
 impl Inner {
-    /// Runs read commands. Retries once on a new connection, because Redis may have closed an idle one.
-    async fn read(&self, commands: impl Fn() -> Vec<RedisCommand>) -> Result<Vec<RedisValue>> {
-        match self.connection.run(commands()).await {
-            Err(error) if error.is_retryable() || error.delivered() != Delivered::No => {
-                self.connection.run(commands()).await
-            }
-            result => result,
-        }
-    }
-
     /// Begins the command of a script that replaces or deletes the record with the tag `over`.
     fn script(&self, script: &str, actor: &ActorKey, over: &str, accepted: &str) -> RedisCommand {
         let command = RedisCommand::new("EVAL").arg(script).arg("5");
@@ -76,40 +61,6 @@ impl Inner {
         let keys = keys.map(|name| keys_and_records::partition_key(&self.cluster, actor.partition(), name));
         let command = keys.iter().fold(command, RedisCommand::arg);
         command.arg(over).arg(accepted).arg(keys_and_records::index_entry(actor))
-    }
-
-    /// Runs a script that writes. `command` builds it, given a tag to accept in addition to `over`.
-    ///
-    /// An unanswered attempt is retried. The retry also accepts the tag `left`, which the first attempt may have written.
-    async fn write(&self, command: impl Fn(&str) -> RedisCommand, over: &str, left: &str) -> Result<bool> {
-        let run = |accepted| {
-            let wait = || RedisCommand::new("WAIT").arg(self.replicas.to_string()).arg(REPLICAS_LIMIT);
-            let wait = (self.replicas > 0).then(wait);
-            let connection = self.write_connection.as_ref().unwrap_or(&self.connection);
-            connection.run(std::iter::once(command(accepted)).chain(wait).collect())
-        };
-        let (values, is_in_doubt) = match run(over).await {
-            Err(error) if error.delivered() != Delivered::No => (run(left).await, true),
-            Err(error) if error.is_retryable() => (run(over).await, false),
-            result => (result, false),
-        };
-        let in_doubt = |error: Error| {
-            if is_in_doubt { error.with_delivered(Delivered::Unknown).with_retryable(false) } else { error }
-        };
-        match &values.map_err(in_doubt)?[..] {
-            [RedisValue::Integer(_)] => Ok(true),
-            [RedisValue::Integer(_), RedisValue::Integer(reached)] if *reached >= self.replicas.into() => {
-                Ok(true)
-            }
-            [RedisValue::Integer(_), RedisValue::Integer(reached)] => {
-                let problem =
-                    format!("{reached} of the {} required replicas confirmed a write", self.replicas);
-                Err(unavailable(&self.url, &problem).with_delivered(Delivered::Unknown))
-            }
-            // Refused, but the first attempt may have been carried out, and its record replaced since.
-            _ if is_in_doubt => Err(in_doubt(unavailable(&self.url, "did not answer a write"))),
-            _ => Ok(false),
-        }
     }
 
     fn load_command(&self, actor: &ActorKey) -> RedisCommand {

@@ -9,7 +9,8 @@ use quark_core::{Delivered, Error, Result};
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 
 use super::file_system;
-use super::schema::{CREATE_REMINDER, CREATE_STATE, CREATE_STORE, FORMAT, Write};
+use super::schema::{CREATE_REMINDER, CREATE_STATE, CREATE_STORE, FORMAT};
+use super::states::Write;
 use crate::storage::{KnownId, check_format, new_store_id, unavailable};
 
 /// How long an operation waits while other processes write.

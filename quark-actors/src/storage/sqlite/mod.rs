@@ -1,13 +1,14 @@
 //! The store in a SQLite file, which several processes on one machine can share.
 //!
-//! Two [`threads`] have a connection each, so that reads never wait for a commit. A forked child has neither thread, so it can
+//! Two threads have a connection each, so that reads never wait for a commit. A forked child has neither thread, so it can
 //! neither use nor close the connections.
 
 mod database;
 mod file_system;
 mod reminders;
 mod schema;
-mod threads;
+mod states;
+mod threads_and_batching;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,8 +19,8 @@ use quark_core::{BoxFuture, Error, ErrorKind, Result, Text};
 use tokio::sync::{mpsc, oneshot};
 
 use self::database::{Database, DatabaseFile};
-use self::schema::{Operation, Write};
-use self::threads::{MAX_BATCH, QueuedWrite, Read, run_reads, run_writes};
+use self::states::{Operation, Write};
+use self::threads_and_batching::{MAX_BATCH, QueuedWrite, Read, run_reads, run_writes};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
     StoreOptions, Tag, check_size,
@@ -108,7 +109,7 @@ impl Store for SqliteStore {
 
     fn load(&self, actor: ActorKey) -> BoxFuture<'static, Result<Option<Record>>> {
         let cluster = self.cluster.clone();
-        self.read(move |database| database.read(|connection| schema::load(connection, &cluster, &actor)))
+        self.read(move |database| database.read(|connection| states::load(connection, &cluster, &actor)))
     }
 
     fn save(&self, actor: ActorKey, over: Option<Tag>, record: Record) -> BoxFuture<'static, Result<bool>> {
@@ -129,7 +130,7 @@ impl Store for SqliteStore {
         self.read(move |database| {
             database.read(|connection| {
                 let actor_type = actor_type.as_deref();
-                schema::list(connection, &cluster, actor_type, after.as_ref(), most, MAX_LIST_BYTES)
+                states::list(connection, &cluster, actor_type, after.as_ref(), most, MAX_LIST_BYTES)
             })
         })
     }

@@ -5,7 +5,7 @@ use quark_core::Result;
 use tokio::sync::{mpsc, oneshot};
 
 use super::database::Database;
-use super::schema::Write;
+use super::states::Write;
 
 /// The maximum number of writes per transaction, and the capacity of each thread's queue.
 pub(super) const MAX_BATCH: usize = 64;

@@ -60,14 +60,7 @@ impl<H: Host> Activation<H> {
     pub(crate) async fn read(&self, store: &dyn Store) -> Result<Option<Record>> {
         loop {
             let Some(record) = store.load(self.key()).await? else { return Ok(None) };
-            let encoding = &self.actor_type().options.encoding;
-            if record.encoding != *encoding {
-                let message = format!(
-                    "the stored state has the encoding {}, but the type has {encoding}",
-                    record.encoding
-                );
-                return Err(Error::new(ErrorKind::ActivationFailed, message));
-            }
+            self.check_encoding(&record)?;
             let is_own =
                 self.actor_type().caller.get().is_some_and(|caller| record.silo == caller.id().as_str());
             if is_own || !self.actor_type().handover.was_claimed(self.ring_key()) {

@@ -1,0 +1,72 @@
+//! Turns the errors, panics and timeouts of Rust methods into the errors that their callers see.
+
+use std::panic::AssertUnwindSafe;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use quark_core::{Error, ErrorKind, Result};
+
+/// The reason why a method gave no reply.
+#[derive(Debug)]
+pub enum MethodError {
+    /// There is no such method, or it does not take these arguments. Nothing ran.
+    Rejected(Error),
+    /// The method returned an error.
+    Refused(Error),
+    /// The method panicked or took too long.
+    Failed(Error),
+}
+
+impl MethodError {
+    pub(crate) fn into_inner(self) -> Error {
+        let (Self::Rejected(error) | Self::Refused(error) | Self::Failed(error)) = self;
+        error
+    }
+}
+
+impl From<Error> for MethodError {
+    fn from(error: Error) -> Self {
+        Self::Refused(error)
+    }
+}
+
+/// Runs a method for at most `limit`. A panic is a failure.
+pub(super) async fn with_timeout<T>(
+    limit: Duration,
+    method: impl Future<Output = Result<T, MethodError>> + Unpin,
+) -> Result<T, MethodError> {
+    let mut method = AssertUnwindSafe(method).catch_unwind();
+    // Most methods never wait, and need no timer.
+    let ended = match std::future::poll_fn(|cx| Poll::Ready(method.poll_unpin(cx))).await {
+        Poll::Ready(ended) => Ok(ended),
+        Poll::Pending => tokio::time::timeout(limit, method).await,
+    };
+    match ended {
+        Ok(ended) => ended.unwrap_or_else(|panic| Err(panicked(&*panic))),
+        Err(_) => {
+            let message = format!("the actor took longer than {limit:?}");
+            Err(MethodError::Failed(Error::new(ErrorKind::HandlerFailed, message)))
+        }
+    }
+}
+
+pub(super) fn panicked(panic: &(dyn std::any::Any + Send)) -> MethodError {
+    let text = panic.downcast_ref::<&str>().copied();
+    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+    let message = format!("the actor panicked: {}", text.unwrap_or("(no message)"));
+    MethodError::Failed(Error::new(ErrorKind::HandlerFailed, message))
+}
+
+/// Maps errors of the actor's own calls to `HANDLER_FAILED`, because their delivery state would mislead its caller.
+/// `not_stored`, the error of the actor's save, passes unchanged.
+pub(super) fn caller_error(error: MethodError, not_stored: Option<&Error>) -> Error {
+    match error {
+        MethodError::Rejected(error) => error,
+        MethodError::Refused(error) | MethodError::Failed(error) => match error.kind() {
+            ErrorKind::HandlerFailed => error,
+            _ if not_stored == Some(&error) => error,
+            _ => Error::new(ErrorKind::HandlerFailed, error.to_string()),
+        },
+    }
+}

@@ -1,0 +1,41 @@
+//! The settings of a store, and the size limits of states and listings.
+
+use quark_core::{Error, ErrorKind, RedisCredentials, Result};
+
+use super::{ActorKey, Record};
+
+/// A page of a listing ends early after this many bytes of state.
+pub(super) const MAX_LIST_BYTES: usize = 16 << 20;
+
+/// Settings of a store.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct StoreOptions {
+    /// The maximum size of a stored state, in bytes. Default 1 MiB.
+    pub max_state: usize,
+    /// Supplies the credentials for Redis if the URL has none. Default none.
+    pub redis_credentials: Option<RedisCredentials>,
+}
+
+impl Default for StoreOptions {
+    fn default() -> Self {
+        Self { max_state: 1 << 20, redis_credentials: None }
+    }
+}
+
+/// Checks the size of a state before a write.
+///
+/// # Errors
+/// `PAYLOAD_TOO_LARGE` with both sizes if the state exceeds the limit.
+pub fn check_size(actor: &ActorKey, record: &Record, max_state: usize) -> Result<()> {
+    if record.data.len() <= max_state {
+        return Ok(());
+    }
+    let ActorKey { actor_type, actor_id } = actor;
+    let size = record.data.len();
+    let message = format!(
+        "the state of {actor_type}/{actor_id} has {size} bytes, and max_state allows {max_state}; divide it among several \
+         actors, or raise the limit on all silos"
+    );
+    Err(Error::new(ErrorKind::PayloadTooLarge, message))
+}
