@@ -5,17 +5,14 @@ use std::ffi::c_void;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use quark_actors::EndReason;
 use quark_actors::host::{Failure, Host, Job};
 use quark_core::{Error, host};
 
+use crate::actor_callback_types::quark_actor_functions_t;
 use crate::callback_batches::CallbackTask;
 use crate::callback_types::UserDataPointer;
 use crate::callbacks_and_finalizers::{CallbackExecutor, CallbackHost, CallbackToken, run_callback};
-use crate::config_actors::{
-    ActorSettings, QUARK_END_DELETED, QUARK_END_FAILED, QUARK_END_IDLE, QUARK_END_MOVED, QUARK_END_STOPPED,
-    quark_actor_functions_t,
-};
+use crate::config_actors::ActorSettings;
 use crate::turn::{TurnKind, quark_turn_t};
 
 pub(crate) struct ActorHost {
@@ -186,15 +183,5 @@ impl Drop for ActorData {
             let token = token.unwrap_or_else(|| self.callbacks.late_token());
             self.callbacks.push(CallbackTask::FreeActor { free, data: self.pointer, token });
         }
-    }
-}
-
-pub(crate) fn end_reason(reason: EndReason) -> i32 {
-    match reason {
-        EndReason::Idle => QUARK_END_IDLE,
-        EndReason::Moved => QUARK_END_MOVED,
-        EndReason::Stopped => QUARK_END_STOPPED,
-        EndReason::Failed => QUARK_END_FAILED,
-        EndReason::Deleted => QUARK_END_DELETED,
     }
 }

@@ -7,22 +7,11 @@ use std::sync::Once;
 
 use quark_core::{Error, ErrorKind, Result};
 
+use crate::process_exit::{is_exiting, run_on_exit_thread};
 use crate::status::{QUARK_OK, quark_error_t, quark_status_t};
 
 thread_local! {
     static IN_QUARK: Cell<bool> = const { Cell::new(false) };
-    /// Nesting depth of callbacks on this thread. Has no destructor and can therefore be read during thread
-    /// exit.
-    static CALLBACK_DEPTH: Cell<usize> = const { Cell::new(0) };
-    static TLS_PROBE: TlsProbe = const { TlsProbe };
-}
-
-/// Detects that the thread-local storage of this thread has been destroyed. `exit` destroys that of the
-/// calling thread before it runs `atexit` handlers and destructors of global objects.
-struct TlsProbe;
-
-impl Drop for TlsProbe {
-    fn drop(&mut self) {}
 }
 
 /// Runs `work` and returns `on_panic` if it panics.
@@ -57,40 +46,8 @@ pub(crate) unsafe fn status_and_error(
     }
 }
 
-/// Runs a callback of the program and records that it runs, because it may call `exit`.
-pub(crate) fn track_callback(work: impl FnOnce()) {
-    CALLBACK_DEPTH.set(CALLBACK_DEPTH.get() + 1);
-    work();
-    CALLBACK_DEPTH.set(CALLBACK_DEPTH.get() - 1);
-}
-
 fn run_guarded<T>(work: impl FnOnce() -> T) -> Result<T> {
-    if TLS_PROBE.try_with(|_| ()).is_err() { run_on_exit_thread(work) } else { catch_panics(work) }
-}
-
-/// Runs `work` on a new thread, because the thread-local storage of this one is gone.
-fn run_on_exit_thread<T>(work: impl FnOnce() -> T) -> Result<T> {
-    struct SendToExitThread<T>(T);
-    // SAFETY: the sending thread blocks until the other one has ended.
-    unsafe impl<T> Send for SendToExitThread<T> {}
-
-    let ended = || Error::new(ErrorKind::NotRunning, "the process ends");
-    if CALLBACK_DEPTH.get() > 0 {
-        // This callback called `exit` and never returns. Freeing its silo would wait for it forever.
-        return Err(ended());
-    }
-    let work = SendToExitThread(work);
-    std::thread::scope(|scope| {
-        let run = move || {
-            let SendToExitThread(work) = { work };
-            SendToExitThread(catch_panics(work))
-        };
-        let thread = std::thread::Builder::new().name("quark-exit".to_owned()).spawn_scoped(scope, run);
-        thread
-            .ok()
-            .and_then(|thread| thread.join().ok())
-            .map_or_else(|| Err(ended()), |SendToExitThread(result)| result)
-    })
+    if is_exiting() { run_on_exit_thread(|| catch_panics(work)) } else { catch_panics(work) }
 }
 
 fn catch_panics<T>(work: impl FnOnce() -> T) -> Result<T> {

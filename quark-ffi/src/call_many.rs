@@ -6,8 +6,8 @@ use quark_core::{Endings as _, Error, ErrorKind, Result, host};
 
 use crate::boundary;
 use crate::byte_buffers::quark_bytes_view_t;
-use crate::call_operations::{CallArguments, CallOperations, timeout};
 use crate::callback_types::quark_reply_fn;
+use crate::calls_and_queries::{CallArguments, CallOperations, timeout};
 use crate::client::quark_client_t;
 use crate::pointer;
 use crate::silo::quark_silo_t;

@@ -10,19 +10,22 @@ use quark_core::host::{self, Grouping, RequestScope};
 use quark_core::{Error, Request, Result};
 use smallvec::SmallVec;
 
+use crate::actor_callback_types::quark_actor_functions_t;
 use crate::actor_host::run_turn;
 use crate::byte_buffers::quark_bytes_t;
+use crate::call_completion::CallToken;
 use crate::callback_types::{
-    CallbackRef, EndingBatchFn, MembershipFn, QUARK_MAX_BATCH, ReplyFn, RequestFn, UserDataPointer,
-    quark_ending_t,
+    CallbackRef, EndingBatchFn, MembershipFn, ReplyFn, RequestFn, UserDataPointer, quark_ending_t,
 };
-use crate::callbacks_and_finalizers::{CallToken, CallbackHost, CallbackToken, run_callback};
-use crate::config_actors::quark_actor_functions_t;
+use crate::callbacks_and_finalizers::{CallbackHost, CallbackToken, run_callback};
 use crate::ownership::OwnershipNotification;
 use crate::request::quark_request_t;
 use crate::silo_info::quark_silo_info_t;
 use crate::status::quark_error_t;
 use crate::turn::quark_turn_t;
+
+/// Maximum number of requests or outcomes passed to one batch callback.
+pub const QUARK_MAX_BATCH: usize = 256;
 
 /// Tasks per batch callback. Below `QUARK_MAX_BATCH`, so that the answers to one batch are sent while the
 /// next runs.

@@ -12,20 +12,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use bytes::Bytes;
 use quark_core::host::{self, ProcessGeneration, Waiter, Workers};
-use quark_core::{Endings, Error, ErrorKind, Handler, MembershipEvent, Request, Result};
+use quark_core::{Handler, Request, Result};
 
-use crate::boundary;
-use crate::callback_batches::{CallbackTask, EndingTarget};
+use crate::callback_batches::CallbackTask;
 use crate::callback_types::{
-    Callback, CallbackRef, EndingBatchFn, MembershipFn, QUARK_SILO_JOINED, QUARK_SILO_LEFT,
-    QUARK_SILO_UPDATED, ReplyFn, RequestFn, UserData, UserDataPointer, quark_reply_fn,
+    Callback, CallbackRef, EndingBatchFn, RequestFn, UserDataPointer, quark_finalizer_fn,
 };
 use crate::config::quark_config_t;
 use crate::event_loop::CallbackLoop;
-use crate::pointer;
-use crate::silo_info::quark_silo_info_t;
+use crate::process_exit;
 
 /// Runs the callbacks of one silo, client, membership or transport and owns their `user_data`.
 pub(crate) struct CallbackHost {
@@ -36,7 +32,7 @@ pub(crate) struct CallbackHost {
     /// Number of live tokens. The top bit (`CLOSED`) is set once the host is closed.
     tokens: AtomicUsize,
     /// Receives the outcomes of calls without their own callback.
-    ending_callback: Option<CallbackRef<EndingBatchFn>>,
+    pub(crate) ending_callback: Option<CallbackRef<EndingBatchFn>>,
     finalizers: Mutex<FinalizerState>,
 }
 
@@ -87,6 +83,32 @@ struct FinalizerState {
     finished: bool,
     user_data: Vec<Arc<UserData>>,
     waiters: Vec<Box<dyn FnOnce(Result<()>) + Send>>,
+}
+
+/// A callback's `user_data` and its finalizer, which runs on drop.
+pub(crate) struct UserData {
+    pointer: UserDataPointer,
+    finalizer: quark_finalizer_fn,
+}
+
+impl UserData {
+    /// Takes ownership: the finalizer will run even if the caller fails later.
+    pub(crate) fn new(pointer: *mut c_void, finalizer: quark_finalizer_fn) -> Arc<Self> {
+        Arc::new(Self { pointer: UserDataPointer(pointer), finalizer })
+    }
+
+    pub(crate) fn pointer(&self) -> *mut c_void {
+        self.pointer.0
+    }
+}
+
+impl Drop for UserData {
+    fn drop(&mut self) {
+        if let Some(finalizer) = self.finalizer {
+            // SAFETY: quark.h requires a function that may be called once with this data, from any thread.
+            unsafe { finalizer(self.pointer.0) };
+        }
+    }
 }
 
 /// Held by everything that will end in a callback. Finalizers run after the last token was dropped.
@@ -254,119 +276,6 @@ impl CallbackHost {
     pub(crate) fn push(&self, task: CallbackTask) {
         self.executor.push(task);
     }
-
-    /// Returns a function that queues membership events for this callback, in order. It returns false once
-    /// the host is closed.
-    pub(crate) fn event_sender(
-        self: &Arc<Self>,
-        callback: &Callback<MembershipFn>,
-    ) -> impl Fn(&MembershipEvent) -> bool + Send + Sync + 'static {
-        self.keep_user_data(callback);
-        let (host, callback) = (self.clone(), callback.to_ref());
-        move |event| {
-            let Some(token) = host.token() else { return false };
-            let kind = match event {
-                MembershipEvent::Joined(_) => QUARK_SILO_JOINED,
-                MembershipEvent::Left(_) => QUARK_SILO_LEFT,
-                _ => QUARK_SILO_UPDATED,
-            };
-            let silo = Box::new(quark_silo_info_t::new(event.silo().clone()));
-            host.executor.push(CallbackTask::MembershipEvent { callback, kind, silo, token });
-            true
-        }
-    }
-
-    /// Creates the completion of an asynchronous call. It passes the outcome exactly once to `callback` or,
-    /// if that is NULL, to the batch callback of the config.
-    ///
-    /// # Errors
-    /// `INVALID_ARGUMENT` if there is neither; `NOT_RUNNING` if the host is closed.
-    pub(crate) fn completion(
-        self: &Arc<Self>,
-        callback: quark_reply_fn,
-        data: *mut c_void,
-    ) -> Result<CallCompletion> {
-        let (target, token) =
-            (self.ending_callback(callback)?.target(UserDataPointer(data)), self.call_token()?);
-        Ok(CallCompletion { target, token: Some(token) })
-    }
-
-    /// Like [`completion`](Self::completion) for calls made together. Their keys are the addresses of their
-    /// `user_data`.
-    ///
-    /// # Errors
-    /// As [`completion`](Self::completion).
-    pub(crate) fn batch_completion(
-        self: &Arc<Self>,
-        callback: quark_reply_fn,
-    ) -> Result<Arc<BatchCompletion>> {
-        let (callback, token) = (self.ending_callback(callback)?, self.call_token()?);
-        Ok(Arc::new(BatchCompletion { callback, token }))
-    }
-
-    fn call_token(self: &Arc<Self>) -> Result<CallbackToken> {
-        self.token().ok_or_else(|| Error::new(ErrorKind::NotRunning, "the object was freed"))
-    }
-
-    fn ending_callback(&self, callback: quark_reply_fn) -> Result<EndingCallback> {
-        match (callback, self.ending_callback) {
-            (Some(function), _) => Ok(EndingCallback::PerCall(function)),
-            (None, Some(batch)) => Ok(EndingCallback::Batch(batch)),
-            (None, None) => Err(pointer::null_error("callback")),
-        }
-    }
-}
-
-/// The C function that receives the outcome of a call.
-#[derive(Clone, Copy)]
-enum EndingCallback {
-    PerCall(ReplyFn),
-    Batch(CallbackRef<EndingBatchFn>),
-}
-
-impl EndingCallback {
-    /// The target for a call with this `user_data`.
-    fn target(self, data: UserDataPointer) -> EndingTarget {
-        match self {
-            Self::PerCall(function) => EndingTarget::PerCall(CallbackRef { function, data }),
-            Self::Batch(batch) => EndingTarget::Batch(batch, data),
-        }
-    }
-}
-
-/// Receives the outcomes of calls made together.
-pub(crate) struct BatchCompletion {
-    callback: EndingCallback,
-    token: CallbackToken,
-}
-
-impl AsRef<CallbackToken> for BatchCompletion {
-    fn as_ref(&self) -> &CallbackToken {
-        &self.token
-    }
-}
-
-impl Endings for BatchCompletion {
-    fn ended(self: Arc<Self>, key: usize, result: Result<Bytes>) {
-        let target = self.callback.target(UserDataPointer(std::ptr::with_exposed_provenance_mut(key)));
-        let host = self.token.0.clone();
-        host.executor.push(CallbackTask::Ending { target, result, token: CallToken::Shared(self) });
-    }
-}
-
-/// Delays the finalizers until the outcome of a call has been delivered.
-pub(crate) enum CallToken {
-    Single(CallbackToken),
-    Shared(Arc<BatchCompletion>),
-}
-
-impl AsRef<CallbackToken> for CallToken {
-    fn as_ref(&self) -> &CallbackToken {
-        match self {
-            Self::Single(token) => token,
-            Self::Shared(completions) => &completions.token,
-        }
-    }
 }
 
 impl AsRef<CallbackToken> for CallbackToken {
@@ -398,46 +307,11 @@ impl Handler for CallbackHandler {
     }
 }
 
-/// Delivers the outcome of an asynchronous call. Dropping it unused delivers `NOT_RUNNING`.
-pub(crate) struct CallCompletion {
-    target: EndingTarget,
-    token: Option<CallbackToken>,
-}
-
-impl CallCompletion {
-    pub(crate) fn complete(mut self, result: Result<Bytes>) {
-        if let Some(token) = self.token.take() {
-            self.push(token, result);
-        }
-    }
-
-    /// Signals the end of a stream: the callback gets neither a reply nor an error.
-    pub(crate) fn end(mut self) {
-        if let (Some(token), EndingTarget::PerCall(callback)) = (self.token.take(), self.target) {
-            let host = token.0.clone();
-            host.executor.push(CallbackTask::EndOfParts { callback, token });
-        }
-    }
-
-    fn push(&self, token: CallbackToken, result: Result<Bytes>) {
-        let host = token.0.clone();
-        host.executor.push(CallbackTask::Ending {
-            target: self.target,
-            result,
-            token: CallToken::Single(token),
-        });
-    }
-}
-
-impl Drop for CallCompletion {
-    fn drop(&mut self) {
-        if let Some(token) = self.token.take() {
-            self.push(token, Err(Error::new(ErrorKind::NotRunning, "the silo is not running")));
-        }
-    }
-}
-
 impl CallbackToken {
+    pub(crate) fn host(&self) -> &Arc<CallbackHost> {
+        &self.0
+    }
+
     /// Returns whether the host is closed. Calls and events that were already in progress still end in
     /// callbacks.
     pub(crate) fn is_closed(&self) -> bool {
@@ -453,7 +327,7 @@ impl CallbackToken {
 pub(crate) fn run_callback(token: impl AsRef<CallbackToken>, callback: impl FnOnce()) {
     let running = RunningCallback { host: Arc::as_ptr(&token.as_ref().0), deferred: Vec::new() };
     RUNNING_CALLBACKS.with_borrow_mut(|stack| stack.push(running));
-    boundary::track_callback(callback);
+    process_exit::track_callback(callback);
     if host::is_forked() {
         // The callback forked. The token and the deferred work belong to the parent process.
         return std::mem::forget(token);

@@ -9,9 +9,9 @@ use quark_core::{Client, host};
 
 use crate::boundary;
 use crate::byte_buffers::{quark_bytes_t, quark_bytes_view_t};
-use crate::call_operations::{CallArguments, CallOperations, quark_call_t};
 use crate::callback_types::quark_reply_fn;
 use crate::callbacks_and_finalizers::CallbackHost;
+use crate::calls_and_queries::{CallArguments, CallOperations, quark_call_t};
 use crate::config::quark_config_t;
 use crate::envelope::quark_envelope_t;
 use crate::membership;

@@ -1,14 +1,14 @@
-//! Settings for callbacks: handlers, events and credentials, and the threads or loop that run them.
+//! Settings for callbacks: handlers, call outcomes and membership events, and the threads or loop that run them.
 
 use std::ffi::{c_char, c_void};
 
-use quark_core::host::SignalMask;
-use quark_core::{Error, RedisCredentials, Result};
+use quark_core::{Error, Result};
 
 use crate::callback_types::{
-    Callback, CredentialsFn, RequestFn, UserData, quark_credentials_fn, quark_ending_batch_fn,
-    quark_finalizer_fn, quark_membership_fn, quark_request_batch_fn, quark_request_fn,
+    Callback, RequestFn, quark_ending_batch_fn, quark_finalizer_fn, quark_membership_fn,
+    quark_request_batch_fn, quark_request_fn,
 };
+use crate::callbacks_and_finalizers::UserData;
 use crate::config::{apply_setting, apply_setting_for, quark_config_t};
 use crate::event_loop::{self, quark_loop_t};
 use crate::pointer;
@@ -121,29 +121,6 @@ pub unsafe extern "C" fn quark_config_set_ending_batch_callback(
                 Callback::new(callback, data, "callback")?,
                 "ending_batch_callback",
             )
-        })
-    }
-}
-
-/// Sets the callback that provides the user and password before each connection to a Redis whose URL has
-/// none. The callback runs on one thread at a time, which runs neither handlers nor the runtime, and may
-/// block; after 3 s without an answer the connection attempt fails.
-#[unsafe(no_mangle)]
-pub unsafe extern "C" fn quark_config_set_redis_credentials(
-    config: *mut quark_config_t,
-    callback: quark_credentials_fn,
-    user_data: *mut c_void,
-    finalizer: quark_finalizer_fn,
-) -> quark_status_t {
-    let data = UserData::new(user_data, finalizer);
-    // SAFETY: quark.h requires NULL or a live config, and a function that may be called with this data.
-    unsafe {
-        apply_setting(config, "redis_credentials", |config| {
-            let callback: Callback<CredentialsFn> = Callback::new(callback, data, "callback")?;
-            let signals = SignalMask::of_current_thread();
-            let credentials = RedisCredentials::new(move || signals.run(|| callback.credentials()));
-            config.settings.timing.redis_credentials = Some(credentials);
-            Ok(())
         })
     }
 }

@@ -1,12 +1,65 @@
-//! Settings for transport protocols, TLS, and limits on connections.
+//! Settings for endpoints, transport protocols, TLS, and limits on connections.
 
 use std::ffi::c_char;
 
-use quark_core::{Error, Tls, TransportConfig};
+use quark_core::{Endpoint, Error, Tls, TransportConfig};
 
 use crate::config::{apply_setting, duration, quark_config_t};
 use crate::pointer;
 use crate::status::quark_status_t;
+
+/// Sets the endpoint to listen on, `host:port`, with IPv6 hosts in brackets. Port 0 lets the system choose.
+/// Default `127.0.0.1:0`. NULL, for transports only, disables listening.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_listen(
+    config: *mut quark_config_t,
+    endpoint: *const c_char,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
+    unsafe {
+        apply_setting(config, "listen", |config| {
+            let endpoint = pointer::optional_text(endpoint, "listen")?;
+            config.listens = endpoint.is_some();
+            if let Some(endpoint) = endpoint {
+                config.settings.listen = Endpoint::parse("listen", endpoint)?;
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Sets the endpoint that others dial, `host:port`, if it differs from the one listened on. Port 0 stands for
+/// the port listened on.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_advertise(
+    config: *mut quark_config_t,
+    endpoint: *const c_char,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
+    unsafe {
+        apply_setting(config, "advertise", |config| {
+            let endpoint = pointer::text(endpoint, "advertise")?;
+            config.settings.advertise = Some(Endpoint::parse("advertise", endpoint)?);
+            Ok(())
+        })
+    }
+}
+
+/// Sets the endpoint of an HTTP server for probes, metrics and the cluster's status page, for example
+/// `127.0.0.1:9464`. It has no TLS. Default none. See docs/MONITORING.md.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_http(
+    config: *mut quark_config_t,
+    endpoint: *const c_char,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
+    unsafe {
+        apply_setting(config, "http", |config| {
+            config.settings.http = Some(Endpoint::parse("http", pointer::text(endpoint, "http")?)?);
+            Ok(())
+        })
+    }
+}
 
 /// Sets the protocols for listening and dialling: "http2" (the default), "http3" or "http2+http3". HTTP/3
 /// requires `quark_config_set_tls` and listens on the UDP port with the same number as the TCP port. Two

@@ -3,11 +3,12 @@
 use std::ffi::c_char;
 use std::ptr;
 
-use quark_core::Explanation;
+use quark_core::{Explanation, Result, host};
 
 use crate::boundary;
+use crate::calls_and_queries::CallOperations;
 use crate::client::quark_client_t;
-use crate::pointer;
+use crate::pointer::{self, Out};
 use crate::silo::quark_silo_t;
 use crate::silo_info::quark_silo_info_t;
 use crate::status::{quark_error_t, quark_status_t};
@@ -27,6 +28,30 @@ impl quark_explanation_t {
             next_owners: explanation.next_owners.iter().cloned().map(quark_silo_info_t::new).collect(),
             explanation,
         }
+    }
+}
+
+impl CallOperations {
+    /// # Safety
+    /// As quark.h requires.
+    unsafe fn explain(
+        &self,
+        actor_type: *const c_char,
+        actor_id: *const c_char,
+        explanation: *mut *mut quark_explanation_t,
+    ) -> Result<()> {
+        host::check_fork()?;
+        // SAFETY: required of the caller.
+        let (actor_type, actor_id, explanation) = unsafe {
+            (
+                pointer::text(actor_type, "actor_type")?,
+                pointer::text(actor_id, "actor_id")?,
+                Out::new(explanation, "explanation")?,
+            )
+        };
+        self.check_running()?;
+        explanation.give(quark_explanation_t::new(self.caller.explain(actor_type, actor_id)?));
+        Ok(())
     }
 }
 

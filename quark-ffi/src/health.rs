@@ -5,7 +5,7 @@ use std::ffi::c_char;
 use quark_core::{Health, Result, host};
 
 use crate::boundary;
-use crate::call_operations::CallOperations;
+use crate::calls_and_queries::CallOperations;
 use crate::client::quark_client_t;
 use crate::pointer::{self, Out};
 use crate::silo::quark_silo_t;

@@ -18,11 +18,19 @@ pub mod strings;
 
 pub mod byte_buffers;
 
+pub mod actor_callback_types;
+pub mod callback_batches;
 pub mod callback_types;
 pub mod event_loop;
 pub mod log;
 
 pub mod config;
+pub mod config_membership;
+
+pub mod config_call_limits;
+pub mod config_connections;
+pub mod redis_credentials;
+
 pub mod config_actors;
 pub mod config_callbacks;
 pub mod ownership;
@@ -35,12 +43,11 @@ pub mod turn_endings;
 
 pub mod inherited_context;
 
-pub mod config_connections;
 pub mod silo;
 pub mod silo_info;
 
 pub mod call_many;
-pub mod call_operations;
+pub mod calls_and_queries;
 pub mod client;
 pub mod health;
 pub mod next_owners;
@@ -61,8 +68,9 @@ mod actor_host;
 #[cfg(any(test, not(debug_assertions)))]
 mod allocator;
 mod boundary;
-mod callback_batches;
+mod call_completion;
 mod callbacks_and_finalizers;
 mod fork;
 mod pointer;
+mod process_exit;
 mod stop_and_free;

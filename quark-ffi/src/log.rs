@@ -6,7 +6,8 @@ use std::sync::Arc;
 use quark_core::host::{self, LogReceiver, LogRecord};
 
 use crate::boundary;
-use crate::callback_types::{UserData, quark_finalizer_fn};
+use crate::callback_types::quark_finalizer_fn;
+use crate::callbacks_and_finalizers::UserData;
 use crate::fork;
 use crate::status::quark_status_t;
 use crate::strings::c_string;

@@ -4,14 +4,17 @@ use std::ffi::c_char;
 use std::ptr;
 use std::sync::Arc;
 
-use quark_core::{Error, Membership, Result, Role, SiloConfig, SiloId, SiloInfo, View, host};
+use quark_core::{
+    Error, Membership, MembershipEvent, Result, Role, SiloConfig, SiloId, SiloInfo, View, host,
+};
 
 use crate::boundary;
-use crate::callback_types::{Callback, MembershipFn};
+use crate::callback_batches::CallbackTask;
+use crate::callback_types::{Callback, MembershipFn, QUARK_SILO_JOINED, QUARK_SILO_LEFT, QUARK_SILO_UPDATED};
 use crate::callbacks_and_finalizers::CallbackHost;
 use crate::config::quark_config_t;
 use crate::pointer::{self, Out};
-use crate::silo_info::quark_silo_list_t;
+use crate::silo_info::{quark_silo_info_t, quark_silo_list_t};
 use crate::status::{quark_error_t, quark_status_t};
 use crate::stop_and_free::CoreHandle;
 use crate::strings::c_string;
@@ -211,4 +214,27 @@ pub(crate) fn forward_events(
         }
     });
     Ok(())
+}
+
+impl CallbackHost {
+    /// Returns a function that queues membership events for this callback, in order. It returns false once
+    /// the host is closed.
+    fn event_sender(
+        self: &Arc<Self>,
+        callback: &Callback<MembershipFn>,
+    ) -> impl Fn(&MembershipEvent) -> bool + Send + Sync + 'static {
+        self.keep_user_data(callback);
+        let (host, callback) = (self.clone(), callback.to_ref());
+        move |event| {
+            let Some(token) = host.token() else { return false };
+            let kind = match event {
+                MembershipEvent::Joined(_) => QUARK_SILO_JOINED,
+                MembershipEvent::Left(_) => QUARK_SILO_LEFT,
+                _ => QUARK_SILO_UPDATED,
+            };
+            let silo = Box::new(quark_silo_info_t::new(event.silo().clone()));
+            host.push(CallbackTask::MembershipEvent { callback, kind, silo, token });
+            true
+        }
+    }
 }

@@ -1,13 +1,15 @@
 //! The silos that would own an actor next, and those for its replicas.
 
 use std::ffi::c_char;
+use std::ptr;
 
 use quark_core::{Caller, Result, SiloId, host};
 
 use crate::boundary;
-use crate::call_operations::CallOperations;
+use crate::calls_and_queries::CallOperations;
 use crate::client::quark_client_t;
 use crate::pointer::{self, Out};
+use crate::ring::quark_ring_t;
 use crate::silo::quark_silo_t;
 use crate::silo_info::quark_silo_list_t;
 use crate::status::{quark_error_t, quark_status_t};
@@ -120,6 +122,37 @@ pub unsafe extern "C" fn quark_client_successors(
         boundary::status_and_error(error, || {
             let client = pointer::borrow(client, "client")?;
             client.calls.query_owners(Caller::successors, actor_type, actor_id, most, silos)
+        })
+    }
+}
+
+/// Gets the silos that would own a key such as `"Counter:42"` if its owner left, then if that one left too,
+/// and so on. Writes `count` pointers to `owners`, with NULL after the last silo. They are valid as long as
+/// those of `quark_ring_owner`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_ring_next_owners(
+    ring: *const quark_ring_t,
+    key: *const c_char,
+    owners: *mut *const c_char,
+    count: usize,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers, to `count` elements.
+    unsafe {
+        boundary::status_and_error(error, || {
+            let (ring, key) = (pointer::borrow(ring, "ring")?, pointer::text(key, "key")?);
+            if count == 0 {
+                return Ok(());
+            }
+            Out::new(owners, "owners")?;
+            if count > isize::MAX.unsigned_abs() / size_of::<*const c_char>() {
+                return Err(quark_core::Error::invalid("count", count, "is more than there can be"));
+            }
+            let next = ring.ids_of(|ring| ring.next_owners(key, count).into_iter().cloned().collect());
+            for index in 0..count {
+                owners.add(index).write(next.get(index).copied().unwrap_or(ptr::null()));
+            }
+            Ok(())
         })
     }
 }

@@ -8,8 +8,8 @@ use tokio::sync::oneshot;
 
 use crate::boundary;
 use crate::callback_batches::CallbackTask;
-use crate::callback_types::{Callback, CallbackRef, UserData, quark_finalizer_fn};
-use crate::callbacks_and_finalizers::CallbackHost;
+use crate::callback_types::{Callback, CallbackRef, quark_finalizer_fn};
+use crate::callbacks_and_finalizers::{CallbackHost, UserData};
 use crate::config::{apply_setting_for, quark_config_t};
 use crate::pointer::{self, Out};
 use crate::ranges::quark_hash_ranges_t;

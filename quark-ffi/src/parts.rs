@@ -9,9 +9,9 @@ use tokio::sync::{Mutex, watch};
 
 use crate::boundary;
 use crate::byte_buffers::{quark_bytes_t, quark_bytes_view_t};
-use crate::call_operations::{CallArguments, CallOperations, timeout};
 use crate::callback_types::quark_reply_fn;
 use crate::callbacks_and_finalizers::CallbackHost;
+use crate::calls_and_queries::{CallArguments, CallOperations, timeout};
 use crate::client::quark_client_t;
 use crate::pointer::{self, Out};
 use crate::request::quark_request_t;

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, Weak};
 
 use quark_core::{Error, ErrorKind, Placement, PlacementPolicy, Result, SiloConfig, SiloId, View, host};
 
-use crate::callback_types::{Callback, CallbackRef, UserData, quark_finalizer_fn};
-use crate::callbacks_and_finalizers::{CallbackHost, run_callback};
+use crate::callback_types::{Callback, CallbackRef, quark_finalizer_fn};
+use crate::callbacks_and_finalizers::{CallbackHost, UserData, run_callback};
 use crate::config::{apply_setting_for, quark_config_t};
 use crate::pointer;
 use crate::silo_info::quark_silo_list_t;

@@ -96,6 +96,16 @@ pub extern "C" fn quark_ring_new() -> *mut quark_ring_t {
     boundary::value_or(ptr::null_mut(), || Box::into_raw(Box::new(quark_ring_t(RwLock::default()))))
 }
 
+/// Returns an independent copy of a ring, to be freed with `quark_ring_free`; NULL for NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_ring_copy(ring: *const quark_ring_t) -> *mut quark_ring_t {
+    // SAFETY: quark.h requires NULL or a live ring.
+    boundary::value_or(ptr::null_mut(), || match unsafe { ring.as_ref() } {
+        Some(ring) => Box::into_raw(Box::new(quark_ring_t::of(ring.snapshot()))),
+        None => ptr::null_mut(),
+    })
+}
+
 /// Frees a ring. NULL is allowed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_ring_free(ring: *mut quark_ring_t) {
@@ -131,6 +141,16 @@ pub unsafe extern "C" fn quark_ring_add(
             Ok(())
         })
     }
+}
+
+/// Returns a silo's weight, that is, its number of points; 0 if it is not on the ring.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_ring_virtual_nodes(ring: *const quark_ring_t, silo_id: *const c_char) -> u32 {
+    // SAFETY: quark.h requires NULL or a live ring, and NULL or a string.
+    boundary::value_or(0, || match unsafe { (ring.as_ref(), pointer::text(silo_id, "silo_id")) } {
+        (Some(ring), Ok(id)) => ring.snapshot().virtual_nodes(id).unwrap_or(0),
+        _ => 0,
+    })
 }
 
 /// Changes the number of points of a silo (1 to 100,000). A draining silo keeps draining and gains nothing by

@@ -1,4 +1,4 @@
-//! Analysis of rings: shares, ranges, next owners, and the effect of changes.
+//! Analysis of rings: the share and ranges of each silo, and what moves when a ring changes.
 
 use std::ffi::{CString, c_char};
 use std::ptr;
@@ -20,26 +20,6 @@ struct RingMove {
     from: Option<CString>,
     to: Option<CString>,
     share: f64,
-}
-
-/// Returns an independent copy of a ring, to be freed with `quark_ring_free`; NULL for NULL.
-#[unsafe(no_mangle)]
-pub unsafe extern "C" fn quark_ring_copy(ring: *const quark_ring_t) -> *mut quark_ring_t {
-    // SAFETY: quark.h requires NULL or a live ring.
-    boundary::value_or(ptr::null_mut(), || match unsafe { ring.as_ref() } {
-        Some(ring) => Box::into_raw(Box::new(quark_ring_t::of(ring.snapshot()))),
-        None => ptr::null_mut(),
-    })
-}
-
-/// Returns a silo's weight, that is, its number of points; 0 if it is not on the ring.
-#[unsafe(no_mangle)]
-pub unsafe extern "C" fn quark_ring_virtual_nodes(ring: *const quark_ring_t, silo_id: *const c_char) -> u32 {
-    // SAFETY: quark.h requires NULL or a live ring, and NULL or a string.
-    boundary::value_or(0, || match unsafe { (ring.as_ref(), pointer::text(silo_id, "silo_id")) } {
-        (Some(ring), Ok(id)) => ring.snapshot().virtual_nodes(id).unwrap_or(0),
-        _ => 0,
-    })
 }
 
 /// Returns the fraction of all keys that a silo owns, 0 to 1. The sum over all silos is exactly 1. 0 if the
@@ -67,37 +47,6 @@ pub unsafe extern "C" fn quark_ring_ranges(
         boundary::status_and_error(error, || {
             let (ring, id) = (pointer::borrow(ring, "ring")?, pointer::text(silo_id, "silo_id")?);
             Out::new(ranges, "ranges")?.give(quark_hash_ranges_t::new(ring.snapshot().ranges(id)));
-            Ok(())
-        })
-    }
-}
-
-/// Gets the silos that would own a key such as `"Counter:42"` if its owner left, then if that one left too,
-/// and so on. Writes `count` pointers to `owners`, with NULL after the last silo. They are valid as long as
-/// those of `quark_ring_owner`.
-#[unsafe(no_mangle)]
-pub unsafe extern "C" fn quark_ring_next_owners(
-    ring: *const quark_ring_t,
-    key: *const c_char,
-    owners: *mut *const c_char,
-    count: usize,
-    error: *mut *mut quark_error_t,
-) -> quark_status_t {
-    // SAFETY: quark.h requires NULL or valid pointers, to `count` elements.
-    unsafe {
-        boundary::status_and_error(error, || {
-            let (ring, key) = (pointer::borrow(ring, "ring")?, pointer::text(key, "key")?);
-            if count == 0 {
-                return Ok(());
-            }
-            Out::new(owners, "owners")?;
-            if count > isize::MAX.unsigned_abs() / size_of::<*const c_char>() {
-                return Err(quark_core::Error::invalid("count", count, "is more than there can be"));
-            }
-            let next = ring.ids_of(|ring| ring.next_owners(key, count).into_iter().cloned().collect());
-            for index in 0..count {
-                owners.add(index).write(next.get(index).copied().unwrap_or(ptr::null()));
-            }
             Ok(())
         })
     }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use quark_core::{Endpoint, Handler, Request, Result, SiloId, SiloInfo, Transport, host};
 
 use crate::boundary;
-use crate::call_operations;
 use crate::callbacks_and_finalizers::CallbackHost;
+use crate::calls_and_queries;
 use crate::config::quark_config_t;
 use crate::envelope::quark_envelope_t;
 use crate::pointer::{self, Out};
@@ -190,7 +190,7 @@ pub unsafe extern "C" fn quark_transport_send(
             let target = pointer::text(target, "target")?.to_owned();
             let envelope = pointer::borrow(envelope, "envelope")?.envelope().clone();
             let response = Out::new(response, "response")?;
-            let timeout = call_operations::timeout(timeout_ms).unwrap_or(transport.default_timeout);
+            let timeout = calls_and_queries::timeout(timeout_ms).unwrap_or(transport.default_timeout);
             let one_way = envelope.one_way;
             let core = transport.core()?;
             let sent = async move { core.send(&target, envelope, timeout).await };

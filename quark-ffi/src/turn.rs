@@ -7,9 +7,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
-use quark_actors::host::{DueCall, Failure, Job, StoredState, TurnChanges, Work};
-use quark_core::host::{self, RequestScope};
-use quark_core::{Error, ErrorKind, Result, Text};
+use quark_actors::host::{DueCall, Job, StoredState, TurnChanges, Work};
+use quark_core::Text;
+use quark_core::host::RequestScope;
 
 use crate::actor_host::{ActorData, ActorHost, DataUse};
 use crate::boundary;
@@ -33,7 +33,7 @@ pub struct quark_turn_t {
     /// The state set by the turn.
     pub(crate) state: Option<Bytes>,
     /// The last state saved during the turn.
-    saved: Option<Bytes>,
+    pub(crate) saved: Option<Bytes>,
     /// The outcome of the save in progress, set when it ends: true for success.
     pub(crate) saving: Option<Arc<OnceLock<bool>>>,
     pub(crate) changes: TurnChanges,
@@ -60,7 +60,7 @@ impl quark_turn_t {
                 TurnKind::Request { request: quark_request_t::new(request), interleaved: true }
             }
             Work::Timer(method) => TurnKind::Timer(method),
-            Work::End(reason) => TurnKind::End(crate::actor_host::end_reason(reason)),
+            Work::End(reason) => TurnKind::End(crate::actor_callback_types::end_reason(reason)),
             Work::Granted(never) => match never {},
         };
         Some(Box::new(Self {
@@ -90,65 +90,6 @@ impl quark_turn_t {
         self.job.object()
     }
 
-    /// Ends the turn after success.
-    pub(crate) fn reply(mut self: Box<Self>, payload: Bytes) {
-        self.apply_save();
-        let Self { job, kind, state, changes, data_use, .. } = *self;
-        drop(data_use);
-        let next = match kind {
-            TurnKind::Start => {
-                let error =
-                    Error::new(ErrorKind::HandlerFailed, "`activate` ended without quark_turn_activated");
-                job.failed(drop, Failure::new(error, true))
-            }
-            TurnKind::Request { mut request, .. } => {
-                let answer = move |stored: Result<()>| match stored {
-                    Ok(()) => drop(request.request.reply(payload)),
-                    Err(error) => request.request.refuse(error),
-                };
-                job.done(answer, state, changes)
-            }
-            TurnKind::Timer(method) => {
-                let id = job.actor_id().clone();
-                let answer = move |stored: Result<()>| {
-                    if let Err(error) = stored {
-                        log_timer_failure(&id, &method, &error);
-                    }
-                };
-                job.done(answer, state, changes)
-            }
-            TurnKind::End(_) => job.ended(state),
-        };
-        run(next);
-    }
-
-    /// Answers a request for which no thread can be started.
-    pub(crate) fn refuse(self: Box<Self>, error: Error) {
-        let Self { job, kind, .. } = *self;
-        if let TurnKind::Request { request, .. } = kind {
-            host::refuse(request.request, error);
-        }
-        drop(job);
-    }
-
-    /// Completes an activation.
-    pub(crate) fn activated(self: Box<Self>, object: ActorData) {
-        run(self.job.started(object, self.changes));
-    }
-
-    /// Fails the turn and discards its changes.
-    pub(crate) fn fail(self: Box<Self>, failure: Failure) {
-        let Self { job, kind, data_use, .. } = *self;
-        drop(data_use);
-        let id = job.actor_id().clone();
-        let answer = move |error| match kind {
-            TurnKind::Request { request, .. } => request.request.refuse(error),
-            TurnKind::Timer(method) => log_timer_failure(&id, &method, &error),
-            TurnKind::Start | TurnKind::End(_) => {}
-        };
-        run(job.failed(answer, failure));
-    }
-
     pub(crate) fn stored(&self) -> Option<&StoredState> {
         self.stored.get_or_init(|| self.job.state()).as_ref()
     }
@@ -160,25 +101,6 @@ impl quark_turn_t {
             _ => self.state.as_ref(),
         }
     }
-
-    /// Applies the outcome of a save before the turn goes on.
-    pub(crate) fn apply_save(&mut self) {
-        match self.saving.take().and_then(|outcome| outcome.get().copied()) {
-            Some(true) => self.saved.clone_from(&self.state),
-            Some(false) => self.state.clone_from(&self.saved),
-            None => {}
-        }
-    }
-}
-
-fn run(next: Option<Job<ActorHost>>) {
-    if let Some(next) = next {
-        next.run();
-    }
-}
-
-fn log_timer_failure(id: &str, method: &str, error: &Error) {
-    tracing::warn!(target: quark_core::HANDLER, actor_id = %id, %method, %error, "a timer's method failed");
 }
 
 /// Reads a field of a turn; returns `otherwise` if `turn` is NULL.

@@ -34,6 +34,15 @@ impl quark_turn_t {
         ))
     }
 
+    /// Applies the outcome of a save before the turn goes on.
+    pub(crate) fn apply_save(&mut self) {
+        match self.saving.take().and_then(|outcome| outcome.get().copied()) {
+            Some(true) => self.saved.clone_from(&self.state),
+            Some(false) => self.state.clone_from(&self.saved),
+            None => {}
+        }
+    }
+
     /// Stores the state and the reminders.
     fn save(&mut self, answer: impl FnOnce(Result<()>) + Send + 'static) {
         self.apply_save();

@@ -2,14 +2,87 @@
 
 use std::ffi::{c_char, c_void};
 
-use quark_actors::host::Failure;
+use bytes::Bytes;
+use quark_actors::host::{Failure, Job};
 use quark_core::{Error, ErrorKind, Result, host};
 
+use crate::actor_host::{ActorData, ActorHost};
 use crate::boundary;
 use crate::byte_buffers::quark_bytes_view_t;
 use crate::pointer;
 use crate::status::quark_status_t;
 use crate::turn::{TurnKind, quark_turn_t};
+
+impl quark_turn_t {
+    /// Ends the turn after success.
+    pub(crate) fn reply(mut self: Box<Self>, payload: Bytes) {
+        self.apply_save();
+        let Self { job, kind, state, changes, data_use, .. } = *self;
+        drop(data_use);
+        let next = match kind {
+            TurnKind::Start => {
+                let error =
+                    Error::new(ErrorKind::HandlerFailed, "`activate` ended without quark_turn_activated");
+                job.failed(drop, Failure::new(error, true))
+            }
+            TurnKind::Request { mut request, .. } => {
+                let answer = move |stored: Result<()>| match stored {
+                    Ok(()) => drop(request.request.reply(payload)),
+                    Err(error) => request.request.refuse(error),
+                };
+                job.done(answer, state, changes)
+            }
+            TurnKind::Timer(method) => {
+                let id = job.actor_id().clone();
+                let answer = move |stored: Result<()>| {
+                    if let Err(error) = stored {
+                        log_timer_failure(&id, &method, &error);
+                    }
+                };
+                job.done(answer, state, changes)
+            }
+            TurnKind::End(_) => job.ended(state),
+        };
+        run(next);
+    }
+
+    /// Answers a request for which no thread can be started.
+    pub(crate) fn refuse(self: Box<Self>, error: Error) {
+        let Self { job, kind, .. } = *self;
+        if let TurnKind::Request { request, .. } = kind {
+            host::refuse(request.request, error);
+        }
+        drop(job);
+    }
+
+    /// Completes an activation.
+    pub(crate) fn activated(self: Box<Self>, object: ActorData) {
+        run(self.job.started(object, self.changes));
+    }
+
+    /// Fails the turn and discards its changes.
+    pub(crate) fn fail(self: Box<Self>, failure: Failure) {
+        let Self { job, kind, data_use, .. } = *self;
+        drop(data_use);
+        let id = job.actor_id().clone();
+        let answer = move |error| match kind {
+            TurnKind::Request { request, .. } => request.request.refuse(error),
+            TurnKind::Timer(method) => log_timer_failure(&id, &method, &error),
+            TurnKind::Start | TurnKind::End(_) => {}
+        };
+        run(job.failed(answer, failure));
+    }
+}
+
+fn run(next: Option<Job<ActorHost>>) {
+    if let Some(next) = next {
+        next.run();
+    }
+}
+
+fn log_timer_failure(id: &str, method: &str, error: &Error) {
+    tracing::warn!(target: quark_core::HANDLER, actor_id = %id, %method, %error, "a timer's method failed");
+}
 
 /// Takes ownership of a turn in order to end it.
 ///

@@ -17,7 +17,6 @@ use crate::byte_buffers::{quark_bytes_t, quark_bytes_view_t};
 use crate::callback_types::quark_reply_fn;
 use crate::callbacks_and_finalizers::CallbackHost;
 use crate::envelope::quark_envelope_t;
-use crate::explanation::quark_explanation_t;
 use crate::fork;
 use crate::pointer::{self, Out};
 use crate::silo_info::quark_silo_list_t;
@@ -188,28 +187,6 @@ impl CallOperations {
         self.check_running()?;
         let found = self.caller.owner(actor_type, actor_id)?;
         owner.set(found.map_or(std::ptr::null_mut(), |id| c_string(id.as_str()).into_raw()));
-        Ok(())
-    }
-
-    /// # Safety
-    /// As quark.h requires.
-    pub(crate) unsafe fn explain(
-        &self,
-        actor_type: *const c_char,
-        actor_id: *const c_char,
-        explanation: *mut *mut quark_explanation_t,
-    ) -> Result<()> {
-        host::check_fork()?;
-        // SAFETY: required of the caller.
-        let (actor_type, actor_id, explanation) = unsafe {
-            (
-                pointer::text(actor_type, "actor_type")?,
-                pointer::text(actor_id, "actor_id")?,
-                Out::new(explanation, "explanation")?,
-            )
-        };
-        self.check_running()?;
-        explanation.give(quark_explanation_t::new(self.caller.explain(actor_type, actor_id)?));
         Ok(())
     }
 
