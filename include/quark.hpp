@@ -58,8 +58,8 @@ namespace quark {
 // ---- Bytes ----------------------------------------------------------------------------------------------------------
 
 /// Borrowed bytes. Convertible from contiguous containers of bytes, such as std::string, std::vector<std::uint8_t>,
-/// std::array and std::span<const std::byte>. Converts implicitly to std::string_view, and by its constructor to
-/// std::span.
+/// std::array and std::span<const std::byte>. Converts implicitly to std::string_view, and a std::span can be
+/// constructed from it.
 class BytesView {
 public:
     constexpr BytesView() noexcept : data_(nullptr), size_(0) {}
@@ -109,7 +109,7 @@ struct Deleter {
     void operator()(T *object) const noexcept { Free(object); }
 };
 
-/// A unique_ptr that frees an object of quark.h with its own function.
+/// A unique_ptr that frees an object of quark.h with the matching `_free` function.
 template <class T, auto Free>
 using Handle = std::unique_ptr<T, Deleter<Free>>;
 
@@ -144,7 +144,7 @@ private:
 /// An error reported by Quark.
 class Error : public std::exception {
 public:
-    /// Takes ownership of a C error and frees it.
+    /// Copies a C error and frees it.
     explicit Error(quark_error_t *error)
         : code_(quark_error_code(error)),
           delivered_(quark_error_delivered(error)),
@@ -155,7 +155,8 @@ public:
         quark_error_free(error);
     }
 
-    /// An error of the program. If a handler returns it, its caller gets QUARK_HANDLER_FAILED with this message.
+    /// Creates an error; the message defaults to the name of the code. If a handler returns the error, its caller gets
+    /// QUARK_HANDLER_FAILED with the message.
     explicit Error(quark_status_t code) : Error(code, std::string(detail::view(quark_status_name(code)))) {}
     Error(quark_status_t code, std::string message, std::string data = {})
         : code_(code), message_(std::move(message)), data_(std::move(data)) {}
@@ -168,7 +169,7 @@ public:
     std::int32_t delivered() const noexcept { return delivered_; }
     /// True if the call may be retried without the risk of running it twice.
     bool retryable() const noexcept { return retryable_; }
-    /// With QUARK_NOT_OWNER, the version of the view by which the refusing silo is not the owner; else 0.
+    /// With QUARK_NOT_OWNER, the version of the refusing silo's view; otherwise 0.
     std::uint64_t view_version() const noexcept { return view_version_; }
     const std::string &message() const noexcept { return message_; }
     /// Machine-readable data that an actor attached; usually empty.
@@ -263,8 +264,8 @@ inline Error invalid(std::string_view name, const std::string &value, std::strin
     return Error(QUARK_INVALID_ARGUMENT, std::string(name) + "=" + value + ": " + std::string(why));
 }
 
-/// Converts strings and durations for C, which supports neither embedded NULs nor negative times. Keeps the
-/// first error of each argument.
+/// Converts strings and durations for C, which supports neither embedded NULs nor negative durations. Keeps the first
+/// error of each argument.
 class Arguments {
 public:
     std::string text(std::string_view name, std::string_view value) {
@@ -318,7 +319,7 @@ Result<void> checked(F &&function) {
     return said(status, error);
 }
 
-/// Calls a C function that also outputs an object, and converts that with `make`.
+/// Calls a C function that also outputs an object, and converts the object with `make`.
 template <class T, class F, class Make>
 auto made(F &&function, Make &&make) -> Result<std::decay_t<decltype(make(std::declval<T *>()))>> {
     T *object = nullptr;
@@ -345,7 +346,7 @@ void destroy(void *user_data) { delete static_cast<F *>(user_data); }
 template <class F>
 F &callable(void *user_data) { return *static_cast<F *>(user_data); }
 
-/// A span in the form of W3C Trace Context.
+/// A span in W3C Trace Context format.
 struct Trace {
     std::string parent, state;
 };
@@ -353,7 +354,7 @@ struct Trace {
 /// The span of the handler or Context that runs on this thread, if any.
 inline thread_local const Trace *current_trace = nullptr;
 
-/// Sets current_trace until it is destroyed.
+/// Sets current_trace for the lifetime of this object.
 class TraceScope {
 public:
     explicit TraceScope(const Trace &trace) noexcept : before_(std::exchange(current_trace, &trace)) {}
@@ -370,10 +371,10 @@ private:
 /// The library's version, for example "0.1.0".
 inline std::string_view version() noexcept { return quark_version(); }
 
-/// The context that a handler's calls inherit: the deadline, the correlation id, the trace, and the actors that wait.
+/// The context that a handler's calls inherit: the deadline, the correlation id, the trace, and the call chain.
 class Context {
 public:
-    /// Captures the context of the handler that runs on this thread. Outside of one, it is empty.
+    /// Captures the context of the handler that runs on this thread. Outside a handler, the context is empty.
     static Context current() {
         return Context(quark_context_current(), detail::current_trace != nullptr ? *detail::current_trace : detail::Trace{});
     }
@@ -420,13 +421,13 @@ private:
 
 // ---- Spans ----------------------------------------------------------------------------------------------------------
 
-/// The beginning of a span.
+/// Describes a span that is about to begin.
 struct SpanStart {
     /// True for a received request, from its arrival until its answer; false for a call, from its start until its result.
     bool is_request;
     std::string_view actor_type, method;
-    /// The parent in the form of W3C Trace Context, or empty. For a call, this is the span of its handler or Context,
-    /// and applies if the thread has no current span.
+    /// The parent in W3C Trace Context format, or empty. For a call, this is the span of its handler or Context, and
+    /// applies if the thread has no current span.
     std::string_view traceparent, tracestate;
 };
 
@@ -434,10 +435,10 @@ struct SpanStart {
 class Span {
 public:
     virtual ~Span() = default;
-    /// This span in the form of W3C Trace Context, which is passed on.
+    /// This span in W3C Trace Context format, for propagation to calls.
     virtual std::string traceparent() const = 0;
     virtual std::string tracestate() const { return {}; }
-    /// Runs a handler with this span as the current one of the thread.
+    /// Runs a handler with this span as the thread's current span.
     virtual void run(const std::function<void()> &handler) { handler(); }
     /// Ends the span; `error` is nullptr after a success. Called once, on any thread.
     virtual void end(const Error *error) = 0;
@@ -447,7 +448,7 @@ public:
 class Tracer {
 public:
     virtual ~Tracer() = default;
-    /// Begins a span; nullptr records nothing.
+    /// Begins a span, or returns nullptr to record nothing.
     virtual std::unique_ptr<Span> begin(const SpanStart &start) = 0;
 };
 
@@ -530,7 +531,7 @@ public:
     std::chrono::milliseconds time_left() const {
         return std::chrono::milliseconds(quark_request_deadline_ms_left(request_.get()));
     }
-    /// The version of the view by which the sender chose this silo.
+    /// The version of the view that the sender used to choose this silo.
     std::uint64_t view_version() const { return quark_request_view_version(request_.get()); }
     /// True if the caller no longer waits: it cancelled the call, the deadline passed, or the link broke.
     bool is_abandoned() const { return quark_request_is_abandoned(request_.get()); }
@@ -580,8 +581,8 @@ private:
 
 // ---- Silos of a view ------------------------------------------------------------------------------------------------
 
-/// Description of a silo in a view. Valid as long as the SiloList or Explanation that it was obtained from; in a
-/// callback, until that returns.
+/// Description of a silo in a view. Valid as long as the SiloList or Explanation that it was obtained from; if passed
+/// to a callback, until the callback returns.
 class SiloInfo {
 public:
     explicit SiloInfo(const quark_silo_info_t *info) noexcept : info_(info) {}
@@ -592,7 +593,7 @@ public:
     std::int32_t status() const { return quark_silo_info_status(info_); }
     std::uint64_t incarnation() const { return quark_silo_info_incarnation(info_); }
     std::uint32_t virtual_nodes() const { return quark_silo_info_virtual_nodes(info_); }
-    /// True if the silo drains, that is, keeps what it owns and gets nothing new.
+    /// True if the silo is draining, that is, keeps what it owns and gets nothing new.
     bool is_draining() const { return quark_silo_info_is_draining(info_); }
     std::optional<std::string_view> zone() const { return optional(quark_silo_info_zone(info_)); }
     std::optional<std::string_view> label(const std::string &key) const {
@@ -633,7 +634,7 @@ private:
     std::vector<SiloInfo> silos_;
 };
 
-/// The silos available to a placement callable, sorted by id. Borrowed until it returns.
+/// The silos available to a placement callable, sorted by id. Valid until the callable returns.
 class Silos {
 public:
     explicit Silos(const quark_silo_list_t *list) noexcept : list_(list) {}
@@ -680,7 +681,7 @@ enum class Change : std::int32_t {
 struct Health {
     /// A QUARK_HEALTH_... constant.
     std::int32_t state;
-    /// The start of this state; the epoch if healthy.
+    /// When this state began; the epoch if healthy.
     std::chrono::system_clock::time_point since;
     /// A description of the problem.
     std::string reason;
@@ -690,8 +691,8 @@ struct Health {
 
 // ---- Rings and ownership --------------------------------------------------------------------------------------------
 
-/// A set of ring positions: sorted ranges that neither overlap nor touch. If passed to a callback, it is valid
-/// until that returns; copies are independent.
+/// A set of ring positions: sorted ranges that neither overlap nor touch. If passed to a callback, it is valid until
+/// the callback returns; copies are independent.
 class HashRanges {
 public:
     HashRanges() = default;
@@ -746,8 +747,8 @@ inline std::uint32_t hash(const std::string &actor_type, const std::string &acto
 /// A consistent hash ring, usable without a silo.
 class HashRing {
 public:
-    /// A part of the ring that moves between silos when one ring is replaced by another. `from` or `to` has no value
-    /// if that ring is empty.
+    /// A part of the ring that moves between silos when one ring is replaced by another. `from` or `to` has no value if
+    /// the old or new ring, respectively, is empty.
     struct Move {
         std::optional<std::string> from, to;
         /// The fraction of all keys that moves.
@@ -815,7 +816,7 @@ public:
         return found;
     }
 
-    /// The silos that would own a key if its owner left, then if that one left too, and so on: at most `count`.
+    /// The silos that would own a key if its owners left one after another: at most `count`.
     Result<std::vector<std::string>> try_next_owners(std::string_view key, std::size_t count = 3) const {
         detail::Arguments arguments;
         const std::string text = arguments.text("key", key);
@@ -905,7 +906,7 @@ private:
     detail::Handle<quark_ring_t, quark_ring_free> ring_;
 };
 
-/// The owner of an actor by one view, and the silos that would take over.
+/// The owner of an actor according to one view, and the silos that would take over.
 class Explanation {
 public:
     explicit Explanation(quark_explanation_t *explanation) noexcept : explanation_(explanation) {}
@@ -915,8 +916,7 @@ public:
     std::uint64_t view_version() const noexcept { return quark_explanation_view_version(explanation_.get()); }
     /// The owner; no value if no silo serves the type. Valid as long as this object.
     std::optional<SiloInfo> owner() const noexcept { return optional(quark_explanation_owner(explanation_.get())); }
-    /// The silos that would own the actor if its owner left, then if that one left too, and so on. Valid as long as
-    /// this object.
+    /// The silos that would own the actor if its owners left one after another. Valid as long as this object.
     std::vector<SiloInfo> next_owners() const {
         std::vector<SiloInfo> next;
         while (const auto info = optional(quark_explanation_next_owner(explanation_.get(), next.size()))) {
@@ -941,8 +941,8 @@ private:
 
 // ---- Configs --------------------------------------------------------------------------------------------------------
 
-/// Queue of callbacks for a program with its own event loop. After Config::loop(), handlers, actors with their timers, and
-/// the callables of calls run in run(). Avoid blocking calls on that thread; see quark_config_set_loop.
+/// Queue of callbacks for a program with its own event loop. After Config::loop(), handlers, actors with their timers,
+/// and completion callbacks run in run(). Avoid blocking calls on that thread; see quark_config_set_loop.
 class Loop {
 public:
     static Result<Loop> create() {
@@ -1031,10 +1031,11 @@ public:
         return set(quark_config_set_placement, type.c_str(), name.c_str());
     }
 
-    /// Sets a callable `(std::string_view actor_type, std::string_view actor_id, Silos silos, std::string_view
-    /// local_id)` that returns the id of one of the silos, as a string or std::optional of one. No value or an
-    /// empty string chooses none. If it throws, the call fails with QUARK_INVALID_ARGUMENT and the exception's
-    /// what(). See quark_config_set_placement_callback.
+    /// Sets a callable
+    /// `(std::string_view actor_type, std::string_view actor_id, Silos silos, std::string_view local_id)` that returns
+    /// the id of one of the silos, as a string or an optional string. No value or an empty string chooses none. If it
+    /// throws, the call fails with QUARK_INVALID_ARGUMENT and the exception's what(). See
+    /// quark_config_set_placement_callback.
     template <class F, class = std::enable_if_t<std::is_invocable_v<F &, std::string_view, std::string_view, Silos, std::string_view>>>
     Config &placement(std::string_view actor_type, F function) {
         const std::string type = arguments_.text("actor_type", actor_type);
@@ -1069,15 +1070,15 @@ public:
     Config &callback_threads(std::uint32_t count) { return set(quark_config_set_callback_threads, count); }
     Config &loop(const Loop &loop) { return set(quark_config_set_loop, loop.get()); }
 
-    /// Sets a callable `std::pair<std::string, std::string>()` that returns the user, empty for the default one,
-    /// and the password for a Redis whose URL has none. An empty password or an exception means that there are no
+    /// Sets a callable `std::pair<std::string, std::string>()` that returns the Redis user (empty for the default user)
+    /// and password, if the URL has no credentials. An empty password or an exception means that there are no
     /// credentials at the moment.
     template <class F>
     Config &redis_credentials(F function) {
         return set(quark_config_set_redis_credentials, give<F>, kept(std::move(function)), detail::destroy<F>);
     }
 
-    /// Sets the handler for all types without one of their own.
+    /// Sets the handler for all types without a handler of their own.
     template <class F>
     Config &handler(F function) {
         check_handler<F>();
@@ -1135,7 +1136,7 @@ public:
     }
 
     quark_config_t *get() const noexcept { return config_.get(); }
-    /// The first error of an argument that cannot be passed to C.
+    /// An error that will fail the start, such as an argument that cannot be passed to C; nullptr if there is none.
     const Error *problem() const noexcept { return arguments_.problem(); }
     /// Makes the start fail with this error.
     void refuse(Error problem) { arguments_.refuse(std::move(problem)); }
@@ -1265,7 +1266,7 @@ private:
         return gave;
     }
 
-    /// Copies a string with its NUL to a buffer. Returns whether it fits.
+    /// Copies a string to a placement buffer, NUL-terminated. Returns false if it was truncated.
     static bool write(std::string_view text, char *to) noexcept {
         const std::size_t size = text.size() < QUARK_PLACEMENT_BYTES ? text.size() : QUARK_PLACEMENT_BYTES - 1;
         std::memcpy(to, text.data(), size);
@@ -1472,8 +1473,9 @@ public:
         return *std::move(result);
     }
 
-    /// Calls an actor and passes the outcome to a callable `void(Result<Bytes>)`, exactly once: on a callback
-    /// thread, or in Loop::run() if the config has a loop. If the call cannot be made, it runs at once on this thread.
+    /// Calls an actor and passes the outcome to a callable `void(Result<Bytes>)`, exactly once: on a callback thread,
+    /// or in Loop::run() if the config has a loop. If the call cannot be made, the callable runs at once on this
+    /// thread.
     template <class F>
     Call call_then(std::string_view actor_type, std::string_view actor_id, std::string_view method, BytesView payload,
                    Timeout timeout, F function) const {
@@ -1507,7 +1509,7 @@ public:
             [](quark_parts_t *parts) { return Parts(parts); });
     }
 
-    /// Calls an actor and returns a future of the outcome. `call` may be nullptr; else it receives a handle to
+    /// Calls an actor and returns a future of the outcome. `call` may be nullptr; otherwise it receives a handle to
     /// cancel the call.
     std::future<Result<Bytes>> try_call_async(std::string_view actor_type, std::string_view actor_id,
                                               std::string_view method, BytesView payload = {}, Timeout timeout = {},
@@ -1595,7 +1597,7 @@ public:
             detail::taken);
     }
 
-    /// Explains which silo owns an actor by the current view, and which silos would take over.
+    /// Explains which silo owns an actor according to the current view, and which silos would take over.
     Result<Explanation> try_explain(std::string_view actor_type, std::string_view actor_id) const {
         detail::Arguments arguments;
         const std::string type = arguments.text("actor_type", actor_type), id = arguments.text("actor_id", actor_id);
@@ -1621,7 +1623,7 @@ public:
                                                [](quark_silo_list_t *silos) { return SiloList(silos); });
     }
 
-    /// The silos that would own an actor if its owner left, then if that one left too, and so on: at most `most`. See
+    /// The silos that would own an actor if its owners left one after another: at most `most`. See
     /// quark_silo_next_owners.
     Result<std::vector<std::string>> try_next_owners(std::string_view actor_type, std::string_view actor_id,
                                                      std::size_t most) const {
@@ -1646,7 +1648,7 @@ public:
         return Health{state, system_clock::time_point(since), detail::taken(reason).value_or(std::string())};
     }
 
-    /// Waits until this silo or client sees a silo that serves requests; see quark_silo_wait_for.
+    /// Waits until this silo or client sees the silo `silo_id` as active; see quark_silo_wait_for.
     Result<void> try_wait_for(std::string_view silo_id, Timeout timeout = {}) const {
         detail::Arguments arguments;
         const std::string id = arguments.text("silo_id", silo_id);
@@ -1655,7 +1657,7 @@ public:
         return detail::checked([&](auto **error) { return C::wait_for(get(), id.c_str(), timeout_ms, error); });
     }
 
-    /// The metrics in the text format of Prometheus.
+    /// The metrics in the Prometheus text format.
     Result<Bytes> try_metrics() const {
         return detail::made<quark_bytes_t>([&](auto **text, auto **error) { return C::metrics(get(), text, error); },
                                            [](quark_bytes_t *text) { return Bytes(text); });
@@ -1677,7 +1679,7 @@ public:
     }
     void wait_for(std::string_view silo_id, Timeout timeout = {}) const { try_wait_for(silo_id, timeout).value(); }
 
-    // Each of the following functions does the same as the one with `try_`, but throws the error.
+    // Each of the following functions does the same as its `try_` version, but throws the error.
     Bytes call(std::string_view actor_type, std::string_view actor_id, std::string_view method, BytesView payload = {},
                Timeout timeout = {}) const {
         return try_call(actor_type, actor_id, method, payload, timeout).value();
@@ -1883,8 +1885,8 @@ public:
     /// Starts a silo; see quark_silo_start.
     static Result<Silo> start(const Config &config) { return started<Silo>(config); }
 
-    /// Returns whether this silo owns an actor by its current view and serves it. False while it leaves and after it
-    /// stopped.
+    /// Returns whether this silo owns an actor, according to its current view, and serves it. False while it is leaving
+    /// and after it has stopped.
     Result<bool> try_owns(std::string_view actor_type, std::string_view actor_id) const {
         detail::Arguments arguments;
         const std::string type = arguments.text("actor_type", actor_type), id = arguments.text("actor_id", actor_id);
@@ -2107,11 +2109,11 @@ private:
 
 // ---- Tests ----------------------------------------------------------------------------------------------------------
 
-/// A simulated network for the silos and clients of this process with the membership url(), and the clock of their actors.
-/// Create it before they start.
+/// A simulated network for the silos and clients in this process that use url() as their membership. It also controls
+/// the clock of their actors. Create it before they start.
 class TestNetwork {
 public:
-    /// `patience` is the time after which a silo gives up on an unresponsive peer.
+    /// `patience` is how long a silo waits for an unresponsive peer before giving up.
     static Result<TestNetwork> create(std::string_view name, std::chrono::milliseconds patience = std::chrono::seconds(1)) {
         detail::Arguments arguments;
         const std::string own = arguments.text("name", name);
@@ -2137,7 +2139,7 @@ public:
     void reset(const std::string &one, const std::string &other) {
         quark_test_network_reset(network_.get(), one.c_str(), other.c_str());
     }
-    /// Delays each message by `least` plus a random time of up to `jitter`.
+    /// Delays each message by `least` plus a random duration of up to `jitter`.
     void delay(std::chrono::milliseconds least, std::chrono::milliseconds jitter = {}) {
         quark_test_network_delay(network_.get(), static_cast<std::uint64_t>(least.count()), static_cast<std::uint64_t>(jitter.count()));
     }

@@ -3,8 +3,8 @@
 ///
 /// An actor is an object of a class derived from quark::Actor. It exists on the silo that owns its id, from its first
 /// call until it has been idle for a while. It takes one call at a time, so that its methods need no lock, and its
-/// state outlives it. quark_json.hpp has the encoding that actors in Python and Rust use, too; the program can bring
-/// its own.
+/// state outlives it. quark_json.hpp provides the encoding shared with actors in Python and Rust; a program can also
+/// supply its own.
 ///
 /// Different actors run at the same time, on threads of Quark. With Config::loop(), all run in Loop::run() instead, and
 /// share the data of that thread without a lock.
@@ -49,7 +49,7 @@ enum class OnFailure : std::int32_t {
     stop = QUARK_ON_FAILURE_STOP,
 };
 
-/// Settings of an actor type, documented at quark_config_set_actor_.... Those without a value have their defaults.
+/// Settings of an actor type, documented at quark_config_set_actor_.... Unset options use their defaults.
 struct ActorOptions {
     Timeout idle, turn_timeout, save_every;
     std::optional<std::size_t> mailbox;
@@ -66,7 +66,7 @@ struct NoState {};
 
 /// An encoding of plain bytes: methods take at most one std::string and return one or nothing.
 ///
-/// Every encoding provides these members. `decode_arguments` gets the names of the parameters that the method lists.
+/// Every encoding provides these members. `decode_arguments` gets the parameter names given to quark::method().
 struct Raw {
     static constexpr const char *name = "raw";
     /// The fields of a stored state that this program does not know.
@@ -95,15 +95,15 @@ struct Method {
     bool is_interleaved;
 };
 
-/// Describes a method: `quark::method("add", &Cart::add)`. With the names of the parameters, callers in other languages
-/// can use them: `quark::method("add", &Cart::add, "item", "quantity")`. Only timers and reminders call a method whose
-/// name begins with `_`.
+/// Describes a method: `quark::method("add", &Cart::add)`. If the parameter names are listed, callers in other
+/// languages can pass arguments by name: `quark::method("add", &Cart::add, "item", "quantity")`. Only timers and
+/// reminders call a method whose name begins with `_`.
 template <class F, class... Names>
 constexpr Method<F, sizeof...(Names)> method(std::string_view name, F function, Names... parameters) {
     return {name, function, {std::string_view(parameters)...}, false};
 }
 
-/// Describes a static method that runs concurrently with the actor's other methods: it gets the state as last stored as
+/// Describes a static method that runs concurrently with the actor's other methods: it gets the last stored state as
 /// its first argument, a `const State &`, and cannot change it.
 template <class F, class... Names>
 constexpr Method<F, sizeof...(Names)> interleaved(std::string_view name, F function, Names... parameters) {
@@ -114,7 +114,7 @@ constexpr Method<F, sizeof...(Names)> interleaved(std::string_view name, F funct
 template <class... Methods>
 constexpr std::tuple<Methods...> methods(Methods... listed) { return {listed...}; }
 
-/// Sends the parts of an answer, for an interleaved method that takes it after the state and returns nothing:
+/// Sends the parts of an answer. An interleaved method takes a PartSender after the state and returns nothing:
 /// `static void ask(const History &, quark::PartSender<std::string> parts, std::string text)`.
 template <class T>
 class PartSender {
@@ -143,7 +143,7 @@ private:
 
     const quark_request_t *request_;
     Encode encode_;
-    /// The error of the last part, with which the call fails.
+    /// Set if the latest part could not be sent; the call then fails with this error.
     std::optional<Error> *problem_;
 };
 
@@ -345,7 +345,7 @@ inline OpenSpan span_of(const quark_turn_t *turn) {
 
 }  // namespace detail
 
-/// The base of actor classes. `State` has a default and can be encoded. A class also has:
+/// The base of actor classes. `State` must be default-constructible and encodable. A derived class must define:
 ///
 /// - `static constexpr const char *type_name`, the name that callers use
 /// - `static auto methods()`, which returns quark::methods(...)
@@ -366,11 +366,12 @@ protected:
     /// Runs after the last method. A changed state is stored. Not called if a method is still running when the silo is
     /// destroyed.
     virtual void on_deactivate(EndReason) {}
-    /// Converts a stored state whose schema differs from that of ActorOptions. Returning no value fails the activation.
+    /// Converts a stored state whose schema differs from ActorOptions::schema. Returning no value fails the activation.
     /// May run concurrently with other methods, so it must not use members.
     virtual std::optional<State> upgrade(std::uint32_t /*schema*/, BytesView /*stored*/) { return std::nullopt; }
 
-    /// Calls a method after this time, even if the actor has ended or moved, or its silo was killed; see quark_turn_remind.
+    /// Calls a method after a delay, even if the actor has ended or moved, or its silo was killed; see
+    /// quark_turn_remind.
     template <class... Given>
     void remind(std::string_view method, std::chrono::milliseconds after, Given &&...arguments) {
         remind_every(method, after, std::chrono::milliseconds(0), {}, std::forward<Given>(arguments)...);
@@ -433,7 +434,7 @@ private:
 
     State state_{};
     typename Encoding::Rest rest_;
-    /// The state after on_activate(), until a method has stored one.
+    /// The state after on_activate(), if that changed it; kept until a method stores the state.
     std::optional<std::string> started_;
     std::uint32_t schema_ = 1;
 };
@@ -446,7 +447,7 @@ public:
     Reply(Reply &&) noexcept = default;
     Reply &operator=(Reply &&) noexcept = default;
 
-    /// Ends the call with a result or an error, which refuses it. Only the first answer counts.
+    /// Ends the call with a result, or refuses it with an error. Only the first answer counts.
     void operator()(Result<T> result) {
         if (!*this) return;
         Result<std::string> payload = std::string();
@@ -477,7 +478,7 @@ private:
         : turn_(std::make_shared<detail::SharedTurn>(turn)), actor_(actor), encode_(encode), stores_(stores) {}
     Reply(const Reply &) = default;
 
-    /// Shared with the code that runs the method, which may throw after it has got the reply.
+    /// Shared with the code that invokes the method, so that it can end the turn if the method throws.
     std::shared_ptr<detail::SharedTurn> turn_;
     detail::ActorBase *actor_ = nullptr;
     Encode encode_ = nullptr;
@@ -493,7 +494,7 @@ struct TaskPromiseBase {
     std::optional<Result<T>> result;
     std::optional<std::string> failure;
 
-    /// Answers when the locals of the coroutine are gone, because the actor's next call may then begin.
+    /// Answers only after the coroutine's locals are destroyed, because the answer lets the actor's next call begin.
     struct End {
         bool await_ready() const noexcept { return false; }
         template <class P>
@@ -537,8 +538,8 @@ struct TaskPromise<void> : TaskPromiseBase<void> {
 
 }  // namespace detail
 
-/// The result of a method that is a coroutine. It awaits calls of other actors with ActorRef::async(). Its parameters are
-/// values, not references.
+/// The return type of a coroutine method. Such a method awaits calls to other actors with ActorRef::async() and must
+/// take its parameters by value.
 template <class T>
 class Task {
 public:
@@ -627,7 +628,7 @@ struct ActorFunctions {
         Actor<State, Encoding> &base = of(actor);
         Turn owned(turn);
         guarded(owned, [&] {
-            // The object may have the changes of the failed method.
+            // The object may still hold changes made by a failed method.
             const bool stores = reason != QUARK_END_FAILED && reason != QUARK_END_DELETED;
             if (reason == QUARK_END_FAILED) static_cast<void>(base.restore(turn));
             base.turn_ = turn;
@@ -834,7 +835,7 @@ Config &add_actor(Config &config, F create, const ActorOptions &options = {}) {
     return config;
 }
 
-/// Does the same for a class with a default constructor.
+/// Adds an actor class that has a default constructor.
 template <class A>
 Config &add_actor(Config &config, const ActorOptions &options = {}) {
     return add_actor<A>(config, [](std::string_view) { return std::make_unique<A>(); }, options);
@@ -869,7 +870,7 @@ public:
         if (!name) return end(name.error());
         Result<std::string> encoded = encode<M>(std::forward<Given>(arguments)...);
         if (!encoded) return end(encoded.error());
-        // std::function copies what it holds.
+        // std::function requires a copyable callable.
         auto shared = std::make_shared<decltype(end)>(std::move(end));
         send_(caller_, id_, *name, *encoded, timeout_, [shared](Result<Bytes> reply) { (*shared)(std::move(reply)); });
     }
@@ -921,8 +922,8 @@ public:
 #endif
 
 #if QUARK_HPP_COROUTINES
-    /// Calls a method in a coroutine: `Result<int> total = co_await cart.async(&Cart::add, "apple", 3);`. Calls that follow
-    /// inherit the deadline and trace of the coroutine's own call.
+    /// Calls a method in a coroutine: `Result<int> total = co_await cart.async(&Cart::add, "apple", 3);`. After
+    /// resuming, the coroutine's calls still inherit the deadline and trace of the request that it handles.
     template <class M, class... Given>
     auto async(M method, Given &&...arguments) const {
         using Value = typename detail::SignatureOf<M>::Value;

@@ -1,8 +1,8 @@
 /// @file
-/// JSON for actors in C++17, over nlohmann::json, which the program installs. Maintained by hand.
+/// JSON for actors in C++17, built on nlohmann::json, which must be installed separately. Maintained by hand.
 ///
-/// Actors with the encoding quark::Json exchange arguments, results and states with those in Python and Rust. Values are
-/// checked before they are converted, so that no call can terminate the program, even without exceptions.
+/// Actors with the encoding quark::Json exchange arguments, results and states with actors in Python and Rust. Values
+/// are checked before they are converted, so that no call can terminate the program, even without exceptions.
 ///
 /// | C++ | JSON |
 /// |---|---|
@@ -50,7 +50,7 @@ struct Problem {
 
     bool at(const std::string &outer) { return where.insert(0, outer), false; }
     bool is(std::string reason) { return why = std::move(reason), false; }
-    /// For a value of the wrong kind. Containers are not shown, because they may be large.
+    /// Records that a value has the wrong type. Containers are not shown, because they may be large.
     bool wants(const char *wanted, const Value &got) {
         const bool is_shown = got.is_primitive() && !(got.is_string() && got.get_ref<const std::string &>().size() > 60);
         const std::string shown = is_shown ? got.dump(-1, ' ', true, Value::error_handler_t::replace) : "a long " + std::string(got.type_name());
@@ -85,7 +85,7 @@ struct IsOptional : std::false_type {};
 template <class T>
 struct IsOptional<std::optional<T>> : std::true_type {};
 
-/// Returns whether a text is UTF-8, without surrogates and overlong forms.
+/// Returns whether a string is valid UTF-8, with no surrogates or overlong forms.
 inline bool is_utf8(std::string_view text) {
     for (std::size_t at = 0; at < text.size();) {
         const auto byte = [&](std::size_t i) { return i < text.size() ? static_cast<unsigned char>(text[i]) : 0u; };

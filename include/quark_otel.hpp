@@ -31,7 +31,7 @@ public:
     }
 };
 
-/// A span of OpenTelemetry.
+/// An OpenTelemetry span.
 class Span : public quark::Span {
 public:
     explicit Span(opentelemetry::nostd::shared_ptr<trace::Span> span) : span_(std::move(span)) {
@@ -59,7 +59,7 @@ private:
     Headers headers_;
 };
 
-/// Begins spans with a tracer of the program. The provider decides whether to begin and to sample a trace.
+/// Begins spans with the program's OpenTelemetry tracer, whose provider decides which traces are sampled.
 class Tracer : public quark::Tracer {
 public:
     explicit Tracer(opentelemetry::nostd::shared_ptr<trace::Tracer> tracer) : tracer_(std::move(tracer)) {}

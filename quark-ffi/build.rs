@@ -9,7 +9,8 @@ fn main() {
     link_soname();
 }
 
-/// Creates a link with the SONAME next to the library, so that programs can be run from the build tree.
+/// Creates a symlink named after the SONAME next to the library, so that programs can be run from the build
+/// tree.
 fn link_soname() {
     let out = std::path::PathBuf::from(std::env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     // target/PROFILE/build/quark-ffi-HASH/out

@@ -25,9 +25,9 @@ pub type quark_deactivate_fn =
 
 /// The functions of an actor type. All but `request` may be NULL.
 ///
-/// An actor has one turn at a time: the next begins when the last has ended and its state is stored. Turns of
-/// different actors run at the same time, on different threads, unless the config has a loop. An actor's own
-/// data therefore needs no lock; data shared between actors does.
+/// An actor has one turn at a time: each begins when the previous turn has ended and its state is stored.
+/// Turns of different actors run at the same time, on different threads, unless the config has a loop. An
+/// actor's own data therefore needs no lock; data shared between actors does.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct quark_actor_functions_t {
@@ -48,7 +48,7 @@ pub const QUARK_END_IDLE: i32 = 1;
 /// Another silo owns the actor.
 pub const QUARK_END_MOVED: i32 = 2;
 
-/// The silo stops.
+/// The silo is stopping.
 pub const QUARK_END_STOPPED: i32 = 3;
 
 /// A turn failed. The next activation begins with the stored state.

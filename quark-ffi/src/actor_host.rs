@@ -132,10 +132,10 @@ pub(crate) struct ActorData {
     uses: Mutex<DataUsage>,
 }
 
-/// Delays the finalizers of the silo until an idle actor's data is freed. A turn that the program keeps does
-/// not delay them, because the program may free the silo before it ends the turn.
+/// Delays the finalizers of the silo until an idle actor's data is freed. An open turn does not delay them,
+/// because the program may free the silo before it ends the turn.
 struct DataUsage {
-    /// Number of functions and turns that use the data.
+    /// Number of turns that use the data.
     running: usize,
     /// Held while `running` is 0.
     token: Option<CallbackToken>,

@@ -1,8 +1,8 @@
 //! The allocator of the library: the system allocator with a per-thread cache of small free blocks.
 //!
 //! Calls are processed in batches that allocate hundreds of blocks of one size and then free them. glibc
-//! caches 7 blocks per size and thread; further allocations take several times as long. The cache gives
-//! `call_many` 1.17 × the throughput. mimalloc was as fast, but uses locks, which may be held at a fork and
+//! caches 7 blocks per size and thread; further allocations take several times as long. This cache raises the
+//! throughput of `call_many` by 17%. mimalloc was as fast, but uses locks, which may be held at a fork and
 //! never released in the child.
 
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -14,13 +14,13 @@ use std::ptr;
 #[global_allocator]
 static ALLOCATOR: CachingAllocator = CachingAllocator;
 
-/// The smallest size class, in bytes. The classes are those of glibc, so rounding up to them wastes nothing.
+/// The smallest size class, in bytes. The classes match glibc's, so rounding up to them wastes nothing.
 const SMALLEST_CLASS: usize = 24;
 /// The step between size classes, in bytes. Also the alignment of cached blocks.
 const GRANULARITY: usize = 16;
 /// Number of size classes; larger blocks are not cached.
 const SIZE_CLASSES: usize = 8;
-/// Cached blocks per size class and thread. All classes together hold at most 160 KiB.
+/// Maximum number of cached blocks per size class and thread. All classes together hold at most 160 KiB.
 const MAX_FREE_BLOCKS: usize = 256;
 
 /// The system allocator with a per-thread cache of small free blocks.
@@ -164,7 +164,7 @@ unsafe impl GlobalAlloc for CachingAllocator {
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: required of the caller. Cached blocks have old content.
+        // SAFETY: required of the caller. Cached blocks hold old data and must be cleared.
         unsafe {
             if size_class(layout).is_none() {
                 return System.alloc_zeroed(layout);
@@ -178,7 +178,7 @@ unsafe impl GlobalAlloc for CachingAllocator {
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
-        // SAFETY: required of the caller, which includes that the new size is valid for the alignment.
+        // SAFETY: required of the caller, including a new size that is valid for the alignment.
         unsafe {
             let new = Layout::from_size_align_unchecked(new_size, layout.align());
             match (size_class(layout), size_class(new)) {

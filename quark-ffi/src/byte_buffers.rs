@@ -6,7 +6,7 @@ use quark_core::{Error, ErrorKind, Result};
 use crate::{boundary, pointer};
 
 /// Borrowed bytes. As an argument, they are copied before the function returns. As a result, they are valid
-/// for as long as documented at the function. `data` may be NULL if `len` is 0.
+/// for as long as the function's documentation says. `data` may be NULL if `len` is 0.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct quark_bytes_view_t {

@@ -27,8 +27,8 @@ impl CallbackHost {
         Ok(CallCompletion { target, token: Some(token) })
     }
 
-    /// Like [`completion`](Self::completion) for calls made together. Their keys are the addresses of their
-    /// `user_data`.
+    /// Like [`completion`](Self::completion) for calls made together. The key of each call is its `user_data`
+    /// pointer.
     ///
     /// # Errors
     /// As [`completion`](Self::completion).

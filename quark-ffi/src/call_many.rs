@@ -88,7 +88,7 @@ impl CallOperations {
 /// `quark_silo_call_async` with this timeout and callback, but cannot be cancelled. Calls to one actor keep
 /// their order. Never blocks.
 ///
-/// The outcome of each call is reported separately, also if its message is invalid.
+/// The outcome of each call is reported separately, even if its message is invalid.
 ///
 /// Errors, after which no call was made: `QUARK_INVALID_ARGUMENT` if `silo` is NULL, `messages` is NULL and
 /// `count` is not 0, `count` is impossibly large, or there is no callback; `QUARK_NOT_RUNNING` in a forked
@@ -107,7 +107,7 @@ pub unsafe extern "C" fn quark_silo_call_many(
     })
 }
 
-/// As `quark_silo_call_many`; the callback runs on a callback thread of the client.
+/// As `quark_silo_call_many`; the callback runs on one of the client's callback threads.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_client_call_many(
     client: *const quark_client_t,

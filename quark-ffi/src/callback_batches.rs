@@ -27,8 +27,8 @@ use crate::turn::quark_turn_t;
 /// Maximum number of requests or outcomes passed to one batch callback.
 pub const QUARK_MAX_BATCH: usize = 256;
 
-/// Tasks per batch callback. Below `QUARK_MAX_BATCH`, so that the answers to one batch are sent while the
-/// next runs.
+/// Maximum number of tasks that are actually batched. Below `QUARK_MAX_BATCH`, so that the answers to one
+/// batch are sent while the next runs.
 const MAX_BATCH: usize = 64;
 const _: () = assert!(MAX_BATCH <= QUARK_MAX_BATCH);
 
@@ -126,8 +126,7 @@ impl CallbackTask {
         }
     }
 
-    /// Runs the first task together with the others, which must all belong to its batch. Leaves `tasks`
-    /// empty.
+    /// Runs `tasks`, which must be a single task or one batch. Leaves `tasks` empty.
     pub(crate) fn run(tasks: &mut Vec<Self>, now: Instant) {
         let mut tasks = tasks.drain(..);
         let Some(first) = tasks.next() else { return };
@@ -178,8 +177,8 @@ impl CallbackTask {
                     endings.push(ending(data, result));
                 }
                 let (first, count) = (endings.as_ptr(), endings.len());
-                // SAFETY: the token keeps the callback's `user_data` alive. The program keeps that of each call
-                // alive until this callback.
+                // SAFETY: the token keeps the callback's `user_data` alive. The program keeps each call's
+                // `user_data` alive until this callback runs.
                 run_callback(token, || unsafe { (callback.function)(callback.data.0, first, count) });
             }
             Self::EndOfParts { callback, token } => {

@@ -22,7 +22,7 @@ pub type quark_request_fn =
     Option<unsafe extern "C" fn(user_data: *mut c_void, request: *mut quark_request_t)>;
 
 /// Receives the outcome of an asynchronous call: either `reply` or `error`; the other is NULL. The callback
-/// owns both and must free them.
+/// must free whichever it gets.
 pub type quark_reply_fn = Option<
     unsafe extern "C" fn(user_data: *mut c_void, reply: *mut quark_bytes_t, error: *mut quark_error_t),
 >;
@@ -44,7 +44,8 @@ pub struct quark_ending_t {
 }
 
 /// Receives the outcomes of 1 to `QUARK_MAX_BATCH` asynchronous calls, in order of completion. `user_data` is
-/// the one given to `quark_config_set_ending_batch_callback`. The array is valid until the callback returns.
+/// the pointer given to `quark_config_set_ending_batch_callback`. The array is valid until the callback
+/// returns.
 pub type quark_ending_batch_fn =
     Option<unsafe extern "C" fn(user_data: *mut c_void, endings: *const quark_ending_t, count: usize)>;
 
@@ -57,8 +58,8 @@ pub type quark_membership_fn =
 pub const QUARK_SILO_JOINED: i32 = 1;
 /// A silo was removed from the view.
 pub const QUARK_SILO_LEFT: i32 = 2;
-/// A silo in the view changed: its incarnation, endpoint, status, weight, set of actor types, or whether it
-/// drains.
+/// A silo in the view changed: its incarnation, endpoint, status, weight, set of actor types, or draining
+/// state.
 pub const QUARK_SILO_UPDATED: i32 = 3;
 
 /// The `user_data` of a callback or call.
@@ -70,7 +71,7 @@ unsafe impl Send for UserDataPointer {}
 // SAFETY: as above.
 unsafe impl Sync for UserDataPointer {}
 
-/// A C function with its `user_data`. `F` is one of the function types above without its `Option`.
+/// A C function with its `user_data`. `F` is a non-null function pointer, such as `ReplyFn`.
 #[derive(Clone)]
 pub(crate) struct Callback<F> {
     pub(crate) function: F,

@@ -27,7 +27,7 @@ use crate::process_exit;
 pub(crate) struct CallbackHost {
     pub(crate) origin: ProcessGeneration,
     executor: CallbackExecutor,
-    /// Number of threads per pool.
+    /// Maximum number of callbacks that one pool runs at once.
     threads: usize,
     /// Number of live tokens. The top bit (`CLOSED`) is set once the host is closed.
     tokens: AtomicUsize,
@@ -121,8 +121,8 @@ struct RunningCallback {
 }
 
 thread_local! {
-    /// The innermost callback is the last. Callbacks nest: one that makes a call may run a placement callback, and
-    /// one that waits may run others of the event loop.
+    /// The innermost callback is the last. Callbacks nest: one that makes a call may run a placement
+    /// callback, and one that waits may run other callbacks of the event loop.
     static RUNNING_CALLBACKS: RefCell<Vec<RunningCallback>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -250,7 +250,8 @@ impl CallbackHost {
         CallbackToken(self.clone())
     }
 
-    /// Returns an executor for requests with its own threads, unless the program has an event loop.
+    /// Returns an executor for requests: the program's event loop if there is one, otherwise a new thread
+    /// pool.
     pub(crate) fn request_executor(&self, threads: usize) -> CallbackExecutor {
         let event_loop = match &self.executor {
             CallbackExecutor::Threads(_) => None,

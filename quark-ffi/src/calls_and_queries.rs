@@ -32,7 +32,7 @@ pub(crate) struct CallOperations {
 /// call.
 pub struct quark_call_t(CallHandle);
 
-/// Converts a timeout from C; 0 stands for the default.
+/// Converts a timeout from C. Returns `None` for 0, which stands for the default.
 pub(crate) fn timeout(ms: u64) -> Option<Duration> {
     (ms > 0).then(|| Duration::from_millis(ms))
 }
@@ -73,7 +73,8 @@ impl CallArguments {
     }
 }
 
-/// Polls the future once on this thread, on which placement callbacks must run, then blocks until it is done.
+/// Polls the future once on the calling thread, where placement callbacks must run, then blocks until it is
+/// done.
 fn poll_then_block<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
     match host::poll_once(host::inheriting(work))? {
         host::Polled::Ready(ended) => ended,

@@ -77,7 +77,7 @@ fn start(config: &quark_config_t) -> quark_core::Result<quark_client_t> {
     Ok(quark_client_t { handle: CoreHandle::new(client, host), calls, id, http_endpoint })
 }
 
-/// Waits at most `drain_ms` (0: not at all) for calls in progress, then stops as described at
+/// Waits at most `drain_ms` (0: not at all) for calls in progress, then stops as described for
 /// `quark_silo_stop`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_client_stop(
@@ -128,7 +128,7 @@ pub unsafe extern "C" fn quark_client_call(
     }
 }
 
-/// As `quark_silo_call_async`; the callback runs on a callback thread of the client.
+/// As `quark_silo_call_async`; the callback runs on one of the client's callback threads.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_client_call_async(
     client: *const quark_client_t,

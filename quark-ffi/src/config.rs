@@ -17,7 +17,7 @@ use crate::placement::PlacementCallbacks;
 use crate::status::quark_status_t;
 use crate::{boundary, pointer};
 
-/// Settings of a silo, client, membership or transport, made before its start. Owned by the program until
+/// Settings for starting a silo, client, membership or transport. Owned by the program until
 /// `quark_config_free`; not thread-safe. Several objects may be started from one config: they share its
 /// callbacks and their `user_data`, whose finalizer runs when the config and all of them have been freed.
 ///
@@ -38,7 +38,7 @@ pub struct quark_config_t {
     pub(crate) max_state: usize,
     pub(crate) placements: PlacementCallbacks,
     pub(crate) on_membership: Option<Callback<MembershipFn>>,
-    /// By actor type; `None` if the callback was set without one.
+    /// Ownership callbacks by actor type; the key is `None` if no type was given.
     pub(crate) on_ownership: BTreeMap<Option<String>, Callback<OwnershipFn>>,
     pub(crate) on_endings: Option<Callback<EndingBatchFn>>,
     /// Errors of rejected settings, by the name of the setting.
@@ -96,7 +96,8 @@ impl quark_config_t {
     }
 }
 
-/// Changes a setting. Records an error for it, or clears the recorded one.
+/// Changes a setting. A failure is recorded for the start to report; a success clears the setting's earlier
+/// error.
 ///
 /// # Safety
 /// `config` is NULL or points to a live config that is not used by anything else meanwhile.

@@ -24,10 +24,10 @@ pub const QUARK_ON_FAILURE_RESTART: i32 = 1;
 /// state.
 pub const QUARK_ON_FAILURE_STOP: i32 = 2;
 
-/// Maximum of `quark_config_set_actor_threads`.
+/// The largest value accepted by `quark_config_set_actor_threads`.
 const MAX_THREADS: u32 = 1024;
 
-/// An actor type of a config.
+/// The settings of one actor type.
 #[derive(Clone)]
 pub(crate) struct ActorSettings {
     pub(crate) functions: quark_actor_functions_t,
@@ -124,8 +124,8 @@ pub unsafe extern "C" fn quark_config_set_actor_turn_timeout_ms(
     }
 }
 
-/// Defers saves: replies are sent at once, and the state is stored after this time, in milliseconds, or on deactivation. A
-/// crash loses unsaved changes. 0, the default, stores before each reply.
+/// Defers saves: replies are sent at once, and the state is stored after `interval_ms` milliseconds or on
+/// deactivation. A crash loses unsaved changes. 0, the default, stores before each reply.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_actor_save_every_ms(
     config: *mut quark_config_t,
@@ -295,9 +295,9 @@ pub unsafe extern "C" fn quark_config_set_actor_threads(
     }
 }
 
-/// Sets the store for the states and reminders of actors: `sqlite:PATH`, `redis://HOST` in all forms that
-/// `quark_config_set_membership` takes, or `memory://NAME` for tests. Without one, states live in memory and move
-/// with their actors. All silos of a cluster need the same store. See docs/STATE.md.
+/// Sets the store for the states and reminders of actors: `sqlite:PATH`, `redis://HOST` (or any other Redis
+/// URL that `quark_config_set_membership` accepts), or `memory://NAME` for tests. Without a store, states
+/// live in memory and move with their actors. All silos of a cluster need the same store. See docs/STATE.md.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_storage(
     config: *mut quark_config_t,

@@ -53,7 +53,7 @@ pub unsafe extern "C" fn quark_config_set_inbox_capacity(
 }
 
 /// Sets the maximum total payload size of the requests of one handler, in bytes. Further requests get
-/// `QUARK_OVERLOADED`; a single request is always accepted. Default 256 MiB.
+/// `QUARK_OVERLOADED`; a handler without requests accepts one of any size. Default 256 MiB.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_inbox_bytes(
     config: *mut quark_config_t,
@@ -101,8 +101,8 @@ pub unsafe extern "C" fn quark_config_set_max_pending(
     }
 }
 
-/// Sets how many bytes of answers may be queued for one peer. While there are more, its requests get
-/// `QUARK_OVERLOADED`. Default 64 MiB.
+/// Sets how many bytes of answers may be queued for one peer. While the limit is exceeded, that peer's
+/// requests get `QUARK_OVERLOADED`. Default 64 MiB.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_answer_capacity(
     config: *mut quark_config_t,

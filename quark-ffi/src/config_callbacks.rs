@@ -14,11 +14,11 @@ use crate::event_loop::{self, quark_loop_t};
 use crate::pointer;
 use crate::status::quark_status_t;
 
-/// Maximum of `quark_config_set_callback_threads`.
+/// The largest value accepted by `quark_config_set_callback_threads`.
 const MAX_CALLBACK_THREADS: u32 = 1024;
 
 impl quark_config_t {
-    /// Adds the handler of an actor type or, for `None`, the one for all types without a handler.
+    /// Adds the handler of an actor type or, for `None`, the fallback handler for all other types.
     fn add_handler(&mut self, actor_type: Option<&str>, handler: Callback<RequestFn>) -> Result<()> {
         let Some(actor_type) = actor_type else {
             return set_once(&mut self.handler, handler, "handler");
@@ -125,8 +125,8 @@ pub unsafe extern "C" fn quark_config_set_ending_batch_callback(
     }
 }
 
-/// Sets the callback for silos that join, leave or change, in order, beginning with those of the first view.
-/// Runs on the same threads as replies. Once per config.
+/// Sets the callback for silos that join, leave or change. It gets the events in order, beginning with a join
+/// for each silo in the first view. Runs on the same threads as replies. Once per config.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_membership_callback(
     config: *mut quark_config_t,
@@ -147,8 +147,8 @@ pub unsafe extern "C" fn quark_config_set_membership_callback(
     }
 }
 
-/// Sets how many requests of one handler may run at once, and how many replies and events: 1 to 1,024,
-/// default 1.
+/// Sets how many requests of one handler may run at once: 1 to 1,024, default 1. The same limit applies to
+/// the callbacks for replies and events.
 ///
 /// With 1, the requests of a handler run one after the other, in order, and so do replies and events.
 /// Exception: while a callback waits in a blocking call of Quark, the next one runs on another thread, so

@@ -28,8 +28,8 @@ pub unsafe extern "C" fn quark_config_set_listen(
     }
 }
 
-/// Sets the endpoint that others dial, `host:port`, if it differs from the one listened on. Port 0 stands for
-/// the port listened on.
+/// Sets the endpoint that others dial, `host:port`, if it differs from the listen endpoint. Port 0 stands for
+/// the listen port.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_advertise(
     config: *mut quark_config_t,
@@ -160,8 +160,8 @@ pub unsafe extern "C" fn quark_config_set_max_metadata(
     }
 }
 
-/// Sets how many streams one connection to this silo may have open at once: 1 to 65,536. More are refused.
-/// Silos use one. Default 32.
+/// Sets how many streams one connection to this silo may have open at once: 1 to 65,536. More are refused. A
+/// connection between silos uses one stream. Default 32.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_max_streams(
     config: *mut quark_config_t,
@@ -176,8 +176,8 @@ pub unsafe extern "C" fn quark_config_set_max_streams(
     }
 }
 
-/// Sets the flow-control window of a connection to this silo, in bytes: 1 MiB to 2 GiB less one. Each stream
-/// gets a sixteenth of it. Default 64 MiB.
+/// Sets the flow-control window of a connection to this silo, in bytes: 1 MiB to 2 GiB minus one byte. Each
+/// stream gets a sixteenth of it. Default 64 MiB.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_connection_window(
     config: *mut quark_config_t,
@@ -192,7 +192,7 @@ pub unsafe extern "C" fn quark_config_set_connection_window(
     }
 }
 
-/// Sets how many links one silo may have to this one at once: 2 to 65,536. More are refused with
+/// Sets how many links each peer may have to this silo at once: 2 to 65,536. More are refused with
 /// `QUARK_UNREACHABLE`. Two are normal while both silos dial or one reconnects. Default 8.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_max_links_per_peer(
@@ -240,8 +240,8 @@ pub unsafe extern "C" fn quark_config_set_max_connections_per_address(
     }
 }
 
-/// Sets the time from accepting a connection to its first request, in milliseconds, after which it is closed.
-/// Default 5,000.
+/// Sets how long an accepted connection may take to send its first request before it is closed, in
+/// milliseconds. Default 5,000.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_handshake_timeout_ms(
     config: *mut quark_config_t,

@@ -66,7 +66,7 @@ pub unsafe extern "C" fn quark_config_set_virtual_nodes(
 
 /// Sets how many silos, including itself, the silo must have seen before it owns and serves anything: 1 to
 /// 100,000, default 1. The start does not wait for them; until then the silo is `QUARK_HEALTH_DEGRADED` and
-/// reports their number.
+/// reports how many it has seen.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_min_silos(
     config: *mut quark_config_t,
@@ -81,8 +81,7 @@ pub unsafe extern "C" fn quark_config_set_min_silos(
     }
 }
 
-/// Sets the time without a heartbeat after which the silo's row in Redis expires, in milliseconds. Default
-/// 30,000.
+/// Sets how long the silo's row in Redis lasts without a heartbeat, in milliseconds. Default 30,000.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_ttl_ms(config: *mut quark_config_t, ttl_ms: u64) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live config.

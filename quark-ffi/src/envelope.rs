@@ -22,7 +22,7 @@ pub const QUARK_ENVELOPE_ACTOR_TYPE: i32 = 3;
 pub const QUARK_ENVELOPE_METHOD_NAME: i32 = 4;
 /// Bytes: the arguments of a request.
 pub const QUARK_ENVELOPE_PAYLOAD: i32 = 5;
-/// Text: the correlation id, which links related messages; a response has that of its request.
+/// Text: the correlation id, which links related messages; a response has the same id as its request.
 pub const QUARK_ENVELOPE_CORRELATION_ID: i32 = 6;
 /// Number: the creation time in Unix milliseconds, UTC.
 pub const QUARK_ENVELOPE_TIMESTAMP: i32 = 7;
@@ -42,13 +42,13 @@ pub const QUARK_ENVELOPE_ONE_WAY: i32 = 14;
 pub const QUARK_ENVELOPE_ERROR_CODE: i32 = 15;
 /// Number: whether the handler got the request, a `QUARK_DELIVERED_...` constant; 0 unspecified.
 pub const QUARK_ENVELOPE_DELIVERED: i32 = 16;
-/// Number: how often the request was forwarded.
+/// Number: how many times the request was forwarded.
 pub const QUARK_ENVELOPE_HOP_COUNT: i32 = 17;
 /// Text: the silo or client that made the request.
 pub const QUARK_ENVELOPE_ORIGIN: i32 = 18;
 /// Text: the W3C traceparent.
 pub const QUARK_ENVELOPE_TRACEPARENT: i32 = 19;
-/// Number: the version of the view by which the sender chose the target.
+/// Number: the version of the view that the sender used to choose the target.
 pub const QUARK_ENVELOPE_VIEW_VERSION: i32 = 20;
 /// Text: the W3C tracestate, which belongs to the traceparent.
 pub const QUARK_ENVELOPE_TRACESTATE: i32 = 26;
@@ -195,8 +195,8 @@ pub unsafe extern "C" fn quark_envelope_set_text(
     })
 }
 
-/// Returns a text field, valid until the field is set or the envelope is freed; NULL if `field` is not a
-/// text.
+/// Returns a text field, valid until the field is set or the envelope is freed; NULL if `field` is not a text
+/// field.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_envelope_text(envelope: *const quark_envelope_t, field: i32) -> *const c_char {
     // SAFETY: quark.h requires NULL or a live envelope.

@@ -13,7 +13,7 @@ use crate::silo::quark_silo_t;
 use crate::silo_info::quark_silo_info_t;
 use crate::status::{quark_error_t, quark_status_t};
 
-/// The owner of an actor by one view, and the silos that would take over. Immutable; free it with
+/// The owner of an actor according to one view, and the silos that would take over. Immutable; free it with
 /// `quark_explanation_free`.
 pub struct quark_explanation_t {
     explanation: Explanation,
@@ -55,7 +55,7 @@ impl CallOperations {
     }
 }
 
-/// Explains which silo owns an actor by the current view, and which silos would take over. Free the
+/// Explains which silo owns an actor according to the current view, and which silos would take over. Free the
 /// explanation with `quark_explanation_free`. Never blocks.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_explain(
@@ -126,8 +126,8 @@ pub unsafe extern "C" fn quark_explanation_owner(
     unsafe { read(explanation, ptr::null(), |it| it.owner.as_ref().map_or(ptr::null(), ptr::from_ref)) }
 }
 
-/// Returns the silo that would own the actor if its owner left (`index` 0), if that one left too (1), and so
-/// on, three at most; NULL beyond the last. Valid as long as the explanation.
+/// Returns one of up to three silos that would take over the actor if its owners left one after another.
+/// `index` 0 is the first to take over; NULL beyond the last. Valid as long as the explanation.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_explanation_next_owner(
     explanation: *const quark_explanation_t,

@@ -59,7 +59,7 @@ pub unsafe extern "C" fn quark_silo_health(
     since_ms: *mut i64,
     reason: *mut *mut c_char,
 ) -> quark_status_t {
-    // SAFETY: quark.h requires NULL or a live silo, and places to write to.
+    // SAFETY: quark.h requires NULL or a live silo, and writable pointers.
     boundary::status(|| unsafe { pointer::borrow(silo, "silo")?.calls.health(health, since_ms, reason) })
 }
 
@@ -71,6 +71,6 @@ pub unsafe extern "C" fn quark_client_health(
     since_ms: *mut i64,
     reason: *mut *mut c_char,
 ) -> quark_status_t {
-    // SAFETY: quark.h requires NULL or a live client, and places to write to.
+    // SAFETY: quark.h requires NULL or a live client, and writable pointers.
     boundary::status(|| unsafe { pointer::borrow(client, "client")?.calls.health(health, since_ms, reason) })
 }

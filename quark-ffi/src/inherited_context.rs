@@ -27,8 +27,9 @@ pub unsafe extern "C" fn quark_context_current() -> *mut quark_context_t {
     })
 }
 
-/// Copies a context and makes a span of the program the parent of its calls. `context` may be NULL.
-/// `traceparent` and `tracestate` are the W3C Trace Context headers; the latter may be empty.
+/// Copies a context and replaces its trace, so that calls made in the copy are children of the given span.
+/// `context` may be NULL. `traceparent` and `tracestate` are the W3C Trace Context headers; the latter may be
+/// empty.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_context_with_trace(
     context: *const quark_context_t,
@@ -37,7 +38,7 @@ pub unsafe extern "C" fn quark_context_with_trace(
     traced: *mut *mut quark_context_t,
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
-    // SAFETY: quark.h requires NULL or a live context, NULL or strings, and NULL or places to write to.
+    // SAFETY: quark.h requires NULL or a live context, NULL or strings, and NULL or writable pointers.
     unsafe {
         boundary::status_and_error(error, || {
             let base = context.as_ref().map(|context| context.0.clone());

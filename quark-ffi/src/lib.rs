@@ -1,7 +1,7 @@
 //! The C ABI of Quark. `include/quark.h` is generated from the doc comments here and from
 //! `header_preamble.h`.
 //!
-//! This crate only translates. Every exported function checks its pointers (`pointer`), makes one call into
+//! This crate only translates. A typical exported function checks its pointers (`pointer`), calls into
 //! `quark_core` and returns a status or an error object (`status`); `boundary` stops panics. Callbacks run on
 //! threads managed by `callbacks_and_finalizers`.
 

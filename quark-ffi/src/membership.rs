@@ -27,9 +27,9 @@ pub struct quark_membership_t {
 }
 
 /// Creates a membership from the config's membership URL. If the config has an id, it takes part as that
-/// silo, with the endpoint set as advertise or listen, and with the weight, zone, labels and handler types of
-/// the config; else it only observes. The config's membership callback receives all changes. Does nothing
-/// before `quark_membership_start`.
+/// silo, with the config's advertised endpoint (by default its listen endpoint), weight, zone, labels and
+/// handler types. Otherwise it only observes. The config's membership callback receives all changes. Does
+/// nothing before `quark_membership_start`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_membership_new(
     config: *const quark_config_t,
@@ -65,7 +65,7 @@ fn new(config: &quark_config_t) -> Result<quark_membership_t> {
     Ok(quark_membership_t { handle: CoreHandle::new(membership, host), role })
 }
 
-/// Returns the description that the membership publishes of its silo, made from the config.
+/// Returns the description that the membership publishes for its silo, built from the config.
 fn member(id: SiloId, settings: &SiloConfig, config: &quark_config_t) -> Result<SiloInfo> {
     let endpoint = settings.advertise.as_ref().unwrap_or(&settings.listen);
     if endpoint.port() == 0 {
@@ -156,8 +156,8 @@ pub unsafe extern "C" fn quark_membership_silos(
     }
 }
 
-/// Gets the id of the silo that owns an actor by the current view, to be freed with `quark_string_free`; NULL
-/// if no silo serves the type. Never blocks.
+/// Gets the id of the silo that owns an actor according to the current view, to be freed with
+/// `quark_string_free`; NULL if no silo serves the type. Never blocks.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_membership_owner(
     membership: *const quark_membership_t,

@@ -1,4 +1,4 @@
-//! The silos that would own an actor next, and those for its replicas.
+//! The silos that would own an actor next, and the silos that should hold its replicas.
 
 use std::ffi::c_char;
 use std::ptr;
@@ -44,9 +44,9 @@ impl CallOperations {
     }
 }
 
-/// Gets the silos that would own an actor if its owner left, then if that one left too, and so on: at most
-/// `most`, in ring order and regardless of zones. Draining silos come last, except those that keep this
-/// actor. Free the list, which has this order, with `quark_silo_list_free`. Never blocks.
+/// Gets the silos that would own an actor if its owners left one after another: at most `most`, in ring order
+/// and regardless of zones. Draining silos come last, except those that keep this actor. The list is in this
+/// order; free it with `quark_silo_list_free`. Never blocks.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_next_owners(
     silo: *const quark_silo_t,
@@ -68,8 +68,8 @@ pub unsafe extern "C" fn quark_silo_next_owners(
 /// Gets the silos for replicas of an actor's state: its owner, then its successors on the ring, at most
 /// `most`, spread over zones. Silos from zones that are not represented yet come first (silos without a zone
 /// count as one zone), then the others, both in ring order. Of the draining silos only the owner is included.
-/// For the silos that take over from the owner, see `quark_silo_next_owners`. Free the list, which has this
-/// order, with `quark_silo_list_free`. Never blocks.
+/// For the silos that take over from the owner, see `quark_silo_next_owners`. The list is in this order; free
+/// it with `quark_silo_list_free`. Never blocks.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_successors(
     silo: *const quark_silo_t,
@@ -126,9 +126,9 @@ pub unsafe extern "C" fn quark_client_successors(
     }
 }
 
-/// Gets the silos that would own a key such as `"Counter:42"` if its owner left, then if that one left too,
-/// and so on. Writes `count` pointers to `owners`, with NULL after the last silo. They are valid as long as
-/// those of `quark_ring_owner`.
+/// Gets the silos that would own a key such as `"Counter:42"` if its owners left one after another. Writes
+/// `count` pointers to `owners`, with NULL after the last silo. Each id is valid until its silo is removed or
+/// the ring is freed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_ring_next_owners(
     ring: *const quark_ring_t,

@@ -23,9 +23,9 @@ use crate::status::{quark_error_t, quark_status_t};
 pub struct quark_ownership_change_t {
     /// The version of the view after the change.
     pub view_version: u64,
-    /// Positions owned at the last callback and not owned at some time since.
+    /// Positions owned at the last callback and lost since, even if regained.
     pub lost: *const quark_hash_ranges_t,
-    /// Positions owned now and not owned at the last callback or at some time since.
+    /// Positions owned now that were gained, or lost and regained, since the last callback.
     pub gained: *const quark_hash_ranges_t,
     /// All positions owned now.
     pub owned: *const quark_hash_ranges_t,
@@ -92,11 +92,12 @@ pub(crate) fn forward_changes(
 /// merged.
 ///
 /// The silo stops accepting requests for lost positions before it reports them, and begins to accept requests
-/// for gained positions before it reports these: such requests may arrive before the callback.
+/// for gained positions before it reports them, so such requests may arrive before the callback.
 /// `quark_silo_stop` waits, for at most `drain_ms`, for the callback that reports the loss of everything.
 ///
 /// A NULL `actor_type` stands for the only type the silo serves or, if it has a handler for all types, for
-/// those that no silo declares. The start fails if this is ambiguous, or if the silo does not serve the type.
+/// the types that no silo declares. The start fails if this is ambiguous, or if the silo does not serve the
+/// type.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_ownership_callback(
     config: *mut quark_config_t,
@@ -121,8 +122,9 @@ pub unsafe extern "C" fn quark_config_set_ownership_callback(
     }
 }
 
-/// Returns whether this silo owns an actor by its current view and serves it. False while the silo is cut
-/// off, evicted or unsure of its membership, while it leaves, and after it stopped. Never blocks.
+/// Returns whether this silo owns an actor, according to its current view, and serves it. False while the
+/// silo is cut off, evicted or unsure of its membership, while it is leaving, and after it has stopped. Never
+/// blocks.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_owns(
     silo: *const quark_silo_t,

@@ -48,8 +48,8 @@ unsafe fn begin(
 }
 
 /// Calls an actor whose handler answers in parts, with `quark_request_send_part`. Never blocks. `timeout_ms`
-/// limits the wait for the first part (0: the default timeout). Errors that are not known at once come with
-/// the first part.
+/// limits the wait for the first part (0: the default timeout). Errors that occur later are reported when the
+/// first part is read.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_call_parts(
     silo: *const quark_silo_t,
@@ -114,8 +114,8 @@ pub unsafe extern "C" fn quark_parts_next(
     }
 }
 
-/// Asks for the next part without waiting. `callback` gets it on a callback thread, or an error; after the
-/// last part, both are NULL. Wait for the callback before asking for another part.
+/// Asks for the next part without waiting. `callback` gets the part or an error, on a callback thread; after
+/// the last part, both are NULL. Wait for the callback before asking for another part.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_parts_next_async(
     parts: *const quark_parts_t,
@@ -161,15 +161,15 @@ pub unsafe extern "C" fn quark_parts_free(parts: *mut quark_parts_t) {
 /// Sends one part of a streamed answer; the reply ends the stream. The part is copied. Blocks if the caller
 /// falls behind. Works for the request of a turn, too.
 ///
-/// Errors: `QUARK_CANCELLED` if the caller has stopped reading; `QUARK_INVALID_ARGUMENT`, also if the caller
-/// expects a single reply; `QUARK_PAYLOAD_TOO_LARGE`.
+/// Errors: `QUARK_CANCELLED` if the caller has stopped reading; `QUARK_INVALID_ARGUMENT`, for example if the
+/// caller expects a single reply; `QUARK_PAYLOAD_TOO_LARGE`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_request_send_part(
     request: *const quark_request_t,
     payload: quark_bytes_view_t,
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
-    // SAFETY: quark.h requires NULL or a live request, a valid view, and NULL or a place to write to.
+    // SAFETY: quark.h requires NULL or a live request, a valid view, and NULL or a writable pointer.
     unsafe {
         boundary::status_and_error(error, || {
             host::check_fork()?;

@@ -11,8 +11,8 @@ thread_local! {
     static TLS_PROBE: TlsProbe = const { TlsProbe };
 }
 
-/// Detects that the thread-local storage of this thread has been destroyed. `exit` destroys that of the
-/// calling thread before it runs `atexit` handlers and destructors of global objects.
+/// Detects that the thread-local storage of this thread has been destroyed. `exit` destroys the calling
+/// thread's storage before it runs `atexit` handlers and destructors of global objects.
 struct TlsProbe;
 
 impl Drop for TlsProbe {
@@ -31,7 +31,7 @@ pub(crate) fn track_callback(work: impl FnOnce()) {
     CALLBACK_DEPTH.set(CALLBACK_DEPTH.get() - 1);
 }
 
-/// Runs `work` on a new thread, because the thread-local storage of this one is gone.
+/// Runs `work` on a new thread, because the current thread has lost its thread-local storage.
 pub(crate) fn run_on_exit_thread<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
     struct SendToExitThread<T>(T);
     // SAFETY: the sending thread blocks until the other one has ended.
@@ -39,7 +39,8 @@ pub(crate) fn run_on_exit_thread<T>(work: impl FnOnce() -> Result<T>) -> Result<
 
     let ended = || Error::new(ErrorKind::NotRunning, "the process ends");
     if CALLBACK_DEPTH.get() > 0 {
-        // This callback called `exit` and never returns. Freeing its silo would wait for it forever.
+        // A callback on this thread called `exit` and never returns. Freeing its silo would wait for it
+        // forever.
         return Err(ended());
     }
     let work = SendToExitThread(work);

@@ -51,9 +51,9 @@ impl Callback<CredentialsFn> {
     }
 }
 
-/// Sets the callback that provides the user and password before each connection to a Redis whose URL has
-/// none. The callback runs on one thread at a time, which runs neither handlers nor the runtime, and may
-/// block; after 3 s without an answer the connection attempt fails.
+/// Sets the callback that provides the user and password before each connection to Redis, if the URL has no
+/// credentials. The callback never runs concurrently with itself. It may block, because its thread runs
+/// neither handlers nor the runtime; after 3 s without an answer the connection attempt fails.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_redis_credentials(
     config: *mut quark_config_t,

@@ -148,7 +148,7 @@ fn millis_left(request: &Request) -> u64 {
     u64::try_from(request.time_left().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Returns the version of the view by which the sender chose this silo. Each silo has its own numbering.
+/// Returns the version of the view that the sender used to choose this silo. Each silo has its own numbering.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_request_view_version(request: *const quark_request_t) -> u64 {
     // SAFETY: quark.h requires NULL or a live request.

@@ -26,7 +26,7 @@ pub struct quark_ring_t(RwLock<RingState>);
 #[derive(Default)]
 struct RingState {
     ring: HashRing,
-    /// The silo ids as C strings, in the order of the ring.
+    /// The silo ids as C strings, in the order of `HashRing::silos`.
     ids: Vec<CString>,
 }
 
@@ -77,7 +77,7 @@ pub unsafe extern "C" fn quark_hash(text: *const c_char) -> u32 {
     boundary::value_or(0, || unsafe { pointer::text(text, "text") }.map_or(0, quark_core::hash))
 }
 
-/// Returns the position of an actor on the ring, which is that of `"{actor_type}:{actor_id}"`. 0 if an
+/// Returns the position of an actor on the ring, which is the hash of `"{actor_type}:{actor_id}"`. 0 if an
 /// argument is NULL or not UTF-8.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_hash_actor(actor_type: *const c_char, actor_id: *const c_char) -> u32 {
@@ -114,7 +114,7 @@ pub unsafe extern "C" fn quark_ring_free(ring: *mut quark_ring_t) {
 }
 
 /// Adds a silo with this number of points (0: the default of 150; at most 100,000). No effect if it is
-/// already on the ring. `added` may be NULL; else it receives whether the silo was added.
+/// already on the ring. `added` may be NULL; otherwise it receives whether the silo was added.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_ring_add(
     ring: *mut quark_ring_t,
@@ -153,8 +153,8 @@ pub unsafe extern "C" fn quark_ring_virtual_nodes(ring: *const quark_ring_t, sil
     })
 }
 
-/// Changes the number of points of a silo (1 to 100,000). A draining silo keeps draining and gains nothing by
-/// it. `found` may be NULL; else it receives whether the silo is on the ring.
+/// Changes the number of points of a silo (1 to 100,000). A draining silo keeps draining and gains no ranges
+/// from a higher weight. `found` may be NULL; otherwise it receives whether the silo is on the ring.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_ring_set_virtual_nodes(
     ring: *mut quark_ring_t,
@@ -176,7 +176,7 @@ pub unsafe extern "C" fn quark_ring_set_virtual_nodes(
     }
 }
 
-/// Removes a silo. `removed` may be NULL; else it receives whether the silo was on the ring.
+/// Removes a silo. `removed` may be NULL; otherwise it receives whether the silo was on the ring.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_ring_remove(
     ring: *mut quark_ring_t,
@@ -222,8 +222,8 @@ pub unsafe extern "C" fn quark_ring_owner(
     }
 }
 
-/// Gets the owners of `count` keys. `owners` has room for `count` pointers, which are in the order of the
-/// keys.
+/// Gets the owners of `count` keys. `owners` must have room for `count` pointers, which are written in the
+/// order of the keys.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_ring_owners(
     ring: *const quark_ring_t,
@@ -287,7 +287,7 @@ fn give_ring(ring: &HashRing, out: Out<*mut quark_ring_t>) {
 }
 
 /// Gets the ring of an actor type in the current view: the silos that own its actors, with their virtual
-/// nodes. It is a copy that no longer changes; free it with `quark_ring_free`. Never blocks.
+/// nodes. It is a copy that does not follow later views; free it with `quark_ring_free`. Never blocks.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_ring(
     silo: *const quark_silo_t,

@@ -180,8 +180,8 @@ pub unsafe extern "C" fn quark_silo_call(
 /// callback thread of the silo, even if an argument is invalid. If it is NULL, the outcome goes to the
 /// callback set with `quark_config_set_ending_batch_callback`, together with `user_data`.
 ///
-/// `call` may be NULL. Else it receives a handle that can cancel the call and must be freed, or NULL if an
-/// argument is invalid. The callback may run before `call` is written.
+/// `call` may be NULL. Otherwise it receives a handle that can cancel the call and must be freed, or NULL if
+/// an argument is invalid. The callback may run before `call` is written.
 ///
 /// Errors, after which no callback is called: `QUARK_INVALID_ARGUMENT` if `silo` is NULL or there is no
 /// callback; `QUARK_NOT_RUNNING` in a forked child.
@@ -230,8 +230,8 @@ pub unsafe extern "C" fn quark_silo_notify(
 
 /// Sends a request envelope and waits for the response envelope, which you own. Use it to set a correlation
 /// id, message id or trace yourself. The request is copied. An error from the handler is returned as a
-/// response (`QUARK_ENVELOPE_IS_ERROR`). A one-way envelope is sent as by `quark_silo_notify` and gives NULL.
-/// Blocks for at most `timeout_ms` (0: the default timeout).
+/// response (`QUARK_ENVELOPE_IS_ERROR`). A one-way envelope is sent as with `quark_silo_notify`, and
+/// `response` is set to NULL. Blocks for at most `timeout_ms` (0: the default timeout).
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_send(
     silo: *const quark_silo_t,
@@ -286,7 +286,7 @@ pub unsafe extern "C" fn quark_silo_view_version(silo: *const quark_silo_t) -> u
     boundary::value_or(0, || unsafe { silo.as_ref() }.map_or(0, |silo| silo.calls.view_version()))
 }
 
-/// Gets the metrics of the silo in the text format of Prometheus, to be freed with `quark_bytes_free`. Never
+/// Gets the metrics of the silo in the Prometheus text format, to be freed with `quark_bytes_free`. Never
 /// blocks. See docs/MONITORING.md.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_metrics(
@@ -309,8 +309,8 @@ pub unsafe extern "C" fn quark_silo_http_endpoint(silo: *const quark_silo_t) -> 
     })
 }
 
-/// Waits until the silo `silo_id` is active in this silo's view, for at most `timeout_ms` (0: the default
-/// timeout). Use it where a program or test has to know that a new silo gets its part of the actors.
+/// Waits until the silo `silo_id` is active in this silo's view, for at most `timeout_ms` (0: 30 s). Use it
+/// to make sure that calls are routed to a new silo.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_TIMEOUT`, `QUARK_NOT_RUNNING`.
 #[unsafe(no_mangle)]

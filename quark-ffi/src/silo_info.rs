@@ -18,7 +18,8 @@ pub const QUARK_SILO_STATUS_SHUTTING_DOWN: i32 = 2;
 /// The silo is gone.
 pub const QUARK_SILO_STATUS_DEAD: i32 = 3;
 
-/// Description of a silo in a view. Immutable. Owned by a list or by the caller of a callback.
+/// Description of a silo in a view. Immutable. Borrowed from a list or an explanation, or for the duration of
+/// a callback.
 pub struct quark_silo_info_t {
     info: Arc<SiloInfo>,
     id: LazyCString,
@@ -148,7 +149,7 @@ pub unsafe extern "C" fn quark_silo_info_virtual_nodes(silo: *const quark_silo_i
     unsafe { read(silo, 0, |silo| silo.info.virtual_nodes) }
 }
 
-/// Returns whether the silo drains, that is, keeps what it owns and gets nothing new. False for NULL.
+/// Returns whether the silo is draining, that is, keeps what it owns and gets nothing new. False for NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_info_is_draining(silo: *const quark_silo_info_t) -> bool {
     // SAFETY: quark.h requires NULL or a live object.

@@ -116,7 +116,7 @@ pub unsafe extern "C" fn quark_error_delivered(error: *const quark_error_t) -> i
     boundary::value_or(0, || unsafe { error.as_ref() }.map_or(0, |error| error.error.delivered() as i32))
 }
 
-/// Returns whether the call may be retried without the risk of running it twice and with a chance to succeed;
+/// Returns whether the call may be retried without the risk of running it twice and with a chance of success;
 /// false for NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_error_retryable(error: *const quark_error_t) -> bool {
@@ -124,8 +124,8 @@ pub unsafe extern "C" fn quark_error_retryable(error: *const quark_error_t) -> b
     boundary::value_or(false, || unsafe { error.as_ref() }.is_some_and(|error| error.error.is_retryable()))
 }
 
-/// Returns, for `QUARK_NOT_OWNER`, the version of the view by which the refusing silo is not the owner. It
-/// counts that silo's own views, and only grows. 0 for other errors and for NULL.
+/// Returns, for `QUARK_NOT_OWNER`, the version of the refusing silo's view. Each silo numbers its own views,
+/// in increasing order. 0 for other errors and for NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_error_view_version(error: *const quark_error_t) -> u64 {
     boundary::value_or(0, || {

@@ -1,4 +1,4 @@
-//! Stopping and freeing silos, clients, memberships and transports, also from inside their own callbacks.
+//! Stopping and freeing silos, clients, memberships and transports, even from inside their own callbacks.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -10,15 +10,17 @@ use crate::boundary;
 use crate::pointer::{self, Out};
 use crate::status::{quark_error_t, quark_status_t};
 
-/// A network between silos and clients of this process, for tests. Silos and clients use it if they start
-/// after its creation with the membership `memory://NAME`. Tests can partition it, delay messages and advance
-/// its clock. `quark_silo_free` without a stop kills a silo. Thread-safe until `quark_test_network_free`.
+/// A network between silos and clients of this process, for tests. Silos and clients use it if they have the
+/// membership `memory://NAME` and start after it was created. Tests can partition it, delay messages and
+/// advance its clock. `quark_silo_free` without a stop kills a silo. Thread-safe until
+/// `quark_test_network_free`.
 pub struct quark_test_network_t {
     name: String,
     simulated: SimulatedNetwork,
 }
 
-/// Creates a network. `patience_ms` is the time after which a silo gives up on another that does not answer (0: 1,000).
+/// Creates a network. `patience_ms` is how long a silo waits for an unresponsive peer before giving up (0:
+/// 1,000).
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_test_network_new(
     name: *const c_char,
@@ -26,7 +28,7 @@ pub unsafe extern "C" fn quark_test_network_new(
     network: *mut *mut quark_test_network_t,
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
-    // SAFETY: quark.h requires NULL or a string, and NULL or places to write to.
+    // SAFETY: quark.h requires NULL or a string, and NULL or writable pointers.
     unsafe {
         boundary::status_and_error(error, || {
             let (name, network) = (pointer::text(name, "name")?, Out::new(network, "network")?);
@@ -73,8 +75,8 @@ unsafe fn between(
     })
 }
 
-/// Drops all messages from one silo or client to another. Both stay in the cluster. Cut both ways to separate them.
-/// The id of a client is that of `quark_client_id`.
+/// Drops all messages from one silo or client to another. Both stay in the cluster. Cut both ways to separate
+/// them. Get a client's id with `quark_client_id`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_test_network_cut(
     network: *const quark_test_network_t,
@@ -106,7 +108,8 @@ pub unsafe extern "C" fn quark_test_network_reset(
     unsafe { between(network, silo_id, target, |simulated, one, other| simulated.network.reset(one, other)) }
 }
 
-/// Delays each message by `delay_ms` plus a random time of up to `jitter_ms`. Messages of one link keep their order.
+/// Delays each message by `delay_ms` plus a random duration of up to `jitter_ms`. Messages of one link keep
+/// their order.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_test_network_delay(
     network: *const quark_test_network_t,
@@ -123,8 +126,8 @@ pub unsafe extern "C" fn quark_test_network_delay(
     })
 }
 
-/// Advances the clock of the network's actors, as if that time passed: timers, reminders, idle timeouts and
-/// deferred saves that become due run at their time, one after the other. Returns when the last has ended.
+/// Advances the clock of the network's actors by `time_ms`: timers, reminders, idle timeouts and deferred
+/// saves that become due run at their scheduled times, one after the other. Returns when the last has ended.
 /// Timeouts of calls are not affected. Call it on a thread that does not run `quark_loop_run`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_test_network_advance(
@@ -132,7 +135,7 @@ pub unsafe extern "C" fn quark_test_network_advance(
     time_ms: u64,
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
-    // SAFETY: quark.h requires NULL or a live network, and NULL or a place to write to.
+    // SAFETY: quark.h requires NULL or a live network, and NULL or a writable pointer.
     unsafe {
         boundary::status_and_error(error, || {
             let clock = pointer::borrow(network, "network")?.simulated.clock.clone();
@@ -148,7 +151,7 @@ pub unsafe extern "C" fn quark_test_network_advance(
     }
 }
 
-/// Returns the time by the network's clock, in Unix milliseconds; 0 for NULL.
+/// Returns the current time on the network's clock, in Unix milliseconds; 0 for NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_test_network_now_ms(network: *const quark_test_network_t) -> i64 {
     boundary::value_or(0, || {

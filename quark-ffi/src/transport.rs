@@ -172,8 +172,9 @@ pub unsafe extern "C" fn quark_transport_disconnect(
 }
 
 /// Sends a request envelope and waits for the response envelope, which you own. The request is copied. An
-/// error from the handler is returned as a response (`QUARK_ENVELOPE_IS_ERROR`). A one-way envelope gives
-/// NULL as soon as it is queued. Blocks for at most `timeout_ms` (0: the config's default timeout).
+/// error from the handler is returned as a response (`QUARK_ENVELOPE_IS_ERROR`). For a one-way envelope, sets
+/// `response` to NULL and returns as soon as the request is queued. Blocks for at most `timeout_ms` (0: the
+/// config's default timeout).
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_transport_send(
     transport: *const quark_transport_t,

@@ -94,7 +94,7 @@ impl quark_turn_t {
         self.stored.get_or_init(|| self.job.state()).as_ref()
     }
 
-    /// Returns the state set by the turn or, after a failed save, the last one that it saved.
+    /// Returns the state set by the turn or, after a failed save, the last state that it saved successfully.
     fn state(&self) -> Option<&Bytes> {
         match self.saving.as_ref().and_then(|outcome| outcome.get()) {
             Some(false) => self.saved.as_ref(),
@@ -177,7 +177,7 @@ pub unsafe extern "C" fn quark_turn_reminder(
     due_ms: *mut i64,
     missed: *mut u64,
 ) -> *const c_char {
-    // SAFETY: quark.h requires NULL or a live turn, and NULL or places to write to.
+    // SAFETY: quark.h requires NULL or a live turn, and NULL or writable pointers.
     unsafe {
         read(turn, ptr::null(), |turn| {
             let DueCall { reminder, due, missed: count } = turn.job.due_call()?;
@@ -202,7 +202,7 @@ pub unsafe extern "C" fn quark_turn_state(
     state: *mut quark_bytes_view_t,
     schema: *mut u32,
 ) -> bool {
-    // SAFETY: quark.h requires NULL or a live turn, and NULL or places to write to.
+    // SAFETY: quark.h requires NULL or a live turn, and NULL or writable pointers.
     unsafe {
         read(turn, false, |turn| {
             let own = turn.job.host().schema;

@@ -52,7 +52,7 @@ impl quark_turn_t {
     }
 }
 
-/// Changes a turn.
+/// Runs `work` on a turn, after checking for NULL and for a fork.
 ///
 /// # Safety
 /// `turn` is NULL or points to a live turn, `error` is NULL or valid for writing.
@@ -70,17 +70,17 @@ unsafe fn change(
     }
 }
 
-/// Sets the state, which is stored before the reply is sent. It is copied. If the turn fails, the state is as
-/// before.
+/// Sets the state, which is stored before the reply is sent. It is copied. If the turn fails, the previous
+/// state is kept.
 ///
-/// Errors: `QUARK_INVALID_ARGUMENT`, also in an interleaved method and in the start of an actor.
+/// Errors: `QUARK_INVALID_ARGUMENT`, for example in an interleaved method or an activation.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_set_state(
     turn: *mut quark_turn_t,
     state: quark_bytes_view_t,
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
-    // SAFETY: quark.h requires NULL or a live turn, a valid view, and NULL or a place to write to.
+    // SAFETY: quark.h requires NULL or a live turn, a valid view, and NULL or a writable pointer.
     unsafe {
         change(turn, error, |turn| {
             if !matches!(turn.kind, TurnKind::End(_)) {
@@ -98,13 +98,14 @@ pub unsafe extern "C" fn quark_turn_set_state(
 /// previous state. Blocks.
 ///
 /// Errors: `QUARK_CONFLICT`, `QUARK_STORAGE_UNAVAILABLE`, `QUARK_PAYLOAD_TOO_LARGE`, `QUARK_HANDLER_FAILED`
-/// (the turn was abandoned), and `QUARK_INVALID_ARGUMENT` outside of turns.
+/// (the turn was abandoned), and `QUARK_INVALID_ARGUMENT` in an activation, a deactivation or an interleaved
+/// method.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_save(
     turn: *mut quark_turn_t,
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
-    // SAFETY: quark.h requires NULL or a live turn, and NULL or a place to write to.
+    // SAFETY: quark.h requires NULL or a live turn, and NULL or a writable pointer.
     unsafe {
         change(turn, error, |turn| {
             turn.check_changeable("quark_turn_save")?;
@@ -163,7 +164,7 @@ pub unsafe extern "C" fn quark_turn_set_timer(
     keep_alive: bool,
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
-    // SAFETY: quark.h requires NULL or a live turn, NULL or a string, and NULL or a place to write to.
+    // SAFETY: quark.h requires NULL or a live turn, NULL or a string, and NULL or a writable pointer.
     unsafe {
         change(turn, error, |turn| {
             let method = pointer::text(method_name, "method_name")?;
@@ -183,7 +184,7 @@ pub unsafe extern "C" fn quark_turn_cancel_timer(
     method_name: *const c_char,
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
-    // SAFETY: quark.h requires NULL or a live turn, NULL or a string, and NULL or a place to write to.
+    // SAFETY: quark.h requires NULL or a live turn, NULL or a string, and NULL or a writable pointer.
     unsafe {
         change(turn, error, |turn| {
             turn.changes.cancel_timer(pointer::text(method_name, "method_name")?);
@@ -196,7 +197,7 @@ pub unsafe extern "C" fn quark_turn_cancel_timer(
 /// stored with the turn and fires even if the actor was deactivated or moved, or its silo was killed. It
 /// replaces any reminder with the same `name`; NULL stands for the method's name. `arguments` are copied.
 ///
-/// Errors: `QUARK_INVALID_ARGUMENT`, also without `quark_config_set_storage`.
+/// Errors: `QUARK_INVALID_ARGUMENT`, for example if no store was set with `quark_config_set_storage`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_remind(
     turn: *mut quark_turn_t,
@@ -207,7 +208,8 @@ pub unsafe extern "C" fn quark_turn_remind(
     name: *const c_char,
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
-    // SAFETY: quark.h requires NULL or a live turn, NULL or strings, a valid view, and NULL or a place to write to.
+    // SAFETY: quark.h requires NULL or a live turn, NULL or strings, a valid view, and NULL or a writable
+    // pointer.
     unsafe {
         change(turn, error, |turn| {
             let method = pointer::text(method_name, "method_name")?;
@@ -233,7 +235,7 @@ pub unsafe extern "C" fn quark_turn_cancel_reminder(
     name: *const c_char,
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
-    // SAFETY: quark.h requires NULL or a live turn, NULL or a string, and NULL or a place to write to.
+    // SAFETY: quark.h requires NULL or a live turn, NULL or a string, and NULL or a writable pointer.
     unsafe {
         change(turn, error, |turn| {
             let name = pointer::text(name, "name")?;

@@ -14,7 +14,7 @@ use crate::status::quark_status_t;
 use crate::turn::{TurnKind, quark_turn_t};
 
 impl quark_turn_t {
-    /// Ends the turn after success.
+    /// Ends a successful turn.
     pub(crate) fn reply(mut self: Box<Self>, payload: Bytes) {
         self.apply_save();
         let Self { job, kind, state, changes, data_use, .. } = *self;
@@ -158,8 +158,9 @@ pub unsafe extern "C" fn quark_turn_refuse(
     unsafe { end_with(turn, message, |error| Ok(Failure::refusal(error.with_data(data.copy("data")?)))) }
 }
 
-/// Ends a turn whose method does not exist or does not take these arguments, before it changed anything. The caller gets
-/// `QUARK_INVALID_ARGUMENT` with this message, which is copied. Any thread; never blocks.
+/// Ends a turn because the method does not exist or its arguments are wrong. The turn must not have changed
+/// the actor's data. The caller gets `QUARK_INVALID_ARGUMENT` with this message, which is copied. Any thread;
+/// never blocks.
 ///
 /// Errors: as `quark_turn_refuse`.
 #[unsafe(no_mangle)]

@@ -29,8 +29,8 @@ pub unsafe extern "C" fn quark_silo_set_virtual_nodes(
 }
 
 /// Drains the silo: it keeps the hash ranges that it owns now and gets no new ones, until `quark_silo_resume`
-/// or its stop. Ranges that it would take over from leaving silos go to the next silo on the ring that does
-/// not drain; a joining silo takes its part as usual. Other placement policies do not choose a draining silo
+/// or its stop. Ranges that it would take over from leaving silos go to the next silo on the ring that is not
+/// draining; a joining silo takes its part as usual. Other placement policies do not choose a draining silo
 /// as long as there are others; placement callbacks see it (`quark_silo_info_is_draining`) and decide.
 ///
 /// Draining twice has no effect. When this returns, the change is stored, and the silo's own view and calls
@@ -52,7 +52,7 @@ pub unsafe extern "C" fn quark_silo_drain(
     }
 }
 
-/// Ends `quark_silo_drain`: the silo gets its full part of the ring again. No effect if it does not drain.
+/// Ends `quark_silo_drain`: the silo gets its full part of the ring again. No effect if it is not draining.
 /// Blocks as `quark_silo_drain` does.
 ///
 /// Errors: `QUARK_MEMBERSHIP_UNAVAILABLE`, `QUARK_NOT_RUNNING`.
