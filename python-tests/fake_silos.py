@@ -10,7 +10,7 @@ from typing import Any, Deque, Dict, List, Optional, Tuple
 import pytest
 
 import quark
-from quark import _actor_errors, _actors, _handlers, _proxies
+from quark import _actor_errors, _actor_registration, _handlers, _proxies
 from quark._actors import Actor
 from support import LIMIT
 
@@ -169,7 +169,7 @@ class BlockingSilo:
     """Stands in for `quark.blocking.Silo`."""
 
     def __init__(self, *actors: Any) -> None:
-        self.native = {native[0]: native for native in _actors.native_actors(actors, _handlers.HandlerContext(), self)}
+        self.native = {native[0]: native for native in _actor_registration.native_actors(actors, _handlers.HandlerContext(), self)}
         self.mailboxes: Dict[Any, Mailbox] = {}
         self.threads = concurrent.futures.ThreadPoolExecutor(8)
         self.calls: List[Any] = []

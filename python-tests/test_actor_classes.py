@@ -11,8 +11,9 @@ from typing import Any, Dict, Generic, List, Optional, TypeVar
 import pytest
 
 import quark
-from quark import _actors, _handlers
-from quark._actors import Actor, interleaved
+from quark import _actor_registration, _handlers
+from quark._actor_interleaving import interleaved
+from quark._actors import Actor
 from fake_silos import BlockingSilo, Cart, Shelf, refused
 
 T = TypeVar("T")
@@ -137,7 +138,7 @@ def test_unusable_actor_classes_are_refused_by_name():
     assert refused(actor(NoDefault, get=lambda self: None)).startswith("Bad: the state NoDefault needs a default")
     assert refused(Paid).startswith("Paid: missing a required argument: 'payments'; pass dependencies as")
     with pytest.raises(TypeError, match="must be a list of classes"):
-        _actors.native_actors(Shelf, _handlers.HandlerContext(), None)
+        _actor_registration.native_actors(Shelf, _handlers.HandlerContext(), None)
 
 
 def test_a_class_can_be_given_with_its_dependencies_and_its_constructor_knows_the_id():

@@ -28,7 +28,7 @@ use crate::thread_setup::python_hooks;
 /// Maximum number of concurrent `def` turns per actor type.
 const MAX_THREADS: usize = 32;
 
-/// An actor type as passed by `quark._actors`: its name, the function that starts jobs, whether the function
+/// An actor type as passed by `quark._actor_registration`: its name, the function that starts jobs, whether the function
 /// needs an event loop, and the settings.
 pub(crate) type ActorSpec = (String, Py<PyAny>, bool, Py<PyDict>);
 

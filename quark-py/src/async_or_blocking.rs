@@ -9,7 +9,7 @@ use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
 use quark_core::host::{self, Mailbox, ResultSender, Waiter};
-use quark_core::{Error, ErrorKind, Request, Result, SiloId, Text, View};
+use quark_core::{Request, Result, SiloId, Text, View};
 
 use crate::asyncio_bridge::{Bridge, CancelHandle, LoopEvent, current_bridge};
 use crate::buffer;
@@ -189,37 +189,5 @@ pub(crate) fn result_to_python(py: Python<'_>, ended: Result<ReturnValue>) -> Re
     match ended {
         Ok(outcome) => outcome.into_python(py).map_err(no_memory),
         Err(error) => Err(exception(py, &error).map_or_else(no_memory, Bound::unbind)),
-    }
-}
-
-/// Collects the results of several calls. The last one completes the operation.
-pub(crate) struct PendingBatch {
-    results: Vec<Option<Result<Bytes>>>,
-    left: usize,
-    completion: Option<ResultSink>,
-}
-
-impl PendingBatch {
-    /// `count` must be at least 1.
-    pub(crate) fn new(count: usize, completion: ResultSink) -> Self {
-        Self {
-            results: std::iter::repeat_with(|| None).take(count).collect(),
-            left: count,
-            completion: Some(completion),
-        }
-    }
-
-    pub(crate) fn set_result(&mut self, index: usize, ended: Result<Bytes>) {
-        self.results[index] = Some(ended);
-        self.left -= 1;
-        if self.left == 0
-            && let Some(completion) = self.completion.take()
-        {
-            let missing = || Err(Error::new(ErrorKind::Internal, "a call has no ending"));
-            let results = std::mem::take(&mut self.results);
-            completion.complete(Ok(ReturnValue::Many(
-                results.into_iter().map(|result| result.unwrap_or_else(missing)).collect(),
-            )));
-        }
     }
 }

@@ -2,14 +2,13 @@
 
 use std::sync::{Arc, Mutex, OnceLock};
 
+use bytes::Bytes;
 use pyo3::prelude::*;
 use pyo3::types::{PyList, PyTuple};
 use quark_core::{Caller as CoreCaller, ClusterWatch, Error, ErrorKind, Health, SiloId, host};
 
 use crate::args;
-use crate::async_or_blocking::{
-    BlockingCalls, PendingBatch, ReturnValue, begin, begin_calls, run, run_calls,
-};
+use crate::async_or_blocking::{BlockingCalls, ResultSink, ReturnValue, begin, begin_calls, run, run_calls};
 use crate::asyncio_bridge::{Bridge, CancelHandle};
 use crate::call_envelopes::{self, CallArguments};
 use crate::envelope::Envelope;
@@ -392,5 +391,37 @@ impl Caller {
     #[getter(id)]
     fn id_text(&self) -> String {
         self.id().to_string()
+    }
+}
+
+/// Collects the results of several calls. The last one completes the operation.
+struct PendingBatch {
+    results: Vec<Option<quark_core::Result<Bytes>>>,
+    left: usize,
+    completion: Option<ResultSink>,
+}
+
+impl PendingBatch {
+    /// `count` must be at least 1.
+    fn new(count: usize, completion: ResultSink) -> Self {
+        Self {
+            results: std::iter::repeat_with(|| None).take(count).collect(),
+            left: count,
+            completion: Some(completion),
+        }
+    }
+
+    fn set_result(&mut self, index: usize, ended: quark_core::Result<Bytes>) {
+        self.results[index] = Some(ended);
+        self.left -= 1;
+        if self.left == 0
+            && let Some(completion) = self.completion.take()
+        {
+            let missing = || Err(Error::new(ErrorKind::Internal, "a call has no ending"));
+            let results = std::mem::take(&mut self.results);
+            completion.complete(Ok(ReturnValue::Many(
+                results.into_iter().map(|result| result.unwrap_or_else(missing)).collect(),
+            )));
+        }
     }
 }

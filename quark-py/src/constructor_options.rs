@@ -87,6 +87,15 @@ pub(crate) fn apply_option(
     Ok(())
 }
 
+/// Converts the option `max_state`.
+pub(crate) fn parse_max_state(name: &str, value: &Bound<'_, PyAny>) -> PyResult<usize> {
+    let max_state: usize = args::number(name, value)?;
+    if max_state == 0 {
+        return Err(raise(value.py(), &Error::invalid(name, max_state, "must be 1 or more")));
+    }
+    Ok(max_state)
+}
+
 /// Converts a `quark.Tls`.
 fn tls(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Tls> {
     let file = |part: &str| {

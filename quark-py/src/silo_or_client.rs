@@ -20,7 +20,7 @@ use crate::args;
 use crate::async_or_blocking::{ReturnValue, run};
 use crate::asyncio_bridge::Bridge;
 use crate::caller::Caller;
-use crate::constructor_options::{DEFAULT_HANDLER_THREADS, apply_option};
+use crate::constructor_options::{DEFAULT_HANDLER_THREADS, apply_option, parse_max_state};
 use crate::custom_store::CustomStore;
 use crate::errors::{OrRaise as _, raise};
 use crate::handlers::{self, HandlerSpec};
@@ -123,10 +123,7 @@ impl SiloOrClient {
             } else if name == "storage" && !value.is_none() {
                 storage = Some(args::text(&name, &value)?.parse().or_raise(py)?);
             } else if name == "max_state" && !value.is_none() {
-                max_state = args::number(&name, &value)?;
-                if max_state == 0 {
-                    return Err(raise(py, &Error::invalid(&name, max_state, "must be 1 or more")));
-                }
+                max_state = parse_max_state(&name, &value)?;
             } else if !value.is_none() {
                 apply_option(&mut config, &mut threads, &name, &value)?;
             }

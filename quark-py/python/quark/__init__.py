@@ -82,14 +82,16 @@ __all__ = [
 
 if TYPE_CHECKING:
     from ._actor_errors import ActorError
-    from ._actors import Actor, call, interleaved
+    from ._actor_interleaving import interleaved
+    from ._actors import Actor, call
     from ._asyncio_api import Client, Membership, Silo, Transport
 else:
     # Imported on first use, because blocking programs do not need asyncio, which takes a third of an idle silo's
     # memory, and programs without actors do not need msgspec.
     _LATER = {
         **dict.fromkeys(("Client", "Membership", "Silo", "Transport"), "_asyncio_api"),
-        **dict.fromkeys(("Actor", "call", "interleaved"), "_actors"),
+        **dict.fromkeys(("Actor", "call"), "_actors"),
+        "interleaved": "_actor_interleaving",
         "ActorError": "_actor_errors",
     }
 

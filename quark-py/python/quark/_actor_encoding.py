@@ -10,8 +10,9 @@ from typing import Any, Callable, Dict, FrozenSet, List, Mapping, NamedTuple, Op
 import msgspec
 
 from ._actor_errors import ArgumentsError
-from ._actors import Actor, Function
-from ._errors import InvalidArgumentError
+from ._actor_interleaving import Function
+from ._actors import Actor
+from ._errors import InvalidArgumentError, ProtocolError
 
 #: Positional and keyword arguments.
 Arguments = Tuple[Sequence[Any], Mapping[str, Any]]
@@ -285,6 +286,53 @@ class Method:
             result.close()
             reason = "the method is not a coroutine function; make it an `async def`"
         raise TypeError(f"{self.full_name}: the result {shortened(result)} cannot be encoded: {reason}")
+
+
+def payload(full_name: str, codec: Codec, values: Sequence[Any], names: Mapping[str, Any]) -> bytes:
+    """Encodes arguments: ``["apple", 3]``, or ``{"": ["apple"], "quantity": 3}`` with names. No arguments give no bytes."""
+    content: Any = values if not names else {"": values, **names} if values else names
+    if not content:
+        return b""
+    if codec is CODECS["raw"]:
+        if names or len(values) > 1:
+            raise TypeError(f"{full_name}: takes one bytes-like argument, without a name")
+        content = values[0]
+    try:
+        return codec.encode(content)
+    except Exception as error:
+        reason = error
+    for argument, value in [*enumerate(values, 1), *names.items()]:
+        try:
+            codec.encode(value)
+        except Exception as error:
+            what = argument if isinstance(argument, str) else f"argument {argument}"
+            raise TypeError(f"{full_name}: {what}={shortened(value)} cannot be encoded: {problem(error)}") from error
+    raise reason
+
+
+def result_decoder(method: Method) -> Callable[[bytes], Any]:
+    """Returns the function that decodes a method's results as annotated."""
+    annotation = method.part_annotation if method.has_parts else method.signature.return_annotation
+    if annotation in (None, type(None)):
+        return lambda reply: None
+    try:
+        decode = method.codec.decoder(Any if annotation is EMPTY else annotation)
+    except Exception as error:
+        raise TypeError(f"{method.full_name}: the result: {problem(error)}") from error
+    return checked(method.full_name, decode)
+
+
+def checked(full_name: str, decode: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
+    """Returns a decoder of results that names the method if it fails."""
+
+    def result(reply: bytes) -> Any:
+        try:
+            return decode(reply)
+        except Exception as error:
+            text = f"{full_name}: the result {shortened(reply)} does not fit: {problem(error)}"
+            raise ProtocolError(text, delivered="yes") from error
+
+    return result
 
 
 def _field(default: Any) -> Any:

@@ -8,12 +8,11 @@ from typing import TYPE_CHECKING, Any, Awaitable, Callable, Mapping, Optional, P
 
 from . import _handlers, _logging, _parts, _quark
 from ._actor_errors import ArgumentsError, failure, is_own, own
-from ._actor_encoding import CODECS, Method, State, functions_of, methods_of, shortened, turn_method, type_arguments
-from ._actors import NO_TURN, Actor, NativeActor, StateT, Turn, View, running
+from ._actor_encoding import CODECS, Method, State, payload, shortened, turn_method
+from ._actor_interleaving import NO_TURN, Turn, View, running
 from ._errors import InvalidArgumentError, QuarkError
 from ._handlers import current
 from ._process import Done, has_running_loop
-from ._proxies import is_async, payload, result_decoder
 
 if TYPE_CHECKING:
     import asyncio
@@ -21,6 +20,8 @@ if TYPE_CHECKING:
 
 #: Limits on consecutive steps and their duration in seconds, before yielding the event loop or thread.
 _MAX_STEPS, _MAX_SECONDS = 64, 0.005
+#: The size of each of a silo's two thread pools: one for `def` turns, one for interleaved `def` methods.
+_MAX_THREADS = 32
 
 
 class Job(Protocol):
@@ -76,7 +77,7 @@ class Job(Protocol):
         """
 
 
-class _Hook:
+class Hook:
     """`on_activate`, `on_deactivate` or the method of a timer. They run like methods, but without a reply."""
 
     is_interleaved = has_parts = False
@@ -88,11 +89,7 @@ class _Hook:
         return None
 
 
-async def _do_nothing(*arguments: object) -> None:
-    """Replaces undefined hooks on event loops, where `def` functions need a thread."""
-
-
-Step = Tuple[Any, Union[Method, _Hook], Sequence[Any], Mapping[str, Any]]
+Step = Tuple[Any, Union[Method, Hook], Sequence[Any], Mapping[str, Any]]
 
 
 class Runner:
@@ -102,7 +99,7 @@ class Runner:
         self,
         create: "functools.partial[Any]",
         methods: Mapping[str, Method],
-        hooks: Tuple[_Hook, _Hook],
+        hooks: Tuple[Hook, Hook],
         state: State,
         handler_context: _handlers.HandlerContext,
         silo: Callable[[], Any],
@@ -161,7 +158,7 @@ class Runner:
         actor = job.object
         actor._quark_turn = job
         if job.timer is not None:
-            return actor, _Hook(turn_method(self._kind, job.timer).function), (), {}
+            return actor, Hook(turn_method(self._kind, job.timer).function), (), {}
         if job.reason == "failed":  # Its state has the changes of the failed turn.
             self._load(job, actor)
         return actor, self._on_deactivate, (job.reason,), {}
@@ -191,7 +188,7 @@ class Runner:
         loaded = self.state.load(job.state, actor.upgrade)
         actor._quark_state, actor._quark_stored, actor._quark_unknown = loaded
 
-    def end(self, job: Job, actor: Any, method: Union[Method, _Hook], result: Any) -> Optional[Job]:
+    def end(self, job: Job, actor: Any, method: Union[Method, Hook], result: Any) -> Optional[Job]:
         """Ends a step that succeeded."""
         reply = method.reply(result)
         if method.is_interleaved:
@@ -272,7 +269,7 @@ class Runner:
         self,
         job: Job,
         actor: Any,
-        method: Union[Method, _Hook, None],
+        method: Union[Method, Hook, None],
         error: BaseException,
         log: bool = True,
         is_left_running: bool = False,
@@ -328,7 +325,14 @@ class Runner:
             return self.fail(job, actor, method, error)
 
 
-def call(job: Job, method: Union[Method, _Hook], actor: Any, values: Sequence[Any], names: Mapping[str, Any]) -> Any:
+def new_thread_pool(is_interleaved: bool) -> "Executor":
+    """Creates a thread pool for `def` methods. Interleaved methods need their own, because they may wait for turns."""
+    from concurrent.futures import ThreadPoolExecutor
+
+    return ThreadPoolExecutor(_MAX_THREADS, "quark-interleaved" if is_interleaved else "quark-turn")
+
+
+def call(job: Job, method: Union[Method, Hook], actor: Any, values: Sequence[Any], names: Mapping[str, Any]) -> Any:
     """Calls a `def` method, and sends what it yields. If it forks, the child ends here."""
     try:
         result = method.function(actor, *values, **names)
@@ -444,58 +448,3 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
         proceed(bridge, job)
 
     return start
-
-
-#: The class attributes that the silo applies.
-_SETTINGS = ("idle", "mailbox", "on_failure", "turn_timeout", "start_timeout", "encoding", "schema", "save_every")
-
-
-def _needs_loop(function: Any) -> bool:
-    return inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
-
-
-def native_actor(
-    create: "functools.partial[Any]",
-    handler_context: _handlers.HandlerContext,
-    silo: Callable[[], Any],
-    executor: "Callable[[bool], Executor]",
-) -> NativeActor:
-    """Returns an actor class in the form for the native module."""
-    kind: Any = create.func
-    methods = methods_of(kind)
-    if not methods:
-        raise TypeError(f"{kind.__name__} has no methods without a leading _")
-    try:
-        inspect.signature(create).bind()
-    except TypeError as error:
-        how = f"pass dependencies as functools.partial({kind.__name__}, …)"
-        raise TypeError(f"{kind.__name__}: {error}; {how}") from error
-    functions = [*(method.function for method in methods.values()), kind.on_activate, kind.on_deactivate]
-    coroutine = next(filter(_needs_loop, functions), None)
-    has_loop = is_async(silo())
-    if coroutine is not None and not has_loop:
-        raise TypeError(f"{coroutine.__qualname__} is an `async def`, which needs an event loop: use quark.Silo")
-    if has_loop and coroutine is None:  # Timers may call coroutine functions with a leading `_`.
-        coroutine = next(filter(_needs_loop, (function for function, _ in functions_of(kind).values())), None)
-    for method in methods.values():
-        method.arguments, result_decoder(method)  # Unsupported types fail early.
-    hooks = [
-        _Hook(_do_nothing if coroutine is not None and function in vars(Actor).values() else function)
-        for function in functions[-2:]
-    ]
-    state = State(kind.type_name, type_arguments(kind)[Actor].get(StateT, Any), CODECS[kind.encoding], kind.schema)
-    runner = Runner(create, methods, (hooks[0], hooks[1]), state, handler_context, silo, executor, coroutine is not None)
-    options = {name: getattr(kind, name) for name in _SETTINGS}
-    options["default_state"] = state.default
-    options["interleaved"] = [method.name for method in methods.values() if method.is_interleaved]
-    options["methods"] = [(method.name, method.signature_text) for method in methods.values()]
-    has_supervisor = kind.supervisor not in (None, Actor.supervisor)
-    options["supervisor"] = functools.partial(_supervisor, kind.supervisor) if has_supervisor else None
-    start = runner.run_on_thread if coroutine is None else run_on_loop(runner)
-    return kind.type_name, start, coroutine is not None, options
-
-
-def _supervisor(find: Callable[[str], Any], actor_id: str) -> Optional[Tuple[str, str]]:
-    """Returns type name and id of the actor that supervises another one."""
-    found = find(actor_id)
-    return None if found is None else (getattr(found[0], "type_name", found[0]), found[1])

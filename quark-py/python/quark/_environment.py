@@ -7,7 +7,28 @@ from ._errors import InvalidArgumentError
 from ._types import Tls
 
 
-def options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:
+def silo_options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:
+    """Returns the constructor arguments for ``Silo.from_env``."""
+    found = _options(given, names)
+    for name in ("silo_id", "membership"):
+        if name not in found:
+            raise InvalidArgumentError(f"{name} is missing, and QUARK_{name.upper()} is not set")
+    if not found.get("actors") and "storage" not in given:
+        found.pop("storage", None)  # It may be set for other programs on this machine.
+    return found
+
+
+def client_options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:
+    """Returns the constructor arguments for ``Client.from_env``."""
+    found = _options(given, names)
+    # QUARK_HTTP is meant for a silo on the same machine.
+    found = {name: value for name, value in found.items() if name in given or name != "http"}
+    if "membership" not in found:
+        raise InvalidArgumentError("membership is missing, and QUARK_MEMBERSHIP is not set")
+    return found
+
+
+def _options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:
     """Returns the options with these names whose variables are set, and those that are ``given``, which take precedence."""
     found: Dict[str, Any] = dict(_quark.environment())
     files = [found.pop(f"tls_{name}", None) for name in ("authority", "certificate", "key")]

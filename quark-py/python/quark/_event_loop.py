@@ -91,6 +91,7 @@ else:
     def _install_selector(loop: asyncio.AbstractEventLoop, bridge: _quark.Bridge) -> None:
         """Without epoll, the loop only watches the bridge's descriptor."""
 
+
 def _process_events(
     items: "List[Tuple[Optional[asyncio.Future[Any]], Any, Any]]", bridge: _quark.Bridge, at_once: bool
 ) -> None:

@@ -8,7 +8,7 @@ import threading
 import traceback
 from typing import Any, Callable, List, Mapping, NoReturn, Optional, Tuple, Union
 
-from . import _clock, _logging, _quark
+from . import _clock, _logging, _parts, _quark
 from ._errors import HandlerFailedError
 from ._quark import Request, Scope
 
@@ -101,34 +101,13 @@ def wrap(
     """Returns the function with which the native module starts a handler, and whether that is a coroutine function."""
     if not callable(handler):
         raise TypeError(f"{name}={handler!r}: must be callable, not {type(handler).__name__}")
-    handler = sending_parts(handler)
+    handler = _parts.sending_parts(handler)
     call = getattr(handler, "__call__", None)
     if inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(call):
         from ._async_handlers import wrap as wrap_async  # Imports asyncio, so only if needed.
 
         return wrap_async(handler, handler_context), True
     return _wrap_sync(handler, handler_context), False
-
-
-def sending_parts(handler: Callable[[Request], Any]) -> Callable[[Request], Any]:
-    """Returns a handler that sends what a generator yields; other handlers stay as they are."""
-    from . import _parts
-
-    functions = (handler, getattr(handler, "__call__", None))
-
-    async def send(request: Request) -> None:
-        await _parts.send_all(request, handler(request), _same)
-
-    def send_blocking(request: Request) -> None:
-        _parts.send_all_blocking(request, handler(request), _same)
-
-    if any(inspect.isasyncgenfunction(function) for function in functions):
-        return send
-    return send_blocking if any(inspect.isgeneratorfunction(function) for function in functions) else handler
-
-
-def _same(part: Any) -> Any:
-    return part
 
 
 def begin_thread() -> None:

@@ -1,5 +1,6 @@
 """Streamed replies: iterators for callers, and senders for generator handlers."""
 
+import inspect
 from typing import Any, AsyncIterator, Awaitable, Callable, Generic, Iterator, List, Optional, TypeVar
 
 from ._errors import CallCancelledError
@@ -167,3 +168,22 @@ def send_all_blocking(request: Request, parts: Any, encode: Callable[[Any], Any]
                 return
     finally:
         parts.close()
+
+
+def sending_parts(handler: Callable[[Request], Any]) -> Callable[[Request], Any]:
+    """Returns a handler that sends what a generator yields; other handlers stay as they are."""
+    functions = (handler, getattr(handler, "__call__", None))
+
+    async def send(request: Request) -> None:
+        await send_all(request, handler(request), _same)
+
+    def send_blocking(request: Request) -> None:
+        send_all_blocking(request, handler(request), _same)
+
+    if any(inspect.isasyncgenfunction(function) for function in functions):
+        return send
+    return send_blocking if any(inspect.isgeneratorfunction(function) for function in functions) else handler
+
+
+def _same(part: Any) -> Any:
+    return part

@@ -2,11 +2,11 @@
 
 import functools
 import inspect
-from typing import TYPE_CHECKING, Any, Callable, Mapping, Optional, Sequence, Type, TypeVar
+from typing import TYPE_CHECKING, Any, Callable, Optional, Type, TypeVar
 
-from ._actor_encoding import CODECS, EMPTY, Codec, Method, cached, methods_of, problem, shortened
+from ._actor_encoding import CODECS, Codec, cached, checked, methods_of, payload, result_decoder
 from ._actors import Actor
-from ._errors import InvalidArgumentError, ProtocolError
+from ._errors import InvalidArgumentError
 from ._parts import AsyncParts, BlockingParts
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ class _Untyped(_Proxy):
             raise AttributeError(f"{self!r} has no attribute {name!r}")
         codec = self._codec
         full_name = f"{self._type}.{name}"
-        function = _function(full_name, name, codec, _checked(full_name, codec.plain), is_async(self._caller))
+        function = _function(full_name, name, codec, checked(full_name, codec.plain), is_async(self._caller))
         return _UntypedMethod(function, self)
 
 
@@ -94,7 +94,7 @@ class _UntypedMethod(functools.partial):  # type: ignore[type-arg]
         [proxy] = self.args
         name, codec = self.func.__name__, proxy._codec
         full_name = f"{proxy._type}.{name}"
-        function = _parts_function(full_name, name, codec, _checked(full_name, codec.plain), is_async(proxy._caller))
+        function = _parts_function(full_name, name, codec, checked(full_name, codec.plain), is_async(proxy._caller))
         return functools.partial(function, proxy)
 
 
@@ -147,50 +147,3 @@ def _parts_function(
         return kind(functools.partial(proxy._caller._begin_parts, *message, **options), decode)
 
     return call
-
-
-def payload(full_name: str, codec: Codec, values: Sequence[Any], names: Mapping[str, Any]) -> bytes:
-    """Encodes arguments: ``["apple", 3]``, or ``{"": ["apple"], "quantity": 3}`` with names. No arguments give no bytes."""
-    content: Any = values if not names else {"": values, **names} if values else names
-    if not content:
-        return b""
-    if codec is CODECS["raw"]:
-        if names or len(values) > 1:
-            raise TypeError(f"{full_name}: takes one bytes-like argument, without a name")
-        content = values[0]
-    try:
-        return codec.encode(content)
-    except Exception as error:
-        reason = error
-    for argument, value in [*enumerate(values, 1), *names.items()]:
-        try:
-            codec.encode(value)
-        except Exception as error:
-            what = argument if isinstance(argument, str) else f"argument {argument}"
-            raise TypeError(f"{full_name}: {what}={shortened(value)} cannot be encoded: {problem(error)}") from error
-    raise reason
-
-
-def result_decoder(method: Method) -> Callable[[bytes], Any]:
-    """Returns the function that decodes a method's results as annotated."""
-    annotation = method.part_annotation if method.has_parts else method.signature.return_annotation
-    if annotation in (None, type(None)):
-        return lambda reply: None
-    try:
-        decode = method.codec.decoder(Any if annotation is EMPTY else annotation)
-    except Exception as error:
-        raise TypeError(f"{method.full_name}: the result: {problem(error)}") from error
-    return _checked(method.full_name, decode)
-
-
-def _checked(full_name: str, decode: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
-    """Returns a decoder of results that names the method if it fails."""
-
-    def result(reply: bytes) -> Any:
-        try:
-            return decode(reply)
-        except Exception as error:
-            text = f"{full_name}: the result {shortened(reply)} does not fit: {problem(error)}"
-            raise ProtocolError(text, delivered="yes") from error
-
-    return result

@@ -50,8 +50,8 @@ _Message = Tuple[str, str, str, Payload, Optional[str], Optional[str], Optional[
 def certs(words: List[str]) -> str: ...
 def check_store(dispatch: Callable[[str, Tuple[Any, ...]], Any]) -> Optional[str]: ...
 def environment() -> Dict[str, Union[str, int, bool]]: ...
-@final
 
+@final
 class Bridge:
     def __new__(
         cls,

@@ -311,7 +311,7 @@ class SiloBase(Base):
         native_handlers = _handlers.native_handlers(handler, handlers, self._context)
         native_actors: List[Any] = []
         if actors is not None:
-            from ._actors import native_actors as of_classes
+            from ._actor_registration import native_actors as of_classes
 
             native_actors = of_classes(actors, self._context, self)
         if storage is not None and not isinstance(storage, str):
@@ -333,14 +333,7 @@ class SiloBase(Base):
 
         if silo_id is not None:
             options["silo_id"] = silo_id
-        names = inspect.signature(SiloBase.__init__).parameters
-        found = _environment.options(options, names)
-        for name in ("silo_id", "membership"):
-            if name not in found:
-                raise InvalidArgumentError(f"{name} is missing, and QUARK_{name.upper()} is not set")
-        if not found.get("actors") and "storage" not in options:
-            found.pop("storage", None)  # It may be set for other programs on this machine.
-        return cls(**found)
+        return cls(**_environment.silo_options(options, inspect.signature(SiloBase.__init__).parameters))
 
     def owns(self, actor_type: str, actor_id: str) -> bool:
         """Returns whether this silo owns an actor by its current view and serves it.
@@ -416,12 +409,7 @@ class ClientBase(Base):
         """Creates a client from environment variables such as ``QUARK_MEMBERSHIP``. Arguments take precedence over them."""
         from . import _environment
 
-        found = _environment.options(options, inspect.signature(ClientBase.__init__).parameters)
-        # QUARK_HTTP is meant for a silo on the same machine.
-        found = {name: value for name, value in found.items() if name in options or name != "http"}
-        if "membership" not in found:
-            raise InvalidArgumentError("membership is missing, and QUARK_MEMBERSHIP is not set")
-        return cls(**found)
+        return cls(**_environment.client_options(options, inspect.signature(ClientBase.__init__).parameters))
 
     @property
     def client_id(self) -> str:

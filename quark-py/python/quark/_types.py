@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 
 #: An object with the buffer protocol: ``bytes``, ``bytearray``, ``memoryview``, ``array``, ``mmap``, a NumPy array.
 Payload = Union[bytes, bytearray, memoryview, "Buffer"]
+
+
 class ArrowArray(Protocol):
     """An Arrow column in one chunk."""
 

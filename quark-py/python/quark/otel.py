@@ -18,7 +18,7 @@ from opentelemetry import context, trace
 from opentelemetry.trace import Span, SpanKind, Status, StatusCode, Tracer, TracerProvider
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-from . import _handlers, blocking
+from . import _handlers, _parts, blocking
 from ._errors import QuarkError
 from ._metrics import BOUNDS, Durations, Metric
 from ._quark import Request, __version__
@@ -54,7 +54,7 @@ def instrument(tracer_provider: Optional[TracerProvider] = None) -> None:
     begin, end, fail, reject = runner.begin, runner.end, runner.fail, runner.reject
 
     def wrap_traced(handler: Any, *others: Any) -> Any:
-        return wrap(_traced_handler(tracer, _handlers.sending_parts(handler)) if callable(handler) else handler, *others)
+        return wrap(_traced_handler(tracer, _parts.sending_parts(handler)) if callable(handler) else handler, *others)
 
     def begin_traced(self: Any, job: Any) -> Any:
         if job.request is not None:

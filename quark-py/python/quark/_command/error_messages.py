@@ -1,5 +1,8 @@
 """Error messages in one line, with hints."""
 
+import os
+import sys
+import traceback
 from typing import Callable, List, Optional, Tuple, Type
 
 from .. import _errors as errors
@@ -17,6 +20,16 @@ def line(error: BaseException, options: Optional[Options]) -> str:
     said = output.printable(_what(error))
     hint = _hint(error, options)
     return f"{said} (hint: {output.printable(hint)})" if hint else said
+
+
+def show(message: str) -> None:
+    """Prints a message to stderr, after the traceback if ``QUARK_DEBUG`` is on."""
+    if os.environ.get("QUARK_DEBUG", "0") not in ("", "0"):
+        traceback.print_exc()
+    try:
+        print(f"quark: {message}", file=sys.stderr, flush=True)
+    except OSError:
+        pass  # stderr cannot be written.
 
 
 def _what(error: BaseException) -> str:

@@ -1,13 +1,11 @@
 """Runs a command and converts errors to one-line messages and exit codes."""
 
-import os
 import sys
-import traceback
 from typing import Optional, Sequence
 
 from .._errors import InvalidArgumentError
 from . import error_messages, output
-from .options import Options, UsageError, direct_log, parse
+from .options import Options, UsageError, parse
 
 OK = 0
 FAILED = 1
@@ -24,7 +22,7 @@ def run(argv: Optional[Sequence[str]]) -> int:
     try:
         try:
             options = parse(sys.argv[1:] if argv is None else argv)
-            direct_log(options)
+            output.direct_log(getattr(options, "verbose", 0))
             return options.run(options)
         finally:
             sys.stdout.flush()
@@ -44,10 +42,5 @@ def run(argv: Optional[Sequence[str]]) -> int:
 
 
 def _say(line: str, code: int) -> int:
-    if os.environ.get("QUARK_DEBUG", "0") not in ("", "0"):
-        traceback.print_exc()
-    try:
-        print(f"quark: {line}", file=sys.stderr, flush=True)
-    except OSError:
-        pass  # stderr cannot be written.
+    error_messages.show(line)
     return code

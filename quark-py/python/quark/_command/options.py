@@ -1,10 +1,8 @@
 """Parsing of the command line."""
 
 import argparse
-import logging
 import math
 import os
-import sys
 from typing import TYPE_CHECKING, Any, Callable, Dict, List, NoReturn, Optional, Sequence, Tuple, Type
 
 from .._types import Tls
@@ -236,18 +234,3 @@ def count(text: str) -> int:
     if number < 1:
         raise argparse.ArgumentTypeError(f"{text!r} must be a number from 1 on")
     return number
-
-
-def direct_log(options: Options) -> None:
-    """Sends the log to stderr if ``--verbose`` is given, else discards it."""
-    verbose = getattr(options, "verbose", 0)
-    log = logging.getLogger("quark")
-    log.propagate = False
-    if verbose:
-        handler: logging.Handler = logging.StreamHandler(sys.stderr)
-        handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s %(message)s"))
-        log.setLevel(logging.INFO if verbose == 1 else logging.DEBUG)
-    else:
-        handler = logging.NullHandler()
-        log.setLevel(logging.CRITICAL + 1)
-    log.handlers[:] = [handler]

@@ -1,6 +1,7 @@
 """Text output for terminals, pipes and files."""
 
 import atexit
+import logging
 import os
 import shutil
 import sys
@@ -21,6 +22,20 @@ def prepare() -> None:
     reconfigure = getattr(sys.stdout, "reconfigure", None)
     if reconfigure is not None:
         reconfigure(errors="backslashreplace")
+
+
+def direct_log(verbose: int) -> None:
+    """Sends the log to stderr if ``--verbose`` is given, else discards it."""
+    log = logging.getLogger("quark")
+    log.propagate = False
+    if verbose:
+        handler: logging.Handler = logging.StreamHandler(sys.stderr)
+        handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s %(message)s"))
+        log.setLevel(logging.INFO if verbose == 1 else logging.DEBUG)
+    else:
+        handler = logging.NullHandler()
+        log.setLevel(logging.CRITICAL + 1)
+    log.handlers[:] = [handler]
 
 
 def finish() -> None:

@@ -1,11 +1,13 @@
-"""The rings of a view, one for each set of silos that serve the same actor types, before and after hypothetical
-changes.
-"""
+"""Previews in ``quark ring``: parses and checks hypothetical changes, and computes the rings before and after them."""
 
 from typing import Callable, Dict, List, Mapping, NamedTuple, Optional, Sequence, Set, Tuple
 
 from .._quark import HashRing
 from .._types import SiloInfo, SiloStatus
+from .options import Options
+
+#: The default for silos named on the command line.
+VIRTUAL_NODES = 150
 
 
 class Changes(NamedTuple):
@@ -31,6 +33,45 @@ class Changes(NamedTuple):
         for silo_id, number in self.joining.items():
             ring.add(silo_id, number)
         return ring
+
+
+def parse_silos(options: Options) -> Tuple[List[Tuple[str, int]], Changes]:
+    """Returns the silos given by ``--silos`` and ``--silo``, with their virtual nodes, and the changes to preview."""
+    planned = HashRing()
+    offline = [_weighted(options, planned, text) for texts in options.silos for text in texts]
+    joining = [_weighted(options, planned, text) for text in options.joining]
+    changed = HashRing()
+    weights = [_weighted(options, changed, text, is_new=False) for text in options.weights]
+    for silo_id in options.leaving:
+        _weighted(options, changed, f"{silo_id}=1")
+    return offline, Changes(dict(joining), options.leaving, dict(weights))
+
+
+def check_changes(options: Options, changes: Changes, silos: Sequence[SiloInfo]) -> None:
+    """Checks that joining silos are new, and that silos that leave or change their weight exist."""
+    there = {silo.silo_id for silo in silos}
+    for option, named, is_there in (
+        ("--joining", changes.joining, False),
+        ("--leaving", changes.leaving, True),
+        ("--weight", changes.weights, True),
+    ):
+        for silo_id in named:
+            if (silo_id in there) != is_there:
+                raise options.refused(f"{option} {silo_id}: it is {'not in' if is_there else 'in already'}")
+
+
+def _weighted(options: Options, ring: HashRing, text: str, is_new: bool = True) -> Tuple[str, int]:
+    """Parses a silo with its number of virtual nodes, which is optional if ``is_new``. Adds it to ``ring``, which
+    rejects invalid and duplicate ones.
+    """
+    silo_id, equals, number = text.rpartition("=")
+    if not equals or not (number.isascii() and number.isdigit()):
+        if not is_new:
+            raise options.refused(f"--weight {text}: must be ID=VIRTUAL_NODES, as in silo-1=300")
+        silo_id, number = text, str(VIRTUAL_NODES)
+    if not ring.add(silo_id, int(number)):
+        raise options.refused(f"silo {silo_id} is named twice")
+    return silo_id, int(number)
 
 
 class Ring(NamedTuple):

@@ -1,0 +1,207 @@
+"""Interleaved methods: their copy of the state, and the turns that they take to change it."""
+
+import contextvars
+import threading
+from typing import TYPE_CHECKING, Any, Callable, Optional, Tuple, TypeVar
+
+from . import _handlers
+from ._actor_errors import own
+from ._errors import NotRunningError, QuarkError
+from ._process import has_running_loop
+
+if TYPE_CHECKING:
+    import asyncio
+
+    from ._actor_lifecycle import Job
+    from ._quark import Bridge
+
+Function = TypeVar("Function", bound=Callable[..., Any])
+
+#: The owner of the running code: the job of a turn, or the `View` of an interleaved method.
+running: "contextvars.ContextVar[Any]" = contextvars.ContextVar("quark_actor_run", default=None)
+#: The value of `_quark_turn` while the actor has no turn.
+NO_TURN: Any = object()
+
+
+def interleaved(method: Function) -> Function:
+    """Lets a method run concurrently with the turns of its actor: it waits for none of them, and none waits for it.
+
+    In it, ``self.state`` is a copy of the state as last stored. ``async with self.turn():``, or ``with`` in a ``def``
+    method, takes a turn to change it.
+    """
+    setattr(method, "_quark_is_interleaved", True)
+    return method
+
+
+class View:
+    """The state as an interleaved method sees it: a copy, as last stored."""
+
+    __slots__ = ("job", "actor", "_seen", "_copy", "_turns", "_after_turns")
+
+    def __init__(self, job: "Job", actor: Any) -> None:
+        self.job, self.actor = job, actor
+        #: The turns that the method has or waits for, on the event loop.
+        self._turns = 0
+        self._after_turns: Optional[Callable[[], object]] = None
+        self._seen: Any = NO_TURN  # Differs from any state.
+        self._copy: Any = None
+
+    def state(self) -> Any:
+        stored = self.job.state
+        if stored != self._seen:
+            self._seen, self._copy = stored, self.actor._quark_runner.state.load(stored, self.actor.upgrade)[0]
+        return self._copy
+
+    def outside_turn(self, then: Callable[[], object]) -> None:
+        """Calls a function once the method neither has a turn nor waits for one."""
+        if self._turns:
+            self._after_turns = then
+        else:
+            then()
+
+    def count_turn(self, change: int) -> None:
+        import asyncio
+
+        self._turns += change
+        if not self._turns and self._after_turns is not None:
+            asyncio.get_running_loop().call_soon(self._after_turns)
+
+    def show(self, stored: Optional[bytes]) -> None:
+        """Shows the state after the actor's last turn, which the job no longer knows if the actor is gone."""
+        self._seen, self._copy = self.job.state, self.actor._quark_runner.state.read(stored)[0]
+
+
+class Turn:
+    """A turn that an interleaved method takes. Returned by :meth:`Actor.turn`."""
+
+    __slots__ = ("_actor", "_view", "_wake", "_job", "_proceed", "_is_abandoned", "_limit", "_last", "task")
+
+    def __init__(self, actor: Any) -> None:
+        view = running.get()
+        if not isinstance(view, View) or view.actor is not actor:
+            raise RuntimeError(f"{actor!r}: turn() is for interleaved methods; the others are turns")
+        self._actor, self._view, self._is_abandoned = actor, view, False
+        self._job: Any = None
+        self._limit: Any = None
+        #: The state that the turn leaves, if the actor ends with it.
+        self._last: Tuple[Optional[bytes], ...] = ()
+        #: The task that waits for the turn; None if a thread does.
+        self.task: "Optional[asyncio.Task[Any]]" = None
+
+    def give(self, job: "Job", proceed: "Callable[[Optional[Job]], object]") -> "Optional[Job]":
+        """Begins the turn. If the method no longer waits for it, ends it at once and returns the actor's next job. If
+        the turn fails later, `proceed` gets that job. A job with a reason means that the turn was denied.
+        """
+        if self._is_abandoned:
+            return job.finish() if job.reason is None else None
+        self._job, self._proceed = job, proceed
+        self._wake()
+        return None
+
+    def cancel(self, reason: str) -> None:
+        """Cancels the method while it has the turn."""
+        if self.task is not None and self._job is not None:
+            self.task.cancel(reason)
+
+    def __enter__(self) -> None:
+        if has_running_loop():
+            raise RuntimeError("`with self.turn()` would block the event loop; use `async with`")
+        given = threading.Event()
+        self._wake: Callable[[], object] = given.set
+        self._view.job.ask_turn(self)
+        given.wait()
+        self._begin()
+
+    def __exit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
+        finish = self._end(error)
+        if finish is not None:
+            try:
+                finish(None)
+            except QuarkError as problem:
+                raise own(problem)
+            self._show_end()
+
+    async def __aenter__(self) -> None:
+        self._view.count_turn(1)
+        try:
+            await self._wait()
+        except BaseException:
+            self._view.count_turn(-1)
+            raise
+
+    async def _wait(self) -> None:
+        import asyncio
+
+        loop = asyncio.get_running_loop()
+        self.task = task = asyncio.current_task()
+        given = loop.create_future()
+        self._wake = lambda: None if given.done() else given.set_result(None)
+        self._view.job.ask_turn(self)
+        try:
+            await given
+        except BaseException:
+            self._is_abandoned = True
+            if self._job is not None and self._job.reason is None:  # Given after the cancellation.
+                self._proceed(self._job.finish())
+            raise
+        self._begin()
+        timeout = self._actor._quark_runner.turn_timeout
+        if task is not None:
+            self._limit = loop.call_later(timeout, task.cancel, f"turn() took longer than turn_timeout={timeout}")
+
+    async def __aexit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
+        if self._limit is not None:
+            self._limit.cancel()
+        try:
+            await self._store(self._end(error))
+        finally:
+            self._view.count_turn(-1)
+
+    async def _store(self, finish: "Optional[Callable[[Optional[Bridge]], Any]]") -> None:
+        if finish is not None:
+            from ._event_loop import bridge
+
+            stored, _ = finish(bridge())
+            try:
+                await stored  # If this is cancelled, the state is still stored, and the actor continues.
+            except QuarkError as problem:
+                raise own(problem)
+            self._show_end()
+
+    def _begin(self) -> None:
+        job, actor = self._job, self._actor
+        if job.reason is not None:
+            raise NotRunningError(f"{actor!r} gives no turn: {job.reason}")
+        actor._quark_turn = job
+        running.set(job)
+        _handlers.current.set(job.scope(self._view.job.request))
+
+    def _end(self, error: Optional[BaseException]) -> "Optional[Callable[[Optional[Bridge]], Any]]":
+        """Ends the turn for the method. Returns the function that stores the state, waits for that, and lets the actor
+        go on; None after a failed turn, which has ended.
+        """
+        job, actor = self._job, self._actor
+        self._job = None
+        running.set(self._view)
+        _handlers.current.set(self._view.job.request)
+        if error is not None:
+            self._undo(job, actor, error)
+            return None
+        try:
+            state, end = actor._quark_runner.leave_turn(actor)
+        except Exception as problem:  # The state cannot be encoded.
+            self._undo(job, actor, problem)
+            raise
+        if end is not None:
+            self._last = (None if end == "delete" else actor._quark_stored,)
+        return lambda bridge: job.finish_turn(bridge, state, end)
+
+    def _show_end(self) -> None:
+        if self._last:
+            self._view.show(*self._last)
+
+    def _undo(self, job: "Job", actor: Any, error: BaseException) -> None:
+        """Ends a failed turn. This is reported as a refusal, because the method may catch the error."""
+        has_changed = actor._quark_runner.undo_turn(actor)
+        message = _handlers._describe(error)
+        self._proceed(job.fail(message, None, True, True) if has_changed else job.finish())

@@ -1,0 +1,103 @@
+"""Checks the actor classes given to a silo, and decides whether each runs on threads or on the event loop."""
+
+import functools
+import inspect
+import weakref
+from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Optional, Tuple, Type
+
+from . import _handlers
+from ._actor_encoding import CODECS, State, functions_of, methods_of, result_decoder, type_arguments
+from ._actor_lifecycle import Hook, Runner, new_thread_pool, run_on_loop
+from ._actors import Actor, StateT
+from ._proxies import is_async
+
+if TYPE_CHECKING:
+    from concurrent.futures import Executor
+
+#: Type name, function that runs jobs, whether it also takes the bridge of its event loop, and options.
+NativeActor = Tuple[str, Callable[..., None], bool, Dict[str, Any]]
+
+#: The class attributes that the silo applies.
+_SETTINGS = ("idle", "mailbox", "on_failure", "turn_timeout", "start_timeout", "encoding", "schema", "save_every")
+
+
+def native_actors(
+    actors: Optional[Iterable[Any]], handler_context: _handlers.HandlerContext, silo: Any
+) -> List[NativeActor]:
+    """Returns a silo's actor classes in the form for the native module. Each is given as a class or a
+    ``functools.partial`` of it.
+    """
+    if actors is None:
+        return []
+    if isinstance(actors, (type, functools.partial)) or not isinstance(actors, Iterable):
+        raise TypeError(f"actors={actors!r}: must be a list of classes, as in [Cart]")
+    executor = functools.lru_cache(maxsize=None)(new_thread_pool)  # Each pool is created on first use.
+    silo_reference = weakref.ref(silo)  # The silo owns what is created here. A reference back would keep it alive.
+    kinds: Dict[str, Type[Actor[Any]]] = {}
+    found = []
+    for given in actors:
+        create = given if isinstance(given, functools.partial) else functools.partial(given)
+        kind = create.func
+        if not isinstance(kind, type) or not issubclass(kind, Actor) or kind is Actor:
+            raise TypeError(f"actors: {given!r} is not a subclass of quark.Actor")
+        if kind.type_name in kinds:
+            names = f"{kinds[kind.type_name].__qualname__} and {kind.__qualname__}"
+            raise TypeError(f"actors: {names} have the same type_name {kind.type_name!r}")
+        kinds[kind.type_name] = kind
+        found.append(_native_actor(create, handler_context, silo_reference, executor))
+    return found
+
+
+def _native_actor(
+    create: "functools.partial[Any]",
+    handler_context: _handlers.HandlerContext,
+    silo: Callable[[], Any],
+    executor: "Callable[[bool], Executor]",
+) -> NativeActor:
+    """Returns an actor class in the form for the native module."""
+    kind: Any = create.func
+    methods = methods_of(kind)
+    if not methods:
+        raise TypeError(f"{kind.__name__} has no methods without a leading _")
+    try:
+        inspect.signature(create).bind()
+    except TypeError as error:
+        how = f"pass dependencies as functools.partial({kind.__name__}, …)"
+        raise TypeError(f"{kind.__name__}: {error}; {how}") from error
+    functions = [*(method.function for method in methods.values()), kind.on_activate, kind.on_deactivate]
+    coroutine = next(filter(_needs_loop, functions), None)
+    has_loop = is_async(silo())
+    if coroutine is not None and not has_loop:
+        raise TypeError(f"{coroutine.__qualname__} is an `async def`, which needs an event loop: use quark.Silo")
+    if has_loop and coroutine is None:  # Timers may call coroutine functions with a leading `_`.
+        coroutine = next(filter(_needs_loop, (function for function, _ in functions_of(kind).values())), None)
+    for method in methods.values():
+        method.arguments, result_decoder(method)  # Unsupported types fail early.
+    hooks = [
+        Hook(_do_nothing if coroutine is not None and function in vars(Actor).values() else function)
+        for function in functions[-2:]
+    ]
+    state = State(kind.type_name, type_arguments(kind)[Actor].get(StateT, Any), CODECS[kind.encoding], kind.schema)
+    runner = Runner(create, methods, (hooks[0], hooks[1]), state, handler_context, silo, executor, coroutine is not None)
+    options = {name: getattr(kind, name) for name in _SETTINGS}
+    options["default_state"] = state.default
+    options["interleaved"] = [method.name for method in methods.values() if method.is_interleaved]
+    options["methods"] = [(method.name, method.signature_text) for method in methods.values()]
+    has_supervisor = kind.supervisor not in (None, Actor.supervisor)
+    options["supervisor"] = functools.partial(_supervisor, kind.supervisor) if has_supervisor else None
+    start = runner.run_on_thread if coroutine is None else run_on_loop(runner)
+    return kind.type_name, start, coroutine is not None, options
+
+
+def _supervisor(find: Callable[[str], Any], actor_id: str) -> Optional[Tuple[str, str]]:
+    """Returns type name and id of the actor that supervises another one."""
+    found = find(actor_id)
+    return None if found is None else (getattr(found[0], "type_name", found[0]), found[1])
+
+
+def _needs_loop(function: Any) -> bool:
+    return inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
+
+
+async def _do_nothing(*arguments: object) -> None:
+    """Replaces undefined hooks on event loops, where `def` functions need a thread."""
