@@ -25,7 +25,7 @@ use crate::request::Request;
 use crate::shared_callable::SharedCallable;
 use crate::thread_setup::python_hooks;
 
-/// Maximum number of concurrent `def` turns per actor type.
+/// Maximum number of worker threads for an actor type without coroutine functions.
 const MAX_THREADS: usize = 32;
 
 /// An actor type as passed by `quark._actor_registration`: its name, the function that starts jobs, whether the function
@@ -169,12 +169,12 @@ pub(crate) struct Job {
     /// `None` once the step has ended.
     job: Mutex<Option<CoreJob<PythonHost>>>,
     turns: Option<Turns<PythonHost>>,
-    /// The context for calls, unless the step is a method call.
+    /// The context that outgoing calls inherit. `None` for a method call, which uses its request's context.
     scope: Option<RequestScope>,
     /// The request, if the step is a method call.
     #[pyo3(get)]
     request: Option<Py<Request>>,
-    /// True if that method is interleaved.
+    /// True if the called method is interleaved.
     #[pyo3(get)]
     interleaved: bool,
     /// The reason for a deactivation or, with a ticket, for denying the turn.
@@ -189,7 +189,7 @@ pub(crate) struct Job {
     is_start: bool,
     /// The changes to apply if the step succeeds.
     changes: Mutex<TurnChanges>,
-    /// The state that an interleaved method saw last. The method may outlive its actor.
+    /// The state that an interleaved method saw last, kept because the method may outlive its actor.
     seen: Mutex<Option<StoredState>>,
 }
 
@@ -232,7 +232,7 @@ impl Job {
         this
     }
 
-    /// Returns the context for calls, until the step ends.
+    /// Returns the context that outgoing calls inherit; `None` once the step has ended.
     pub(crate) fn scope(&self) -> Option<RequestScope> {
         self.with(|_| self.scope.clone()).flatten()
     }
@@ -410,7 +410,7 @@ impl Job {
         self.fail_with(py, Failure::refusal(Error::new(ErrorKind::InvalidArgument, message)))
     }
 
-    /// Sets the timer of a method when the turn has succeeded.
+    /// Sets a method's timer. Takes effect only if the turn succeeds.
     fn set_timer(
         &self,
         py: Python<'_>,

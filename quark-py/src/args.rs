@@ -95,7 +95,7 @@ pub(crate) fn time_span(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Durati
         .map_err(|_| raise(value.py(), &Error::invalid(name, seconds, problem)))
 }
 
-/// Accepts everything that converts to a float or int, such as NumPy numbers.
+/// Accepts anything that converts to a float or int, such as NumPy numbers.
 fn seconds(name: &str, value: &Bound<'_, PyAny>, wanted: &str) -> PyResult<f64> {
     if value.is_instance_of::<PyBool>() {
         return Err(wrong_type(name, value, wanted));

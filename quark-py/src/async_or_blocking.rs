@@ -68,7 +68,7 @@ impl ResultSink {
     }
 }
 
-/// Calls for which a thread is blocking.
+/// The calls on which a thread is blocked.
 #[derive(Default)]
 pub(crate) struct BlockingCalls {
     caller: Option<SiloId>,
@@ -94,8 +94,8 @@ impl BlockingCalls {
     }
 }
 
-/// Begins a cancellable operation. With a bridge, returns a future of its loop and a [`CancelHandle`]. Without,
-/// blocks and returns the result; Ctrl-C cancels the operation.
+/// Begins a cancellable operation. With a bridge, returns a future of its loop and a [`CancelHandle`]. Without a
+/// bridge, blocks and returns the result; Ctrl-C cancels the operation.
 pub(crate) fn begin<'py>(
     py: Python<'py>,
     bridge: Option<&Bound<'py, Bridge>>,
@@ -104,7 +104,7 @@ pub(crate) fn begin<'py>(
     begin_calls(py, bridge, BlockingCalls::default(), begin)
 }
 
-/// Like [`begin`] for calls. `blocking_calls` are those for which this thread will block.
+/// Like [`begin`], but also takes the calls on which this thread will block, to detect deadlocks.
 pub(crate) fn begin_calls<'py>(
     py: Python<'py>,
     bridge: Option<&Bound<'py, Bridge>>,
@@ -132,7 +132,7 @@ pub(crate) fn begin_calls<'py>(
     Ok((future, begun).into_pyobject(py)?.into_any())
 }
 
-/// Like [`begin`] for a future of the core.
+/// Like [`begin`], but runs a Rust future.
 pub(crate) fn run<'py>(
     py: Python<'py>,
     bridge: Option<&Bound<'py, Bridge>>,
@@ -141,7 +141,7 @@ pub(crate) fn run<'py>(
     run_calls(py, bridge, BlockingCalls::default(), work)
 }
 
-/// Like [`begin_calls`] for a future of the core.
+/// Like [`begin_calls`], but runs a Rust future.
 pub(crate) fn run_calls<'py>(
     py: Python<'py>,
     bridge: Option<&Bound<'py, Bridge>>,
@@ -182,9 +182,9 @@ fn wait(
     }
 }
 
-/// Converts a result to the result or exception of a future.
+/// Converts a result to the value or exception with which to complete a Python future.
 pub(crate) fn result_to_python(py: Python<'_>, ended: Result<ReturnValue>) -> Result<Py<PyAny>, Py<PyAny>> {
-    // Out of memory is reported to the caller too.
+    // If the conversion itself fails (out of memory), the caller gets that exception.
     let no_memory = |problem: PyErr| problem.into_value(py).into_any();
     match ended {
         Ok(outcome) => outcome.into_python(py).map_err(no_memory),

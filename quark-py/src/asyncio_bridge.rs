@@ -197,7 +197,7 @@ impl Bridge {
         }
         let has_handler_starts = items.iter().any(LoopEvent::is_handler_start);
         let eagerly = has_handler_starts && !this.may_have_unstarted_tasks();
-        // In a batch, each thread is woken once, at the end. If handlers may begin in the batch and take long,
+        // In a batch, each thread is woken once, at the end. If a slow handler holds up the batch,
         // the watchdog wakes the threads earlier. A single handler runs without a batch.
         let run = || Self::run(slf, items, eagerly);
         let ran = match (this.loop_wait.get(), has_handler_starts, count) {
@@ -234,7 +234,7 @@ impl Bridge {
         let Some(loop_wait) = this.loop_wait.get().filter(|_| this.origin.is_current()) else {
             return Ok(None);
         };
-        // Out of range for a duration means no limit.
+        // A timeout too large for a `Duration` means no limit.
         let limit = timeout.and_then(|seconds| Duration::try_from_secs_f64(seconds.max(0.0)).ok());
         let WaitOutcome::Ready { mailbox, descriptors } = loop_wait.wait(limit, |drive| py.detach(drive))
         else {
@@ -279,8 +279,8 @@ impl Bridge {
         self.has_unstarted_tasks.load(Ordering::Relaxed) || self.notifies_when_started.load(Ordering::Relaxed)
     }
 
-    /// Schedules a callback that runs after the tasks just created have begun. Handlers started by calls from
-    /// the loop itself skip this, because each call would need a callback. They count as unstarted until
+    /// Schedules a callback that runs after the tasks just created have begun. Not used for handlers that the
+    /// loop's own calls start, because each call would need a callback. These handlers count as unstarted until
     /// other events arrive.
     fn notify_when_started(slf: &Bound<'_, Self>) -> PyResult<()> {
         let (this, py) = (slf.get(), slf.py());
@@ -298,8 +298,8 @@ impl Bridge {
     /// Runs `work` on the loop's thread, then immediately processes the resulting events that match `is_wanted`, which saves
     /// a wake-up. Nested calls leave their events in the queue, so that handlers begin in order of arrival.
     ///
-    /// Returns the result of `work`, and an error if something other than an `Exception` was raised, because
-    /// signal handlers of the program may run here.
+    /// Returns the result of `work`, and any raised error that is not an `Exception`, such as `KeyboardInterrupt`:
+    /// the program's signal handlers may run here.
     pub(crate) fn run_on_loop_thread<T>(
         slf: &Bound<'_, Self>,
         is_wanted: impl Fn(&LoopEvent) -> bool,
@@ -365,7 +365,7 @@ impl Bridge {
 }
 
 impl Drop for Bridge {
-    /// The loop has been garbage-collected.
+    /// Runs when the loop has been garbage-collected.
     fn drop(&mut self) {
         if self.origin.is_current() {
             drop(self.mailbox.close());

@@ -59,7 +59,7 @@ struct BorrowedMemory {
     len: usize,
 }
 
-// SAFETY: the bytes are only read, and stay in place as long as the view, which has no other owner.
+// SAFETY: the bytes are only read, and stay in place as long as the view lives. The view has no other owner.
 unsafe impl Send for BorrowedMemory {}
 // SAFETY: as above.
 unsafe impl Sync for BorrowedMemory {}
@@ -184,7 +184,7 @@ unsafe extern "C" fn refuse_new(
 }
 
 unsafe extern "C" fn deallocate(object: *mut ffi::PyObject) {
-    // SAFETY: called once, when no references are left. Objects keep a reference to a type created at run time.
+    // SAFETY: called once, when no references are left. Each instance of a heap type owns a reference to it.
     unsafe {
         ManuallyDrop::drop(&mut (*object.cast::<Exporter>()).bytes);
         let kind = ffi::Py_TYPE(object);

@@ -1,4 +1,4 @@
-//! The native half of calls, and of view queries, which silos and clients have in common.
+//! The native methods that silos and clients share: calls, view queries, health and metrics.
 
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -21,7 +21,7 @@ use crate::parts::Parts;
 use crate::ring::HashRing;
 use crate::views::{next_view, silo_info, silo_infos, version_and_silos};
 
-/// Status, part, reason, and start time in Unix seconds.
+/// Status, affected part, reason, and when this status began, in Unix seconds.
 type HealthFields = (&'static str, Option<String>, Option<String>, Option<f64>);
 
 /// A method of `CoreCaller` that returns an ordered list of silos for an actor.
@@ -33,7 +33,7 @@ type OwnerQuery = fn(&CoreCaller, &str, &str, usize) -> quark_core::Result<Vec<S
 pub(crate) struct Caller {
     is_silo: bool,
     id: Arc<Mutex<SiloId>>,
-    /// Set by the start. Kept after the stop, so that the last view can still be queried.
+    /// Set on start and kept after stopping, so that the last view can still be queried.
     started: Arc<Mutex<Option<CoreCaller>>>,
     /// Created by the first poll of the cluster's status.
     watch: Arc<OnceLock<Arc<ClusterWatch>>>,
@@ -74,13 +74,13 @@ impl Caller {
         self.id.lock().expect("no panic while locked").clone()
     }
 
-    /// Like `started`, but fails on the thread that finalizes the interpreter.
+    /// Like `started`, but also fails on the thread that finalizes the interpreter.
     fn caller_for_calls(&self, py: Python<'_>) -> PyResult<CoreCaller> {
         interpreter_state::check_exit().or_raise(py)?;
         self.started(py)
     }
 
-    /// The calls for which this thread will block; none with an event loop.
+    /// Returns the calls on which this thread will block; none if an event loop awaits them.
     fn blocking_calls<'a>(
         &self,
         bridge: Option<&Bound<'_, Bridge>>,
@@ -277,7 +277,7 @@ impl Caller {
         self.started(py)?.watch_ownership(actor_type).or_raise(py).map(OwnershipWatch::from)
     }
 
-    /// Returns the fields of a `quark.Explanation` that follow the actor's type and id.
+    /// Returns the fields of a `quark.Explanation`, except the actor's type and id.
     fn explain<'py>(
         &self,
         py: Python<'py>,
@@ -328,7 +328,7 @@ impl Caller {
         silo_infos(py, &self.started(py)?.silos())
     }
 
-    /// Returns the state of the cluster as JSON, for `quark top`.
+    /// Returns the state of the cluster as JSON, for `quark status` and `quark top`.
     fn look<'py>(&self, py: Python<'py>, bridge: Option<&Bound<'py, Bridge>>) -> PyResult<Bound<'py, PyAny>> {
         let watch = self.cluster_watch(py)?;
         run(py, bridge, async move {
@@ -394,7 +394,7 @@ impl Caller {
     }
 }
 
-/// Collects the results of several calls. The last one completes the operation.
+/// Collects the results of several calls. The last result to arrive completes the operation.
 struct PendingBatch {
     results: Vec<Option<quark_core::Result<Bytes>>>,
     left: usize,

@@ -1,4 +1,4 @@
-//! The keyword arguments of silos, clients and transports.
+//! The keyword arguments of silos, clients, memberships and transports.
 
 use std::path::PathBuf;
 

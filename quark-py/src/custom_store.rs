@@ -41,7 +41,7 @@ fn names(actor: &ActorKey) -> (String, String) {
 type StoreCall = Box<dyn FnOnce(Python<'_>) + Send>;
 
 pub(crate) struct CustomStore {
-    /// Takes the name of a method and its arguments. Returns the result and the text of an exception.
+    /// Takes the name of a method and its arguments. Returns `(result, None)` or `(None, exception text)`.
     dispatch: Arc<SharedCallable>,
     workers: Workers<StoreCall>,
     max_state: usize,

@@ -27,7 +27,7 @@ impl PartialEq for Envelope {
 }
 
 impl Envelope {
-    /// Converts an argument.
+    /// Extracts the core's envelope from a Python argument.
     pub(crate) fn of(name: &str, value: &Bound<'_, PyAny>) -> PyResult<CoreEnvelope> {
         let envelope = value.cast::<Self>().map_err(|_| args::wrong_type(name, value, "quark.Envelope"))?;
         Ok(envelope.get().to_core())

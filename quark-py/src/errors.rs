@@ -24,7 +24,7 @@ pub(crate) fn exception<'py>(py: Python<'py>, error: &Error) -> PyResult<Bound<'
     make.bind(py).call1(arguments)
 }
 
-/// Converts results of the core to those of PyO3.
+/// Converts the core's `Result` to a `PyResult`.
 pub(crate) trait OrRaise<T> {
     fn or_raise(self, py: Python<'_>) -> PyResult<T>;
 }

@@ -20,7 +20,7 @@ pub(crate) type HandlerSpec = (Option<String>, Py<PyAny>, bool);
 
 impl SharedCallable {
     /// Returns the handler and the request for it. Drops the request, which answers it, if the caller or the
-    /// handler is gone. At interpreter exit, it is neither handled nor answered.
+    /// handler is gone. At interpreter exit, the request is neither handled nor answered.
     pub(crate) fn prepare(&self, py: Python<'_>, request: CoreRequest) -> Option<(Py<PyAny>, Py<Request>)> {
         if interpreter_state::is_exiting() {
             std::mem::forget(request);
@@ -57,7 +57,7 @@ pub(crate) fn core_handler(
                 "handler: a coroutine function needs an event loop; use quark.Silo or a plain function";
             Err(PyTypeError::new_err(problem))
         }
-        // Separate threads per handler, so that one that never returns does not block other actor types.
+        // Each handler has its own threads, so that a stuck handler does not block other actor types.
         (false, _) => Ok(Arc::new(ThreadedHandler { callable, threads: HandlerThreads::new(threads) })),
     }
 }

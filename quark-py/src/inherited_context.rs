@@ -21,8 +21,8 @@ impl Scope {
         Self { job, request }
     }
 
-    /// Returns the context for calls. After the end of the step, it no longer has the chain of waiting
-    /// actors, but still the method's request, if there is one.
+    /// Returns the context for calls. Once the step has ended, calls inherit only from the interleaved
+    /// method's request, if there is one.
     fn inherited(&self) -> Option<RequestScope> {
         let scope = self.job.get().scope();
         match &self.request {

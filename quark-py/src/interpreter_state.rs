@@ -23,7 +23,7 @@ pub(crate) fn after_fork_in_child() {
     host::after_fork_in_child();
 }
 
-/// Returns whether this child was forked while Quark ran. In such a child, dropping objects with locks could
+/// Returns whether this process was forked while Quark was running. In such a child, dropping objects with locks could
 /// deadlock on threads that do not exist.
 #[pyfunction]
 pub(crate) fn is_forked() -> bool {
@@ -82,12 +82,12 @@ pub(crate) fn check_interpreter() -> PyResult<()> {
 }
 
 unsafe extern "C-unwind" {
-    // Declared as by PyO3, except that it may unwind.
+    // Same as PyO3's declaration, except that it may unwind.
     fn PyObject_CallObject(callable: *mut ffi::PyObject, arguments: *mut ffi::PyObject)
     -> *mut ffi::PyObject;
 }
 
-/// Dropped only if the stack is unwound.
+/// Parks the thread forever when dropped, which happens only if the stack unwinds.
 struct ParkOnUnwind;
 
 impl Drop for ParkOnUnwind {

@@ -10,12 +10,12 @@ use crate::errors::OrRaise as _;
 use crate::interpreter_state::call_python;
 
 /// Passes log messages to `emit(level, target, message, fields)`, on a separate thread; None removes the
-/// function. See [`set_log_level`] for the selection of messages.
+/// function. [`set_log_level`] selects the messages.
 #[pyfunction]
 pub(crate) fn set_log(py: Python<'_>, emit: Option<Py<PyAny>>) -> PyResult<()> {
     let receiver = emit.map(|emit| {
         Arc::new(move |record: &LogRecord| {
-            // Does nothing while the interpreter is finalized.
+            // Does nothing while the interpreter is being finalized.
             let _ = Python::try_attach(|py| {
                 let emitted = fields(py, record).and_then(|fields| {
                     call_python(emit.bind(py), (record.level, record.target, &record.message, fields))

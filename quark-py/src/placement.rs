@@ -17,7 +17,7 @@ use crate::shared_callable::SharedCallable;
 use crate::thread_setup::python_hooks;
 use crate::views::silo_info;
 
-/// Applies the option `placement`, a dict of policy names and functions. Returns the policies that call
+/// Applies the option `placement`, a dict from actor type to policy name or function. Returns the policies that call
 /// functions.
 pub(crate) fn configure(
     config: &mut SiloConfig,
@@ -133,7 +133,7 @@ impl PythonPolicy {
         let problem = self.problem(&format!("raised {error}"));
         let module = |name| py.import(name);
         if error.is_instance_of::<PyKeyboardInterrupt>(py) {
-            // Interrupt the main thread, which waits for the call. Last, because this may interrupt whatever
+            // Interrupt the main thread, which waits for the call. Done last, because it may interrupt whatever
             // Python code runs next here.
             let _ = module("_thread").and_then(|thread| thread.call_method0("interrupt_main"));
         } else if let Ok(log_failure) =

@@ -25,7 +25,7 @@ impl Request {
         Self(Mutex::new(request), None)
     }
 
-    /// Creates the request of a method that a reminder may have called.
+    /// Creates the request for an actor's method. `due` is set if a reminder triggered the call.
     pub(crate) fn of_actor(request: CoreRequest, due: Option<DueCall>) -> Self {
         Self(Mutex::new(request), due)
     }
@@ -39,7 +39,7 @@ impl Request {
     /// Fails a request whose handler could not be started. Otherwise the request would fail only when it is
     /// dropped, and the exception, which refers to it, may be long-lived.
     pub(crate) fn fail_unstarted(&self, raised: &PyErr) {
-        // Before locking: the conversion runs Python code, which may access the request.
+        // Format before locking: formatting runs Python code, which may access the request.
         let message = raised.to_string();
         let mut request = self.0.lock().expect("no panic while a request is locked");
         if !request.is_answered() {
@@ -152,13 +152,13 @@ impl Request {
         self.with(CoreRequest::is_abandoned)
     }
 
-    /// The version of the view by which the sender chose this silo.
+    /// The version of the view that the sender used to choose this silo.
     #[getter]
     fn view_version(&self) -> u64 {
         self.with(CoreRequest::view_version)
     }
 
-    /// True if the request is one-way, so that the caller expects no reply.
+    /// True if the request is one-way: the caller expects no reply.
     #[getter]
     fn is_one_way(&self) -> bool {
         self.with(CoreRequest::is_one_way)
@@ -176,12 +176,12 @@ impl Request {
     /// in ``def`` handlers. Waits if the caller falls behind.
     ///
     /// Raises :class:`quark.CallCancelledError` if the caller has stopped reading, and
-    /// :class:`quark.InvalidArgumentError` if it waits for a single reply.
+    /// :class:`quark.InvalidArgumentError` if it expects a single reply.
     fn send_part<'py>(slf: Bound<'py, Self>, part: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
         slf.py().import("quark._parts")?.getattr("send_part")?.call1((slf, part))
     }
 
-    /// Raises an error if the caller waits for a single reply.
+    /// Raises an error if the caller expects a single reply.
     fn _check_parts(&self, py: Python<'_>) -> PyResult<()> {
         self.with(CoreRequest::parts).or_raise(py).map(drop)
     }

@@ -124,8 +124,7 @@ impl HashRing {
         Ok(HashRanges(self.snapshot().ranges(args::borrowed_text("silo_id", silo_id)?)))
     }
 
-    /// Returns the silos that would own a key if its owner left, then if that one left too, and so on
-    /// (default 3).
+    /// Returns up to `count` silos (default 3), in the order in which they would take over a key as its owners leave.
     #[pyo3(signature = (key, count=None))]
     fn next_owners(&self, key: &Bound<'_, PyAny>, count: Option<&Bound<'_, PyAny>>) -> PyResult<Vec<String>> {
         let key = args::borrowed_text("key", key)?;

@@ -19,7 +19,7 @@ impl SharedCallable {
     }
 
     pub(crate) fn visit(&self, visit: &PyVisit<'_>) -> Result<(), PyTraverseError> {
-        // Cannot block: the lock is held only while cloning the reference, with the GIL, which this thread has.
+        // The lock is free: it is only taken with the GIL, which this thread holds.
         match self.0.try_lock() {
             Ok(call) => call.as_ref().map_or(Ok(()), |call| visit.call(call)),
             Err(_) => Ok(()),

@@ -60,7 +60,7 @@ impl RunningNode {
 /// A silo or a client.
 #[pyclass(frozen, weakref, extends = Caller)]
 pub(crate) struct SiloOrClient {
-    /// The settings and the number of threads per synchronous handler. Taken by the start.
+    /// The settings and the number of threads per synchronous handler. Consumed by `start`.
     config: Mutex<Option<(SiloConfig, usize)>>,
     /// Actor type, handler, and whether it is a coroutine function.
     handlers: Vec<(Option<String>, Arc<SharedCallable>, bool)>,
@@ -261,7 +261,7 @@ impl SiloOrClient {
         })
     }
 
-    /// Stops in the background. Used inside handlers, which a stop waits for.
+    /// Stops in the background. Used inside handlers, where `stop` would wait for its own caller.
     fn stop_soon(&self, py: Python<'_>, drain: &Bound<'_, PyAny>) -> PyResult<()> {
         interpreter_state::check_fork().or_raise(py)?;
         let drain = args::duration("drain", drain)?;

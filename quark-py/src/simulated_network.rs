@@ -12,7 +12,7 @@ use crate::async_or_blocking::{ReturnValue, run};
 use crate::asyncio_bridge::Bridge;
 use crate::errors::{OrRaise as _, raise};
 
-/// Returns the time in Unix seconds, by the clock of a simulated network if there is one with this name.
+/// Returns the current time in Unix seconds. Uses the clock of the simulated network `cluster`, if it exists.
 #[pyfunction]
 pub(crate) fn now(cluster: Option<&str>) -> f64 {
     let clock = cluster.and_then(SimulatedNetwork::named).map(|simulated| simulated.clock);
@@ -91,8 +91,8 @@ impl Network {
         })
     }
 
-    /// Waits until the runtime has processed all current wake-ups, so that all silos have noticed a killed one,
-    /// for example.
+    /// Waits until the runtime has processed all current wake-ups, for example so that all silos notice that
+    /// a peer was killed.
     fn settle(&self, py: Python<'_>) -> PyResult<()> {
         py.detach(|| {
             host::run(async {

@@ -15,7 +15,7 @@ use crate::errors::OrRaise as _;
 /// Maximum number of records or reminders per page.
 const PAGE_SIZE: usize = 1_000;
 
-/// Type, id, tag, encoding, schema, time in Unix seconds, silo and data.
+/// Type, id, tag, encoding, schema, write time in Unix seconds, silo and data.
 type RecordRow<'py> = (String, String, u64, String, u32, f64, String, Bound<'py, PyBytes>);
 
 fn row(py: Python<'_>, (actor, record): (ActorKey, Record)) -> RecordRow<'_> {
@@ -32,7 +32,7 @@ fn row(py: Python<'_>, (actor, record): (ActorKey, Record)) -> RecordRow<'_> {
     )
 }
 
-/// Type, id, name, time and interval in milliseconds, method, encoding, arguments, and the problem if it was set aside.
+/// Type, id, name, due time and interval in milliseconds, method, encoding, arguments, and the problem if it was set aside.
 type ReminderRow<'py> =
     (String, String, String, u64, Option<u64>, String, String, Bound<'py, PyBytes>, String);
 
@@ -74,7 +74,7 @@ impl Store {
     #[new]
     fn new(py: Python<'_>, url: &str, cluster: &str) -> PyResult<Self> {
         let url = url.parse().or_raise(py)?;
-        // Only silos limit the size.
+        // Only silos limit the size of states.
         let mut options = StoreOptions::default();
         options.max_state = usize::MAX;
         storage::open_with(&url, cluster, options).or_raise(py).map(Self)

@@ -8,7 +8,7 @@ use quark_core::host::{self, WorkerHooks};
 
 use crate::interpreter_state::{self, call_python};
 
-/// Keeps a Python thread state for the lifetime of each thread: creating one per request is slow, and with
+/// Returns hooks that give each thread a permanent Python thread state: creating one per request is slow, and with
 /// CPython before 3.12 may deadlock a child forked meanwhile. The GIL is taken once per batch.
 pub(crate) fn python_hooks() -> WorkerHooks {
     WorkerHooks {
@@ -39,7 +39,7 @@ fn begin_thread(py: Python<'_>) -> PyResult<()> {
 /// Gives worker threads the stack size that new threads of the program get.
 pub(crate) fn apply_stack_size(py: Python<'_>) -> PyResult<()> {
     let stack_size = py.import(intern!(py, "threading"))?.getattr(intern!(py, "stack_size"))?;
-    // Without an argument, the function also resets the size.
+    // Reading the size also resets it, so set it again.
     let size: usize = stack_size.call0()?.extract()?;
     stack_size.call1((size,))?;
     host::set_stack_size(size);

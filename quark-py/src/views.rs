@@ -22,7 +22,7 @@ pub(crate) fn silo_info(py: Python<'_>, info: &SiloInfo) -> PyResult<Py<PyAny>> 
         info.labels.clone(),
         info.protocol_version,
         info.is_draining(),
-        // Leaves out the types of Quark itself.
+        // Leaves out Quark's internal actor types.
         info.actors.iter().filter(|name| !name.starts_with("quark.")).cloned().collect::<Vec<_>>(),
     );
     let make = py.import("quark._types")?.getattr("_silo_info")?;

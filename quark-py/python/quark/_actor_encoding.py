@@ -46,7 +46,7 @@ def _cut(text: str) -> str:
 
 
 def problem(error: Exception) -> str:
-    """Returns the text of an error of msgspec in the style of our messages."""
+    """Returns the text of a msgspec error in the style of our messages."""
     text, _, place = (str(error) or type(error).__name__).replace("`", "").partition(" - at $")
     if text[1:2].islower():
         text = text[0].lower() + text[1:]
@@ -61,7 +61,7 @@ def _to_plain(value: Any) -> Any:
 
 
 def _from_plain(kind: Any, value: Any) -> Any:
-    if hasattr(kind, "model_validate_json"):  # Strict models accept a time as text only in JSON.
+    if hasattr(kind, "model_validate_json"):  # Strict models accept dates and times as strings only from JSON.
         return kind.model_validate_json(msgspec.json.encode(value))
     raise TypeError(f"{getattr(kind, '__name__', kind)} is not supported")
 
@@ -83,7 +83,7 @@ class Codec:
 
 
 class _RawCodec(Codec):
-    """Passes bytes on: a method takes and returns bytes, and the state is bytes."""
+    """Passes bytes through unchanged: a method takes and returns bytes, and the state is bytes."""
 
     def __init__(self) -> None:
         self.name, self.list_starts = "raw", frozenset()
@@ -128,7 +128,7 @@ class Method:
         self.name, self.full_name, self.function = name, f"{actor_type}.{name}", function
         is_async_generator = inspect.isasyncgenfunction(function)
         self.is_async = is_async_generator or inspect.iscoroutinefunction(function)
-        #: True if the method yields. It then holds no turn.
+        #: True if the method is a generator. Generators are always interleaved.
         self.has_parts = is_async_generator or inspect.isgeneratorfunction(function)
         self.is_interleaved: bool = self.has_parts or getattr(function, "_quark_is_interleaved", False)
         self.codec = codec
@@ -255,7 +255,7 @@ class Method:
         return ArgumentsError(f"{self.full_name}: {given}; the method is {self.name}{self.signature_text}")
 
     def _shown(self, content: Any) -> str:
-        """Returns an encoded argument for a message, as bytes if it cannot be decoded."""
+        """Formats an encoded argument for an error message, as bytes if it cannot be decoded."""
         try:
             value = self.codec.plain(content)
         except Exception:
@@ -289,7 +289,7 @@ class Method:
 
 
 def payload(full_name: str, codec: Codec, values: Sequence[Any], names: Mapping[str, Any]) -> bytes:
-    """Encodes arguments: ``["apple", 3]``, or ``{"": ["apple"], "quantity": 3}`` with names. No arguments give no bytes."""
+    """Encodes arguments: ``["apple", 3]``, or ``{"": ["apple"], "quantity": 3}`` with names. Empty if there are none."""
     content: Any = values if not names else {"": values, **names} if values else names
     if not content:
         return b""
@@ -323,7 +323,7 @@ def result_decoder(method: Method) -> Callable[[bytes], Any]:
 
 
 def checked(full_name: str, decode: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
-    """Returns a decoder of results that names the method if it fails."""
+    """Wraps a result decoder so that it raises a ``ProtocolError`` naming the method."""
 
     def result(reply: bytes) -> Any:
         try:
@@ -421,7 +421,7 @@ class State:
         except Exception as error:
             text = f"the state {getattr(kind, '__name__', kind)} needs a default that can be stored"
             raise TypeError(f"{actor_type}: {text}: {problem(error)}") from error
-        #: True if the fields of the state are those of its class, not the keys of a dict.
+        #: True if the state is an object with declared fields, rather than a dict or a plain value.
         self._has_fields = not isinstance(default, Mapping) and self._fields(self.default) is not None
 
     def _fields(self, encoded: bytes) -> Optional[Dict[str, Any]]:
@@ -435,7 +435,7 @@ class State:
     def load(
         self, stored: Optional[Tuple[int, bytes]], upgrade: Callable[[int, Any], Any]
     ) -> Tuple[Any, bytes, Dict[str, Any]]:
-        """Decodes ``(schema, data)``, upgrading it if needed. Returns the state, its encoding, and the stored fields that its
+        """Decodes ``(schema, data)``, upgrading it if needed. Returns the state, its bytes, and the stored fields that its
         class lacks.
         """
         if stored is None:
@@ -462,7 +462,7 @@ class State:
         return self.encode({**unknown, **(self._fields(encoded) or {})}) if unknown else encoded
 
     def read(self, stored: Optional[bytes]) -> Tuple[Any, bytes]:
-        """Returns the stored state, or the default, and its encoding. The encoding differs from `stored` if another
+        """Returns the stored state, or the default, and its re-encoded bytes. These may differ from `stored` if another
         version of the program wrote it.
         """
         try:

@@ -1,4 +1,4 @@
-"""Refusals: exceptions of actor methods that reach the caller as they were raised."""
+"""Passes exceptions from actor methods to callers. Refusals (``ActorError``) keep their class and fields."""
 
 import weakref
 from typing import Any, Dict, List, MutableMapping, Optional, Tuple, Type, get_type_hints
@@ -65,7 +65,7 @@ class ActorError(Exception):
         return _restore, (raised or type(self), raised is not None, self.args, vars(self))
 
 
-#: The refusals of this program by class name. The latest definition wins.
+#: This program's refusal classes, by name. The latest definition wins.
 _classes: "MutableMapping[str, Type[ActorError]]" = weakref.WeakValueDictionary()
 
 
@@ -81,7 +81,7 @@ def _field_names(kind: Type[ActorError]) -> List[str]:
 def _restore(
     raised: Type[ActorError], is_received: bool, arguments: Tuple[Any, ...], fields: Dict[str, Any]
 ) -> ActorError:
-    """Creates a refusal without its ``__init__``, whose arguments are unknown."""
+    """Creates a refusal without calling its ``__init__``, whose arguments are unknown."""
     kind = _received_class(raised) if is_received else raised
     error = kind.__new__(kind, *arguments)
     vars(error).update(fields)
@@ -99,7 +99,7 @@ def _received_class(raised: Type[ActorError]) -> Type[ActorError]:
 
 
 def own(error: QuarkError) -> QuarkError:
-    """Marks an error of the actor's own save, which reaches the caller unchanged, unlike errors of nested calls."""
+    """Marks an error from saving the actor's state. Unlike errors from nested calls, it reaches the caller unchanged."""
     vars(error)["_quark_is_own"] = True
     return error
 

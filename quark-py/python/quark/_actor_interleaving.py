@@ -40,7 +40,7 @@ class View:
 
     def __init__(self, job: "Job", actor: Any) -> None:
         self.job, self.actor = job, actor
-        #: The turns that the method has or waits for, on the event loop.
+        #: The number of turns that the method holds or waits for. Counted only for `async with`.
         self._turns = 0
         self._after_turns: Optional[Callable[[], object]] = None
         self._seen: Any = NO_TURN  # Differs from any state.
@@ -67,7 +67,7 @@ class View:
             asyncio.get_running_loop().call_soon(self._after_turns)
 
     def show(self, stored: Optional[bytes]) -> None:
-        """Shows the state after the actor's last turn, which the job no longer knows if the actor is gone."""
+        """Sets the copy to the actor's final state, which the job cannot provide once the actor is gone."""
         self._seen, self._copy = self.job.state, self.actor._quark_runner.state.read(stored)[0]
 
 
@@ -83,14 +83,14 @@ class Turn:
         self._actor, self._view, self._is_abandoned = actor, view, False
         self._job: Any = None
         self._limit: Any = None
-        #: The state that the turn leaves, if the actor ends with it.
+        #: Holds the final state if the actor ends with this turn; otherwise empty.
         self._last: Tuple[Optional[bytes], ...] = ()
         #: The task that waits for the turn; None if a thread does.
         self.task: "Optional[asyncio.Task[Any]]" = None
 
     def give(self, job: "Job", proceed: "Callable[[Optional[Job]], object]") -> "Optional[Job]":
         """Begins the turn. If the method no longer waits for it, ends it at once and returns the actor's next job. If
-        the turn fails later, `proceed` gets that job. A job with a reason means that the turn was denied.
+        the turn fails later, `proceed` gets the next job. A job with a reason means that the turn was denied.
         """
         if self._is_abandoned:
             return job.finish() if job.reason is None else None
@@ -141,7 +141,7 @@ class Turn:
             await given
         except BaseException:
             self._is_abandoned = True
-            if self._job is not None and self._job.reason is None:  # Given after the cancellation.
+            if self._job is not None and self._job.reason is None:  # Granted after the cancellation.
                 self._proceed(self._job.finish())
             raise
         self._begin()
@@ -177,8 +177,8 @@ class Turn:
         _handlers.current.set(job.scope(self._view.job.request))
 
     def _end(self, error: Optional[BaseException]) -> "Optional[Callable[[Optional[Bridge]], Any]]":
-        """Ends the turn for the method. Returns the function that stores the state, waits for that, and lets the actor
-        go on; None after a failed turn, which has ended.
+        """Ends the turn for the method. Returns the function that stores the state and then lets the actor
+        continue; None if the turn failed, because there is nothing to store.
         """
         job, actor = self._job, self._actor
         self._job = None

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     import asyncio
     from concurrent.futures import Executor
 
-#: Limits on consecutive steps and their duration in seconds, before yielding the event loop or thread.
+#: An actor yields the event loop after this many consecutive steps or seconds. On threads, only the seconds count.
 _MAX_STEPS, _MAX_SECONDS = 64, 0.005
 #: The size of each of a silo's two thread pools: one for `def` turns, one for interleaved `def` methods.
 _MAX_THREADS = 32
@@ -32,9 +32,9 @@ class Job(Protocol):
     object: Any
     #: Schema and data of the last stored state; None if there is none.
     state: Optional[Tuple[int, bytes]]
-    #: The call, if the step is a method.
+    #: The request, if the step is a method call.
     request: Optional[_quark.Request]
-    #: True if that method is interleaved.
+    #: True if the called method is interleaved.
     interleaved: bool
     #: The reason for a deactivation or, with a ticket, for denying the turn.
     reason: Optional[str]
@@ -46,11 +46,11 @@ class Job(Protocol):
     def finish(
         self, object: Any = None, reply: Any = None, state: Optional[bytes] = None, end: Optional[str] = None
     ) -> "Optional[Job]":
-        """Ends the step. Returns the actor's next one, to be run at once."""
+        """Ends the step. Returns the actor's next step, to be run at once."""
     def finish_turn(self, bridge: Optional[_quark.Bridge], state: Optional[bytes], end: Optional[str]) -> Any:
         """Ends a turn that an interleaved method took, and waits until the state is stored. The silo runs the next step."""
     def save(self, bridge: Optional[_quark.Bridge], state: bytes) -> Any:
-        """Stores the state during a turn, and waits for that."""
+        """Stores the state during a turn, and waits until it is stored."""
     def fail(
         self,
         message: str,
@@ -217,7 +217,7 @@ class Runner:
         actor._quark_turn, actor._quark_end = NO_TURN, None
         if state is None:
             return None, end
-        actor._quark_stored = state  # Now, because the next turn may begin on another thread before this one has returned.
+        actor._quark_stored = state  # Set now: the next turn may begin on another thread before this step returns.
         return self.state.complete(state, actor._quark_unknown), end
 
     def save(self, actor: Any) -> Awaitable[None]:
@@ -253,7 +253,7 @@ class Runner:
             actor._quark_stored = state
 
     def undo_turn(self, actor: Any) -> bool:
-        """Undoes a failed turn. Returns whether it changed the state, so that the actor has to restart."""
+        """Undoes a failed turn. Returns whether it changed the state, in which case the actor has to restart."""
         actor._quark_turn, actor._quark_end = NO_TURN, None
         if actor._quark_stored is None:
             return True
@@ -292,7 +292,7 @@ class Runner:
         return job.reject(_handlers.encodable(error.message))
 
     def run_on_thread(self, job: Optional[Job]) -> None:
-        """Runs a job of a class without coroutine functions, and those that follow."""
+        """Runs a job of a class without coroutine functions, and the actor's subsequent jobs."""
         began = time.monotonic()
         while job is not None:
             if time.monotonic() - began > _MAX_SECONDS:
@@ -333,7 +333,7 @@ def new_thread_pool(is_interleaved: bool) -> "Executor":
 
 
 def call(job: Job, method: Union[Method, Hook], actor: Any, values: Sequence[Any], names: Mapping[str, Any]) -> Any:
-    """Calls a `def` method, and sends what it yields. If it forks, the child ends here."""
+    """Calls a `def` method, and sends what it yields. If it forks, the child process exits here."""
     try:
         result = method.function(actor, *values, **names)
         if method.has_parts and job.request is not None:
@@ -399,7 +399,7 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
         return await run(job, bridge, loop)
 
     def keep(task: Any, job: Job, bridge: _quark.Bridge, loop: asyncio.AbstractEventLoop) -> None:
-        """Keeps a waiting task, limits the time of a turn, and continues with the next job."""
+        """Keeps a waiting task alive, applies its timeout, and starts the next job when the task ends."""
         limit: Optional[asyncio.TimerHandle] = None
         if not job.interleaved:
             seconds, too_long = turn_limit if job.request or job.timer else hook_limit

@@ -24,7 +24,7 @@ _SETTINGS = ("idle", "mailbox", "on_failure", "turn_timeout", "start_timeout", "
 def native_actors(
     actors: Optional[Iterable[Any]], handler_context: _handlers.HandlerContext, silo: Any
 ) -> List[NativeActor]:
-    """Returns a silo's actor classes in the form for the native module. Each is given as a class or a
+    """Returns a silo's actor classes in the form that the native module expects. Each is given as a class or a
     ``functools.partial`` of it.
     """
     if actors is None:
@@ -54,7 +54,7 @@ def _native_actor(
     silo: Callable[[], Any],
     executor: "Callable[[bool], Executor]",
 ) -> NativeActor:
-    """Returns an actor class in the form for the native module."""
+    """Returns an actor class in the form that the native module expects."""
     kind: Any = create.func
     methods = methods_of(kind)
     if not methods:
@@ -90,7 +90,7 @@ def _native_actor(
 
 
 def _supervisor(find: Callable[[str], Any], actor_id: str) -> Optional[Tuple[str, str]]:
-    """Returns type name and id of the actor that supervises another one."""
+    """Returns the type name and id of an actor's supervisor, or None."""
     found = find(actor_id)
     return None if found is None else (getattr(found[0], "type_name", found[0]), found[1])
 
@@ -100,4 +100,4 @@ def _needs_loop(function: Any) -> bool:
 
 
 async def _do_nothing(*arguments: object) -> None:
-    """Replaces undefined hooks on event loops, where `def` functions need a thread."""
+    """Replaces the default hooks on an event loop, because as `def` functions they would need a thread."""

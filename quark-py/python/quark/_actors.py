@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     _Parameters = ParamSpec("_Parameters")
 
     class _EitherSilo(Silo, BlockingSilo):
-        """A silo of either class. Methods that only one of them awaits have the type ``Any``."""
+        """Any silo. Methods that differ between asyncio and blocking silos have the type ``Any``."""
 
         start: Any
         stop: Any
@@ -55,8 +55,8 @@ class Actor(Generic[StateT]):
                 return sum(self.state.items.values())
 
     Other programs can call all methods without a leading ``_``, inherited ones too. An actor runs one method at a time,
-    across every ``await``: its turn. The reply is sent once the changed ``state`` is stored. A method that raises
-    changes nothing. :func:`quark.interleaved` methods run concurrently with turns.
+    even across ``await``; each such run is a turn. The reply is sent once the changed ``state`` is stored. A method that
+    raises changes nothing. :func:`quark.interleaved` methods run concurrently with turns.
 
     Arguments, results and the state are converted by msgspec according to their annotations. The class of the state
     needs a default. Methods cannot have ``*args`` or ``**kwargs``.
@@ -69,7 +69,7 @@ class Actor(Generic[StateT]):
     _quark_runner: "Runner"
     _quark_turn: Any
     _quark_state: StateT
-    #: The encoding of the state as last stored; None if that is not known.
+    #: The encoded state as last stored; None if unknown.
     _quark_stored: Optional[bytes]
     #: The fields of the stored state that its class does not have.
     _quark_unknown: Dict[str, Any]
@@ -81,13 +81,13 @@ class Actor(Generic[StateT]):
     idle: ClassVar[float] = 900.0
     #: The maximum number of queued calls per actor. Further calls raise :class:`quark.OverloadedError`.
     mailbox: ClassVar[int] = 1024
-    #: The consequence of a failed turn.
+    #: What happens to the actor after a failed turn.
     on_failure: "ClassVar[Literal['resume', 'restart', 'stop']]" = "resume"
     #: The encoding of arguments, results and state. With ``raw``, all of them are bytes.
     encoding: "ClassVar[_Encoding]" = "json"
     #: The version of the state's structure, stored with it. :meth:`upgrade` converts states of other versions.
     schema: ClassVar[int] = 1
-    #: With a store: seconds within which changes are stored, without making replies wait. None: replies wait.
+    #: If set, replies do not wait for the store, and changes are saved within this many seconds.
     save_every: ClassVar[Optional[float]] = None
     #: Seconds after which a turn is cancelled. A ``def`` method keeps running, but stores nothing more.
     turn_timeout: ClassVar[float] = 300.0
@@ -108,7 +108,7 @@ class Actor(Generic[StateT]):
 
     @staticmethod
     def supervisor(actor_id: str) -> "Optional[Tuple[Union[str, Type[Actor[Any]]], str]]":
-        """Returns class (or type name) and id of the actor that is notified of this actor's failures, or None."""
+        """Returns the class (or type name) and id of the actor that is notified of this actor's failures, or None."""
         return None
 
     def on_activate(self) -> Optional[Awaitable[None]]:
@@ -116,7 +116,7 @@ class Actor(Generic[StateT]):
         return None
 
     def on_deactivate(self, reason: str) -> Optional[Awaitable[None]]:
-        """Called after the last method. May be ``async def``. Its changes of the state are stored, unless the actor was
+        """Called after the last method. May be ``async def``. Its changes to the state are stored, unless the actor was
         deleted.
 
         The reason is ``idle``, ``moved``, ``stopped``, ``failed`` or ``deleted``.
@@ -127,7 +127,7 @@ class Actor(Generic[StateT]):
         """Converts a stored state whose ``schema`` is lower or higher than the class's.
 
         ``data`` is the decoded state, a dict for example. Returns that data in the current schema, or an object of the
-        state's class. None declines, and the actor does not start. Called before ``__init__``.
+        state's class. If it returns None, the actor does not start. Called before ``__init__``.
         """
         return None
 
@@ -139,7 +139,7 @@ class Actor(Generic[StateT]):
 
     @property
     def state(self) -> StateT:
-        """The data that outlives the actor: the default of its class until something was stored."""
+        """The data that outlives the actor: initially the default value of the state's class."""
         scope = running.get()
         if scope is self._quark_turn:
             return self._quark_state
@@ -172,7 +172,7 @@ class Actor(Generic[StateT]):
 
     def set_timer(self, method: str, every: float, *, keep_alive: bool = False) -> None:
         """Calls a method without arguments every ``every`` seconds, as a turn, until the actor ends. The first call is
-        due that long after this turn. The method's name may begin with ``_``. Replaces the method's existing timer.
+        due one interval after this turn. The method's name may begin with ``_``. Replaces the method's existing timer.
 
         If the actor is busy, one call is queued and further calls are skipped. Timer calls do not prevent idle
         deactivation unless ``keep_alive`` is set.
@@ -195,7 +195,7 @@ class Actor(Generic[StateT]):
         name: Optional[str] = None,
     ) -> Awaitable[None]:
         """Calls a method ``after`` seconds from now, as a turn, even if the actor or its silo has ended by then. With
-        ``every``, repeats the call at this interval. Needs ``storage=`` at the silo. The method's name may begin with
+        ``every``, repeats the call at this interval. Needs a silo with ``storage=``. The method's name may begin with
         ``_``.
 
         The reminder is stored with this turn, or not at all, and replaces the one with the same ``name`` (default: the method's).
@@ -256,7 +256,7 @@ def _is_positive(value: object) -> bool:
     return isinstance(value, (int, float)) and not isinstance(value, bool) and 0 < value < math.inf
 
 
-#: The check of each class attribute, and the valid values in words.
+#: For each class attribute, its validator and a description of the valid values.
 _ATTRIBUTES: Dict[str, Tuple[Callable[[Any], bool], str]] = {
     "type_name": (lambda value: isinstance(value, str) and value != "", "a name"),
     "idle": (_is_positive, "a positive number of seconds"),

@@ -61,7 +61,7 @@ def _mark_exception_retrieved(task: "Optional[asyncio.Task[None]]") -> None:
         task.add_done_callback(lambda task: task.cancelled() or task.exception())
 
 
-#: Modules of loops that use asyncio's own tasks.
+#: The modules whose event loops use asyncio's own tasks.
 _STANDARD_LOOPS = ("asyncio.unix_events", "uvloop")
 
 
@@ -99,7 +99,7 @@ else:
             task = getattr(step, "__self__", None)
             if isinstance(task, asyncio.Task) and task.get_coro() is coroutine:
                 return steps.append((step, context))
-            # Called by a finalizer that the garbage collector runs meanwhile.
+            # Any other callback comes from a finalizer that the garbage collector ran meanwhile.
             return type(loop).call_soon(loop, step, *arguments, context=context)
 
         attributes = vars(loop)

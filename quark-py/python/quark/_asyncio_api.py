@@ -107,7 +107,7 @@ class _AsyncMethods(Base):
         """Calls an actor, wherever it lives, and returns the reply.
 
         ``timeout`` is in seconds; None means the ``default_timeout`` of the silo or client. Inside a handler, the
-        call ends at the latest when the handler's own caller stops waiting. Cancelling the task cancels the call.
+        call also inherits the deadline of the request being handled. Cancelling the task cancels the call.
 
         A read-only ``payload`` of 16 KiB or more is not copied: its memory must not change until the call has
         ended. With ``view``, the reply is a read-only memoryview, which saves copying it to ``bytes``; its memory
@@ -199,7 +199,7 @@ class _AsyncMethods(Base):
         return response
 
     def events(self, *, since: Optional[Iterable[SiloInfo]] = None) -> AsyncIterator[MembershipEvent]:
-        """Yields changes of the view until this object is stopped.
+        """Yields changes to the view until this object is stopped.
 
         Begins with the changes after this call. ``since`` is an earlier list of silos: the changes
         between it and the current view come first, so ``since=()`` begins with all current silos. Directly after an
@@ -244,7 +244,7 @@ class Silo(SiloBase, _AsyncMethods):
         arrive during processing are merged.
 
         The silo stops accepting requests for lost positions before it reports them, and begins to accept requests
-        for gained positions before it reports these: such requests may arrive first. A stop waits, for at most its
+        for gained positions before it reports them, so such requests may arrive first. A stop waits, for at most its
         ``drain`` time, until the loss of everything has been processed, that is, until the next change is requested
         or the iteration ends. Therefore do not await the stop inside the loop.
 
@@ -256,18 +256,18 @@ class Silo(SiloBase, _AsyncMethods):
     async def drain(self) -> None:
         """Lets the silo keep its part of the ring but get nothing new, until :meth:`resume` or its stop.
 
-        Ranges that it would take over from leaving silos go to the next silo on the ring that does not drain; a joining
+        Ranges that it would take over from leaving silos go to the next silo on the ring that is not draining; a joining
         silo takes its part as usual. Other placement policies choose a draining silo only if all silos drain. Functions
         for ``placement`` can check ``SiloInfo.draining``. When this returns, the silo's own view and calls follow the
         change; other silos follow shortly after. Draining twice has no effect.
 
         Raises ``InvalidArgumentError`` if there are more ranges than gossip can carry, and
-        ``MembershipUnavailableError`` if Redis is unreachable; the change still applies.
+        ``MembershipUnavailableError`` if Redis is unreachable (the change then still applies).
         """
         await _wait_for(self._native.drain(_event_loop.bridge()))
 
     async def resume(self) -> None:
-        """Ends :meth:`drain`: the silo gets its full part of the ring again. No effect if it does not drain."""
+        """Ends :meth:`drain`: the silo gets its full part of the ring again. No effect if it is not draining."""
         await _wait_for(self._native.resume(_event_loop.bridge()))
 
     async def set_virtual_nodes(self, virtual_nodes: int) -> None:
@@ -276,7 +276,7 @@ class Silo(SiloBase, _AsyncMethods):
         When this returns, the silo's own view and calls follow the change; other silos follow shortly after.
 
         Raises ``IncompatibleError`` for a number other than 150 if there are silos of the original Quark or of a
-        ``static://`` list, and ``MembershipUnavailableError`` if Redis is unreachable; the change still applies.
+        ``static://`` list, and ``MembershipUnavailableError`` if Redis is unreachable (the change then still applies).
         """
         await _wait_for(self._native.set_virtual_nodes(_event_loop.bridge(), virtual_nodes))
 
@@ -309,7 +309,7 @@ class Membership(MembershipBase):
         await _wait_for(self._native.stop(_event_loop.bridge()))
 
     def events(self, *, since: Optional[Iterable[SiloInfo]] = None) -> AsyncIterator[MembershipEvent]:
-        """Yields changes of the view; see :meth:`Silo.events`."""
+        """Yields changes to the view; see :meth:`Silo.events`."""
         return _events(self._native, self._native.latest_view(), since)
 
 

@@ -14,7 +14,7 @@ def silo_options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:
         if name not in found:
             raise InvalidArgumentError(f"{name} is missing, and QUARK_{name.upper()} is not set")
     if not found.get("actors") and "storage" not in given:
-        found.pop("storage", None)  # It may be set for other programs on this machine.
+        found.pop("storage", None)  # QUARK_STORAGE may be set for other programs on this machine.
     return found
 
 
@@ -29,7 +29,7 @@ def client_options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any
 
 
 def _options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:
-    """Returns the options with these names whose variables are set, and those that are ``given``, which take precedence."""
+    """Reads the options in ``names`` from the environment, and merges in ``given``, which takes precedence."""
     found: Dict[str, Any] = dict(_quark.environment())
     files = [found.pop(f"tls_{name}", None) for name in ("authority", "certificate", "key")]
     if "tls" not in given and any(files):

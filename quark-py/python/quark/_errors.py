@@ -35,15 +35,15 @@ __all__ = [
 
 
 class QuarkError(Exception):
-    """Base class of all errors of Quark.
+    """Base class of Quark's errors.
 
     Attributes:
         code: The number of the error.
         name: The name of the error, as in the documentation.
         delivered: ``"yes"`` if the handler got the request, else ``"no"`` or ``"unknown"``.
         retryable: True if the call may be retried without the risk of running it twice.
-        view_version: With ``NotOwnerError``, the version of the view by which the refusing silo is not the owner. It
-            counts that silo's own views, and only grows.
+        view_version: With ``NotOwnerError``, the version of the refusing silo's view. Each silo numbers its own
+            views, in increasing order.
     """
 
     code: ClassVar[int] = 0
@@ -239,7 +239,7 @@ def error_from_code(
     view_version: "int | None" = None,
     data: "bytes | None" = None,
 ) -> QuarkError:
-    """Creates the exception for an error of the core."""
+    """Creates the exception for an error from the core."""
     if data is not None and code == HandlerFailedError.code:
         from ._actor_errors import received
 

@@ -75,7 +75,7 @@ if hasattr(selectors, "EpollSelector"):
             return _Epoll.select(self, 0) if should_poll else []
 
     def _install_selector(loop: asyncio.AbstractEventLoop, bridge: _quark.Bridge) -> None:
-        """Installs the selector in a standard asyncio loop. Does nothing if the loop or the program uses its own."""
+        """Installs the selector in a standard asyncio loop. Does nothing if the loop has a custom selector."""
         selector = getattr(loop, "_selector", None)
         if type(selector) is not _Epoll or "select" in vars(selector):
             return
@@ -114,7 +114,7 @@ def _process_events(
             if future is None:
                 # Answer now: as long as the exception exists, it keeps the request alive and the caller waiting.
                 fail(error, problem, log=False)
-            # The loop ends, so tasks must not begin eagerly any more.
+            # After KeyboardInterrupt or SystemExit the loop ends, so no more tasks may begin eagerly.
             at_once = at_once and isinstance(problem, Exception)
     if first_error is not None:
         raise first_error

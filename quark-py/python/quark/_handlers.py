@@ -24,8 +24,7 @@ def current_request() -> Optional[Request]:
     """Returns the request handled by the running code, or None. Also works in tasks and contexts created by the
     handler.
 
-    Calls inherit its correlation id and trace, and end at the latest when its caller stops waiting. Work that
-    continues after the answer is no longer limited.
+    Calls inherit its correlation id, trace and deadline. The deadline no longer applies once the request is answered.
     """
     found = current.get()
     return found.request if isinstance(found, Scope) else found
@@ -40,7 +39,7 @@ def is_in_handler_of(handler_context: "HandlerContext") -> bool:
 
 
 def answer(request: Request, reply: Any, bridge: Optional[_quark.Bridge] = None) -> None:
-    """Replies with the result of a handler; None is an empty reply. `bridge` is that of the running loop, if any."""
+    """Replies with the result of a handler; None is an empty reply. `bridge` belongs to the running loop, if any."""
     try:
         if type(reply) is not bytes and inspect.iscoroutine(reply):
             reply.close()
@@ -72,15 +71,15 @@ def _describe(error: BaseException) -> str:
 
 
 def encodable(text: str) -> str:
-    """Escapes surrogates, which text from the file system may contain, and which cannot be sent."""
+    """Escapes surrogates, which cannot be sent as UTF-8. File names may contain them."""
     return text.encode("utf-8", "backslashreplace").decode("utf-8")
 
 
 class HandlerContext:
-    """The context in which handlers run: a copy of the one that started their silo or transport."""
+    """The context in which handlers run: a copy of the context in which their silo or transport was started."""
 
     def __init__(self) -> None:
-        #: The name in ``memory://NAME``, whose clock applies; None for other memberships.
+        #: The name in ``memory://NAME``, which selects the simulated clock; None for other memberships.
         self.network: Optional[str] = None
         self.capture()
 
@@ -98,7 +97,7 @@ _running_context: "contextvars.ContextVar[Optional[HandlerContext]]" = contextva
 def wrap(
     handler: Callable[[Request], Any], handler_context: HandlerContext, name: str = "handler"
 ) -> "Tuple[Callable[..., None], bool]":
-    """Returns the function with which the native module starts a handler, and whether that is a coroutine function."""
+    """Returns the function with which the native module starts a handler, and whether the handler is async."""
     if not callable(handler):
         raise TypeError(f"{name}={handler!r}: must be callable, not {type(handler).__name__}")
     handler = _parts.sending_parts(handler)
@@ -157,7 +156,7 @@ def native_handlers(
     handlers: Optional[Mapping[str, Callable[[Request], Any]]],
     handler_context: HandlerContext,
 ) -> List[NativeHandler]:
-    """Returns all handlers of a silo in the form for the native module."""
+    """Returns all handlers of a silo in the form that the native module expects."""
     given: List[NativeHandler] = []
     if handlers is not None and not isinstance(handlers, Mapping):
         raise TypeError(f"handlers={handlers!r}: must be a mapping of actor types to functions, as in {{'Counter': count}}")

@@ -1,4 +1,4 @@
-"""Passes the log of the core, and exceptions raised by functions of the program, to ``logging``."""
+"""Passes the core's log messages, and exceptions raised by user code, to ``logging``."""
 
 import logging
 import math
@@ -91,7 +91,7 @@ _report_at = math.inf
 
 
 def log_failure(name: str, what: str, error: BaseException, text: str, *arguments: object) -> None:
-    """Logs an exception raised by a function of the program, with its traceback.
+    """Logs an exception raised by user code, with its traceback.
 
     After ten of the same kind within a second, the others are only counted. Their number is logged with the next
     answer or failure, or when a silo stops.

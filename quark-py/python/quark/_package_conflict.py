@@ -1,7 +1,7 @@
 """Detects other packages that install a module ``quark``, such as ``quark-engine``.
 
-If both are installed, the ``__init__.py`` of the later one replaces that of the earlier one, whose other files remain.
-Our modules that can then still be imported, such as ``quark.blocking``, therefore import this one first.
+If both are installed, the package installed last overwrites ``__init__.py``, but all other files remain. Modules such as
+``quark.blocking`` can then still be imported, so they import this check first.
 """
 
 import sys

@@ -171,7 +171,7 @@ def send_all_blocking(request: Request, parts: Any, encode: Callable[[Any], Any]
 
 
 def sending_parts(handler: Callable[[Request], Any]) -> Callable[[Request], Any]:
-    """Returns a handler that sends what a generator yields; other handlers stay as they are."""
+    """Wraps a generator function in a handler that sends what it yields. Returns other handlers unchanged."""
     functions = (handler, getattr(handler, "__call__", None))
 
     async def send(request: Request) -> None:

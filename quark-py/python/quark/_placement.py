@@ -1,4 +1,4 @@
-"""Functions that choose the silo for each call to actors of a type."""
+"""The type of placement functions, and the logging of their failures. ``placement.rs`` calls them."""
 
 from typing import Callable, Optional, Tuple, Union
 

@@ -1,7 +1,6 @@
 """State of this process: silos and clients, bridges of event loops, and handlers for exits and forks.
 
-Blocking programs use only this module and not ``_event_loop``, because asyncio takes more than a third of an idle silo's
-memory.
+Separate from ``_event_loop`` so that blocking programs do not import asyncio, which takes a third of an idle silo's memory.
 """
 
 import atexit
@@ -41,7 +40,7 @@ def current_bridge() -> "Optional[_quark.Bridge]":
 
 
 def has_running_loop() -> bool:
-    """Returns whether an event loop runs on this thread, which must not block then."""
+    """Returns whether an event loop is running on this thread. If so, the thread must not block."""
     asyncio = sys.modules.get("asyncio")
     return asyncio is not None and asyncio._get_running_loop() is not None
 

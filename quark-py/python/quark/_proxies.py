@@ -26,7 +26,7 @@ def proxy(
     """Returns an object whose methods call an actor through a silo or client.
 
     For a class, the object has the methods of that class, and results are converted as annotated. For the name of a
-    type, it has any method, results are plain values such as dicts, and ``encoding`` has to be that of the type.
+    type, any method can be called, results are plain values such as dicts, and ``encoding`` must match the type's.
     ``timeout`` is in seconds and applies to each call. With ``one_way``, calls return None as soon as they are queued.
     """
     if isinstance(actor, str):
@@ -113,7 +113,7 @@ def _proxy_class(actor: Any, caller: Any) -> Type[_Proxy]:
 def _function(
     full_name: str, name: str, codec: Codec, decode: Callable[[bytes], Any], has_async_calls: bool
 ) -> Callable[..., Any]:
-    """Returns a method for proxies."""
+    """Returns a proxy method with a single reply."""
     encoding = codec.name
 
     async def call(proxy: Any, /, *values: Any, **names: Any) -> Any:
@@ -136,7 +136,7 @@ def _function(
 def _parts_function(
     full_name: str, name: str, codec: Codec, decode: Callable[[bytes], Any], has_async_calls: bool
 ) -> Callable[..., Any]:
-    """Returns a method for proxies whose answer comes in parts."""
+    """Returns a proxy method whose answer comes in parts."""
     kind: Any = AsyncParts if has_async_calls else BlockingParts
 
     def call(proxy: Any, /, *values: Any, **names: Any) -> Any:

@@ -118,10 +118,10 @@ class Request:
         """True if the caller no longer waits: it cancelled the call, the deadline passed, or the link broke."""
     @property
     def view_version(self) -> int:
-        """The version of the view by which the sender chose this silo."""
+        """The version of the view that the sender used to choose this silo."""
     @property
     def is_one_way(self) -> bool:
-        """True if the request is one-way, so that the caller expects no reply."""
+        """True if the request is one-way: the caller expects no reply."""
     @property
     def reminder(self) -> Optional[Reminder]:
         """The reminder that triggered this call, if any."""
@@ -130,7 +130,7 @@ class Request:
         handlers. Waits if the caller falls behind.
 
         Raises :class:`quark.CallCancelledError` if the caller has stopped reading, and
-        :class:`quark.InvalidArgumentError` if it waits for a single reply.
+        :class:`quark.InvalidArgumentError` if it expects a single reply.
         """
     def _check_parts(self) -> None: ...
     def _push_part(self, part: Payload) -> bool: ...
@@ -197,7 +197,7 @@ class HashRing:
     def ranges(self, silo_id: str) -> HashRanges:
         """Returns the positions that a silo owns; empty if it is not on the ring."""
     def next_owners(self, key: str, count: Optional[int] = None) -> List[str]:
-        """Returns the silos that would own a key if its owner left, then if that one left too, and so on (default 3)."""
+        """Returns up to ``count`` silos (default 3), in the order in which they would take over a key as its owners leave."""
     def virtual_nodes(self) -> Dict[str, int]:
         """Returns the number of points of each silo."""
     def __len__(self) -> int: ...

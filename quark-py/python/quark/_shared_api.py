@@ -90,7 +90,7 @@ class Base:
         return self._native.owner(actor_type, actor_id)
 
     def explain(self, actor_type: str, actor_id: str) -> Explanation:
-        """Explains which silo owns an actor by the current view, and which silos would take over. Never blocks."""
+        """Explains which silo owns an actor in the current view, and which silos would take over. Never blocks."""
         return Explanation(actor_type, actor_id, *self._native.explain(actor_type, actor_id))
 
     def ring(self, actor_type: str) -> _quark.HashRing:
@@ -98,7 +98,7 @@ class Base:
         return self._native.ring(actor_type)
 
     def next_owners(self, actor_type: str, actor_id: str, most: int = 3) -> List[str]:
-        """Returns the silos that would own an actor if its owner left, then if that one left too, and so on.
+        """Returns the silos that would take over an actor, in order, if its owners left one after another.
 
         At most ``most`` silos, in ring order and regardless of zones. Draining silos come last, except those that
         keep this actor.
@@ -126,7 +126,7 @@ class Base:
 
     @property
     def health(self) -> Health:
-        """The health: healthy, degraded or isolated, with the affected part, the reason and the start. Never blocks."""
+        """Healthy, degraded or isolated, with the affected part, the reason and when it began. Never blocks."""
         return _health(*self._native.health())
 
     def metrics(self) -> "List[Metric]":
@@ -210,20 +210,20 @@ class SiloBase(Base):
             silo_id: Unique in the cluster.
             membership: The URL to find other silos: ``redis://…``, ``gossip://…``, ``static://…`` or ``memory://…``.
             handler: Handles requests for all actor types without a handler of their own.
-            handlers: Handlers by actor type. A silo with only these owns no actors of other types.
+            handlers: Handlers by actor type. Without ``handler``, the silo owns only these types and its ``actors``.
             actors: Classes of actors, as in ``[Cart]``; see :class:`quark.Actor`. ``functools.partial(Order, payments)`` passes
                 dependencies to the objects.
             storage: The store for the states of the actors: ``sqlite:PATH`` for silos on one machine, ``redis://…``
-                in all forms of the membership, or a :class:`quark.storage.Store`. Without it, they live in memory: they move
-                with the actors, but a crash loses them.
-            max_state: The maximum state of an actor in its encoded form (default 1 MiB). All silos should have the same.
+                in any form that ``membership`` accepts, or a :class:`quark.storage.Store`. Without a store, states live in
+                memory: they move with the actors, but a crash loses them.
+            max_state: The maximum size of an actor's encoded state (default 1 MiB). Use the same value on all silos.
             handler_threads: Threads per ``def`` handler (default 4). Actors share them: a handler that never returns
                 blocks all actors of its thread.
             listen: The endpoint to listen on. Port 0 lets the system choose.
             advertise: The endpoint that others dial, if it differs from ``listen``.
-            http: The endpoint of an HTTP server for probes, metrics and the page about the cluster, as in
+            http: The endpoint of an HTTP server for probes, metrics and the cluster's status page, as in
                 ``127.0.0.1:9464``. It has no TLS.
-            cluster: The name of the cluster. Silos refuse peers from others.
+            cluster: The name of the cluster. Silos refuse peers from other clusters.
             placement: By actor type, the name of a policy: ``consistent-hash``, ``random``, ``prefer-local`` or
                 ``stateless-worker`` (round-robin, over silos in the same ``zone`` if there are any). Or a function
                 ``choose(actor_type, actor_id, silos, local)`` that returns the id of one of ``silos``, which serve the
@@ -238,27 +238,27 @@ class SiloBase(Base):
                 :meth:`start` does not wait for them.
             default_timeout: The timeout of calls that specify none (default 30).
             max_payload: The maximum payload of requests and replies (default 4 MiB).
-            inbox_capacity: Requests per handler, queued and running (default 65,536). More raise
+            inbox_capacity: The maximum number of queued and running requests per handler (default 65,536). More raise
                 :class:`quark.OverloadedError` at their callers.
-            inbox_bytes: Total payload of these requests (default 256 MiB).
-            outbox_capacity: Requests queued for one silo (default 16,384); each KiB of payload counts as another one. Beyond
-                that, calls wait until their deadline.
-            max_pending: Calls in progress (default 262,144). Beyond that, calls wait until their deadline, and calls to this
-                silo raise :class:`quark.OverloadedError`.
-            answer_capacity: Bytes of answers queued for one peer (default 64 MiB). While there are more, its requests
+            inbox_bytes: The maximum total payload of these requests (default 256 MiB).
+            outbox_capacity: The maximum number of requests queued for one silo (default 16,384); each KiB of payload
+                counts as one more request. Beyond that, calls wait until their deadline.
+            max_pending: The maximum number of calls in progress (default 262,144). Beyond that, calls wait until their
+                deadline, and calls to this silo raise :class:`quark.OverloadedError`.
+            answer_capacity: The maximum size of the answers queued for one peer (default 64 MiB). Above it, its requests
                 are refused with :class:`quark.OverloadedError`.
             transport: The protocols to listen on and to dial with: ``http2``, ``http3`` or ``http2+http3``. HTTP/3
                 requires ``tls`` and listens on the UDP port with the same number as the TCP port.
             tls: Certificates. Enables TLS and disables plaintext.
             anonymous_clients: Lets clients without a certificate connect if TLS is enabled.
             allow_plaintext: Required to listen, dial or gossip beyond this machine without TLS.
-            max_connections: Connections to this silo (default 10,000).
-            max_connections_per_address: Connections from one address (default 1,000).
-            max_links_per_peer: Links from one silo (default 8).
-            max_streams: Streams per connection (default 32).
-            max_metadata: Size of the headers of a request or response (default 16 KiB).
+            max_connections: The maximum number of connections to this silo (default 10,000).
+            max_connections_per_address: The maximum number of connections from one address (default 1,000).
+            max_links_per_peer: The maximum number of links from one silo (default 8).
+            max_streams: The maximum number of streams per connection (default 32).
+            max_metadata: The maximum size of the headers of a request or response (default 16 KiB).
             connection_window: Flow-control window of a connection (default 64 MiB); each stream gets a sixteenth of it.
-            handshake_timeout: Time until the first request, after which a connection is closed (default 5).
+            handshake_timeout: A new connection is closed if it sends no request within this time (default 5).
             zone: The availability zone of the silo, for :meth:`successors` and ``stateless-worker``.
             labels: Labels that are visible to other silos and clients.
             ttl: Time without a heartbeat after which the silo's row in Redis expires (default 30).
@@ -336,7 +336,7 @@ class SiloBase(Base):
         return cls(**_environment.silo_options(options, inspect.signature(SiloBase.__init__).parameters))
 
     def owns(self, actor_type: str, actor_id: str) -> bool:
-        """Returns whether this silo owns an actor by its current view and serves it.
+        """Returns whether this silo owns an actor in its current view and serves it.
 
         False while the silo is cut off, evicted or unsure of its membership, while it leaves, and after it stopped.
         Never blocks.

@@ -47,7 +47,7 @@ class Tls:
 
     #: Certificates of the trusted authorities.
     authority: Union[str, "os.PathLike[str]"]
-    #: The certificate, followed by intermediate ones, if any. A silo's certificate names it by the URI
+    #: The certificate, followed by intermediate ones, if any. A silo's certificate identifies the silo with the URI
     #: ``quark://<cluster>/silo/<id>``. None for a client of a cluster with ``anonymous_clients``.
     certificate: Union[str, "os.PathLike[str]", None] = None
     #: The private key of the certificate.
@@ -141,7 +141,7 @@ class Health:
     part: Optional[str] = None
     #: A description of the problem.
     reason: Optional[str] = None
-    #: The start of this state in UTC; None if healthy.
+    #: When this status began, in UTC; None if healthy.
     since: Optional[datetime] = None
 
     def __bool__(self) -> bool:
@@ -171,9 +171,9 @@ class OwnershipChange:
 
     #: The version of the view after the change.
     view_version: int
-    #: Positions owned at the previous change and not owned at some time since.
+    #: Positions that were owned at the previous change and have been lost since, even if only briefly.
     lost: HashRanges
-    #: Positions owned now and not owned at the previous change or at some time since.
+    #: Positions that are owned now, but have not been owned continuously since the previous change.
     gained: HashRanges
     #: All positions owned now.
     owned: HashRanges
@@ -181,7 +181,7 @@ class OwnershipChange:
 
 @dataclass(frozen=True)
 class Explanation:
-    """The owner of an actor by one view, and the silos that would take over."""
+    """The owner of an actor according to one view, and the silos that would take over."""
 
     actor_type: str
     actor_id: str
@@ -191,7 +191,7 @@ class Explanation:
     view_version: int
     #: The silo that owns the actor; None if no silo serves its type.
     owner: Optional[SiloInfo]
-    #: The silos that would own the actor if its owner left, then if that one left too, and so on: at most three.
+    #: The silos that would take over, in order, if the actor's owners left one after another; at most three.
     next_owners: Tuple[SiloInfo, ...]
     #: The number of silos that serve the type.
     serving: int

@@ -29,7 +29,7 @@ class _BlockingMethods(Base):
         self._native.start(None)
 
     def stop(self, drain: float = 10.0) -> None:
-        """Leaves the cluster: notifies the others, answers received requests and waits for running handlers.
+        """Leaves the cluster: notifies its peers, answers received requests and waits for running handlers.
 
         ``drain`` is the maximum waiting time in seconds. Stopping twice has no effect. Inside a handler this
         returns immediately, and the stop happens after the handler has returned. Ctrl-C ends everything
@@ -163,7 +163,7 @@ class _BlockingMethods(Base):
         return response
 
     def events(self, *, since: Optional[Iterable[SiloInfo]] = None) -> Iterator[MembershipEvent]:
-        """Yields the changes of the view after this call and blocks between them, until this object is stopped; see
+        """Yields the changes to the view after this call and blocks between them, until this object is stopped; see
         :meth:`quark.Silo.events`.
         """
         return _events(self._native, since)
@@ -241,7 +241,7 @@ class Membership(MembershipBase):
         self._native.stop(None)
 
     def events(self, *, since: Optional[Iterable[SiloInfo]] = None) -> Iterator[MembershipEvent]:
-        """Yields the changes of the view after this call and blocks between them; see :meth:`quark.Silo.events`."""
+        """Yields the changes to the view after this call and blocks between them; see :meth:`quark.Silo.events`."""
         return _events(self._native, since)
 
 

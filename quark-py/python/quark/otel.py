@@ -38,9 +38,9 @@ _replaced: List[Tuple[Any, str, Any]] = []
 def instrument(tracer_provider: Optional[TracerProvider] = None) -> None:
     """Records a span for each call, and for each request that a handler or an actor handles.
 
-    Applies to silos that are created afterwards, and to all calls except :meth:`quark.Silo.call_many` and
-    :meth:`quark.Silo.send`. Spans are children of the current one. Without one, the tracer provider decides whether to begin
-    and to sample a trace. Has no effect the second time.
+    Applies to silos that are created afterwards, and to all calls except :meth:`quark.Silo.call_many`,
+    :meth:`quark.Silo.send` and calls answered in parts. New spans are children of the current span. If there is none, the
+    tracer provider decides whether to sample a new trace. Has no effect the second time.
     """
     if _replaced:
         return
@@ -195,7 +195,7 @@ class MetricProducer(_MetricProducer):
         self._source, self._began = source, time.time_ns()
 
     def produce(self, timeout_millis: float = 10_000) -> "List[Any]":
-        """Returns the metrics; none while the silo or client does not run."""
+        """Returns the metrics; none while the silo or client is not running."""
         from opentelemetry.sdk.metrics.export import ScopeMetrics
         from opentelemetry.sdk.util.instrumentation import InstrumentationScope
 

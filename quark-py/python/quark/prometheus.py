@@ -26,7 +26,7 @@ class Collector(_Collector):
         self._source = source
 
     def collect(self) -> Iterator[Family]:
-        """Yields the metrics; none while the silo or client does not run."""
+        """Yields the metrics; none while the silo or client is not running."""
         if self._source.is_running:
             yield from map(_family, self._source.metrics())
 

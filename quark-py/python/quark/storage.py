@@ -38,7 +38,7 @@ class Store(abc.ABC):
 
     @abc.abstractmethod
     def id(self) -> str:
-        """Returns a text that is the same for all silos that share the records, and differs for other stores."""
+        """Returns a string that is the same for all silos that share the records, and differs for other stores."""
 
     @abc.abstractmethod
     def load(self, actor: ActorKey) -> Optional[Record]:
@@ -64,7 +64,7 @@ class Store(abc.ABC):
 def check_store(store: Store) -> None:
     """Runs the tests that Quark's own stores pass. Blocks, and raises ``AssertionError`` with the first broken rule.
 
-    The store may have other records. Those of the tests have types that begin with ``check-``, and are deleted if all pass.
+    The store need not be empty. The test records have types that begin with ``check-``, and are deleted if all tests pass.
     """
     broken = _quark.check_store(_dispatcher(store))
     if broken is not None:

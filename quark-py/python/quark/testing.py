@@ -128,8 +128,8 @@ class Cluster:
         programs without an event loop.
 
         Timers, reminders, idle timeouts, deferred saves and backoff follow this clock, and so does
-        :func:`quark.now`. Everything that becomes due runs at its time, one after the other. Returns when the last has
-        ended. Timeouts of calls are not affected.
+        :func:`quark.now`. Everything that becomes due runs in order of due time. Returns when all of it has
+        finished. Timeouts of calls are not affected.
         """
         total = timedelta(seconds=seconds, minutes=minutes, hours=hours, days=days).total_seconds()
         if has_running_loop():

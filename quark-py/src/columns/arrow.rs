@@ -102,7 +102,7 @@ pub(super) fn each(name: &str, values: &Bound<'_, PyAny>, take: &mut impl FnMut(
     Ok(false)
 }
 
-/// Calls the export method. Returns `None` if it needs a library that is not installed, as with pandas.
+/// Calls the export method. Returns `None` if it needs a missing library, as pandas does without pyarrow.
 fn exported<'py>(export: &Bound<'py, PyAny>) -> PyResult<Option<Bound<'py, PyAny>>> {
     match export.call0() {
         Err(problem) if problem.is_instance_of::<PyImportError>(export.py()) => Ok(None),
@@ -147,7 +147,7 @@ fn of_stream(
     }
 }
 
-/// Reads the next struct of a stream. Releases the GIL, because this may take long or need Python on another
+/// Reads the next struct of a stream. Releases the GIL, because the producer may be slow or need Python on another
 /// thread.
 fn read_next<T: Release>(
     py: Python<'_>,
@@ -156,7 +156,7 @@ fn read_next<T: Release>(
     get: unsafe extern "C" fn(*mut ArrowArrayStream, *mut T) -> c_int,
 ) -> PyResult<Owned<T>> {
     let mut output = MaybeUninit::<T>::zeroed();
-    // As integers, because closures that run without the GIL cannot capture pointers.
+    // Passed as integers, because closures that run without the GIL cannot capture pointers.
     let (to, into) = (stream.as_ptr().expose_provenance(), output.as_mut_ptr().expose_provenance());
     // SAFETY: the stream's own function, with space for its output.
     let code =

@@ -10,7 +10,7 @@ from ..blocking import Client
 from . import output
 from .options import Options, add_cluster, seconds
 
-#: Up to this number of types, all of them are shown with their methods.
+#: The text output lists methods only if there are at most this many types.
 FEW = 10
 
 HELP = "show the actor types with their silos and methods"
@@ -55,7 +55,7 @@ def run(options: Options) -> int:
     ]
     (_print_json if options.json else _print_text)(options.cluster, types)
     for reply in replies:
-        if isinstance(reply, QuarkError):  # Raised only now, because it concerns one type.
+        if isinstance(reply, QuarkError):  # Raised last, so that the other types are still shown.
             raise reply
     return 0
 

@@ -137,7 +137,7 @@ def arguments(options: Options) -> bytes:
 def _as_json(word: str) -> str:
     """Returns JSON unchanged, because parsing could round its numbers, and any other word as a JSON string."""
     try:
-        json.loads(word, parse_constant=int)  # Python takes NaN and Infinity for JSON; `int` rejects them.
+        json.loads(word, parse_constant=int)  # Python accepts NaN and Infinity as JSON; `int` rejects them.
         return word
     except ValueError:
         return json.dumps(word, ensure_ascii=False)

@@ -34,7 +34,7 @@ def silos(report: Report, with_rates: bool) -> List[str]:
 
 
 def fitting_silos(report: Report, with_rates: bool, most: int) -> List[str]:
-    """Returns a table with at most this number of lines. Silos with problems come first if there are too many."""
+    """Returns a table of at most ``most`` lines. Silos with problems come first if there are too many."""
     lines = silos(report, with_rates)
     if len(lines) <= most:
         return lines
@@ -68,7 +68,7 @@ def actors(report: Report, most: int) -> List[str]:
 
 
 def events(report: Report, most: int) -> List[str]:
-    """Returns the last events, one per line."""
+    """Returns the latest events, one per line."""
     lines = []
     for event in report["events"][:most]:
         at = time.strftime("%H:%M:%S", time.localtime(event["time"]))
@@ -78,14 +78,14 @@ def events(report: Report, most: int) -> List[str]:
 
 
 def number(value: float) -> str:
-    """Returns a number with about three digits."""
+    """Formats a number with about three significant digits."""
     if value >= 100:
         return f"{value:,.0f}"
     return f"{value:.1f}" if value >= 10 or value == 0 else f"{value:.2f}"
 
 
 def duration(seconds: float) -> str:
-    """Returns a duration in its largest unit."""
+    """Formats a duration in the largest unit that fits."""
     for unit, size in (("d", 86400), ("h", 3600), ("min", 60)):
         if seconds >= size:
             return f"{seconds / size:.0f} {unit}"
@@ -93,5 +93,5 @@ def duration(seconds: float) -> str:
 
 
 def joined(parts: Sequence[List[str]]) -> str:
-    """Joins the parts that have lines, with an empty line between them."""
+    """Joins the non-empty parts, with an empty line between them."""
     return "\n\n".join("\n".join(part) for part in parts if part)

@@ -31,7 +31,7 @@ async def answer(request: Request, silo_id: str) -> bytes:
 
 
 async def _sleep(seconds: float, request: Request) -> None:
-    """Sleeps until the time is over or the caller has given up, because a leaving silo waits for running requests."""
+    """Sleeps, but ends early if the caller gives up, because a leaving silo waits for running requests."""
     loop = asyncio.get_running_loop()
     end = loop.time() + seconds
     while loop.time() < end and not request.is_abandoned:

@@ -11,7 +11,7 @@ from . import output
 from .options import Options
 
 
-#: Error codes of a Redis that rejects the login. Its message is sufficient, so there is no hint.
+#: The error codes with which Redis rejects a login. These errors need no hint.
 _REFUSALS = ("NOAUTH", "WRONGPASS", "NOPERM")
 
 

@@ -82,7 +82,7 @@ class Options(argparse.Namespace):
         return Tls(self.tls_authority, self.tls_certificate, self.tls_key)
 
     def tls_words(self) -> List[str]:
-        """Returns the options that name the certificates, as they are given to other commands."""
+        """Returns the ``--tls-*`` arguments, for use in suggested commands."""
         files = {"authority": self.tls_authority, "certificate": self.tls_certificate, "key": self.tls_key}
         return [word for name, file in files.items() if file is not None for word in (f"--tls-{name}", file)]
 
@@ -207,7 +207,7 @@ def add_cluster(sub: argparse.ArgumentParser, default: Optional[str] = None) -> 
 
 
 def actor_key(options: Options, text: str) -> Tuple[str, str]:
-    """Parses an actor. The type ends at the first slash or colon."""
+    """Parses an actor's type and id. The type ends at the first slash or colon."""
     at = min((text.find(c) for c in "/:" if c in text), default=-1)
     if at < 1 or at == len(text) - 1:
         raise options.refused(f"KEY {text!r}: must be TYPE/ID or TYPE:ID, as in Counter/42")

@@ -25,7 +25,7 @@ class Changes(NamedTuple):
         return bool(self.joining or self.leaving or self.weights)
 
     def apply_to(self, ring: HashRing) -> HashRing:
-        """Applies the changes to a ring, ignoring silos that are not on it. Returns the ring."""
+        """Applies the changes to a ring and returns it. Leaves and weights of silos not on the ring are ignored."""
         for silo_id in self.leaving:
             ring.remove(silo_id)
         for silo_id, number in self.weights.items():
@@ -61,8 +61,8 @@ def check_changes(options: Options, changes: Changes, silos: Sequence[SiloInfo])
 
 
 def _weighted(options: Options, ring: HashRing, text: str, is_new: bool = True) -> Tuple[str, int]:
-    """Parses a silo with its number of virtual nodes, which is optional if ``is_new``. Adds it to ``ring``, which
-    rejects invalid and duplicate ones.
+    """Parses a silo with its number of virtual nodes, which is optional if ``is_new``. Adds it to ``ring`` to
+    detect invalid and duplicate silos.
     """
     silo_id, equals, number = text.rpartition("=")
     if not equals or not (number.isascii() and number.isdigit()):
@@ -75,7 +75,7 @@ def _weighted(options: Options, ring: HashRing, text: str, is_new: bool = True) 
 
 
 class Ring(NamedTuple):
-    """The ring of some actor types."""
+    """A ring shared by one or more actor types."""
 
     #: The declared types with this ring; None for all types that no silo declares.
     types: Optional[Tuple[str, ...]]
@@ -84,7 +84,7 @@ class Ring(NamedTuple):
     after: HashRing
 
     def moved(self) -> Tuple[Dict[str, float], Dict[str, float], float]:
-        """Returns the fractions of all keys that each silo gives, that each silo gets, and that move in total."""
+        """Returns the share of all keys that each silo loses, the share that each gains, and the total that moves."""
         gives: Dict[str, float] = {}
         gets: Dict[str, float] = {}
         moves = self.now.moves(self.after)
@@ -104,7 +104,7 @@ class Ring(NamedTuple):
 class Rings:
     """All rings, before and after the changes.
 
-    ``in_view`` returns a copy of the ring of an actor type in a view, in which silos may drain. Without it, the
+    ``in_view`` returns a copy of an actor type's ring from a live view, which reflects draining. Without it, the
     rings are built from ``silos``.
     """
 
@@ -144,7 +144,7 @@ class Rings:
         return "ring of all other types" if self.declared else "ring of all types"
 
     def is_of(self, ring: Ring, actor_type: str) -> bool:
-        """Returns whether a ring is that of an actor type."""
+        """Returns whether an actor type uses this ring."""
         return actor_type not in self.declared if ring.types is None else actor_type in ring.types
 
     def _now_and_after(self, actor_type: str) -> Tuple[HashRing, HashRing]:

@@ -1,7 +1,7 @@
 """SVG output of ``quark ring``: for each ring its circle and a bar chart of its balance.
 
-With few silos, each has its own colour. With many, only the most and least loaded ones are shown, and the
-distribution of the others, which keeps the file small.
+With few silos, each has its own colour. With many, only the most and least loaded ones are shown, with a
+histogram of all loads, which keeps the file small.
 """
 
 import statistics
@@ -15,11 +15,11 @@ from .ring_changes import Ring, Rings
 if TYPE_CHECKING:
     from .ring import RingQuery, Key
 
-#: Distinguishable on light and dark backgrounds. Their number is the limit for showing each silo.
+#: Distinguishable on light and dark backgrounds. All silos are shown only if there is a colour for each.
 COLOURS = (
     "#4e79a7 #f28e2b #59a14f #e15759 #b07aa1 #3fa7a0 #c9a227 #9c755f #d37295 #6b6ecf #7aa93c #8c8c8c"
 ).split()
-#: With many silos, only this number of the most loaded and of the least loaded ones are shown.
+#: With many silos, the number shown at each end: the most loaded and the least loaded.
 ENDS = 5
 MOST, LEAST = "#e15759", "#4e79a7"
 #: Maximum number of keys with a number and an entry in the list. If there are more, all are marked by plain lines.
@@ -34,7 +34,7 @@ CIRCLE = 2**32
 
 
 class Row(NamedTuple):
-    """A silo with its actual share of the ring and the ideal one by its number of virtual nodes."""
+    """A silo with its actual share of the ring and the ideal share according to its virtual nodes."""
 
     silo_id: str
     colour: str

@@ -10,7 +10,7 @@ from .ring_changes import Changes, Ring, Rings
 if TYPE_CHECKING:
     from .ring import RingQuery
 
-#: Maximum length of bars.
+#: Maximum length of a bar, in columns.
 LONGEST = 100
 
 

@@ -124,7 +124,7 @@ def _reminder_row(reminder: Reminder) -> Tuple[str, ...]:
 
 
 def _readable(record: Record) -> str:
-    """Returns a state as text: JSON with indents, and other encodings as they are exported."""
+    """Returns a state as text: indented JSON for JSON and MessagePack, otherwise Base64."""
     import msgspec
 
     if record.encoding == "msgpack":

@@ -23,7 +23,7 @@ class Record(NamedTuple):
 
 
 class Reminder(NamedTuple):
-    """A stored reminder, with its times in milliseconds."""
+    """A stored reminder, with ``due`` in Unix milliseconds and ``every`` in milliseconds."""
 
     actor_type: str
     actor_id: str
@@ -73,7 +73,7 @@ def export_lines(store: _quark.Store, actor_type: Optional[str] = None) -> Itera
 
 
 def _encoded(name: str, encoding: str, data: bytes) -> Dict[str, Any]:
-    """Returns the field for encoded data. JSON is part of the line, unchanged except for spaces."""
+    """Returns the field for encoded data. JSON is embedded unchanged except for whitespace; the rest is Base64."""
     import msgspec
 
     if encoding == "json" and data:
@@ -100,7 +100,7 @@ def _line_types() -> Tuple[Any, Any, Any]:
 
 
 def import_lines(store: _quark.Store, lines: BinaryIO, replace: bool) -> str:
-    """Writes exported lines and returns a summary. Raises ``ValueError`` at the first line that is wrong."""
+    """Writes exported lines and returns a summary. Raises ``ValueError`` at the first invalid line."""
     import msgspec
 
     kind, state, reminder = (msgspec.json.Decoder(line).decode for line in _line_types())

@@ -54,7 +54,7 @@ def lines(
 ) -> List[str]:
     """Returns commands for another terminal: a call, the ring, and another silo if silos can join.
 
-    With ``certificates``, the options of TLS, there is no other silo: it needs a certificate of its own.
+    ``certificates`` are the TLS arguments. If given, no other silo is suggested, because it would need its own certificate.
     """
     where = membership(url, own)
     if where is None:

@@ -16,7 +16,7 @@ DESCRIPTION = """\
 Shows problems, silos, methods, the busiest actors and the last events of a cluster, again and again until Ctrl-C. The
 silos count requests by actor only while somebody looks."""
 
-#: The time over which the first rates are measured.
+#: Seconds over which the first rates are measured; also the minimum refresh interval.
 FIRST = 1.0
 
 
