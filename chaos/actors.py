@@ -20,7 +20,7 @@ class Ledger(quark.Actor[List[str]]):
     async def append(self, call: str, takes: int) -> str:
         self.record.write(f"ran {call} {self.id} {self.silo_life} {now()} 0")
         try:
-            # Read before the pause and written after it, so that two turns at once would lose an entry.
+            # The state is read before the pause and written after it, so overlapping turns would lose an entry.
             before = list(self.state)
             await asyncio.sleep(takes / 1000)
             self.state = [*before, call]
@@ -33,7 +33,7 @@ class Ledger(quark.Actor[List[str]]):
 
 
 class ActorLoad(Load):
-    """Calls that append their ids. One in a hundred has a long turn."""
+    """Calls that append their ids to an actor's state. One in a hundred has a long turn."""
 
     def __init__(self, node: Any, record: Record, who: str, actors: int, long_turn: int, timeout_ms: int) -> None:
         super().__init__(node, record, who, actors)

@@ -1,8 +1,8 @@
 /* The C program of a run: a silo or a client that writes a ledger and makes calls.
  *
  * Its arguments, input and output are described in src/program.rs, the lines of the ledger in src/ledger.rs. One thread
- * makes calls with callbacks, another one-way calls, which block. Each thread has its own actors, because calls from
- * two threads have no common order. */
+ * makes calls with callbacks, and a second thread makes one-way calls, which block. Each thread has its own actors,
+ * because calls from two threads have no common order. */
 
 #define _GNU_SOURCE
 #include <quark.h>
@@ -19,7 +19,7 @@
 
 enum { ACTORS = 60, BURST = 4, ID = 128, SMALL = 64, LEAST_LARGE = 1 << 16, MOST_LARGE = 1 << 20 };
 
-/* A silo or a client; the other is NULL. */
+/* A silo or a client; the unused field is NULL. */
 typedef struct {
     quark_silo_t *_Atomic silo;
     quark_client_t *client;

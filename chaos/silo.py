@@ -1,7 +1,7 @@
 """The Python program of a run: a silo or a client that writes a ledger and makes calls.
 
 Its arguments, input and output are described in `src/program.rs`, the lines of the ledger in `src/ledger.rs`. `actors.py`
-is the same with actors.
+is the variant that uses actors instead of handlers.
 """
 
 import asyncio
@@ -158,7 +158,7 @@ async def main(role: str, silo_id: str, life: str, url: str, cluster: str, host:
 
 
 class MonotonicFormatter(logging.Formatter):
-    """Gives log lines a time that can be compared with those in the ledgers."""
+    """Gives log lines a timestamp that can be compared with those in the ledgers."""
 
     def formatTime(self, record: logging.LogRecord, datefmt: Any = None) -> str:
         return str(now())

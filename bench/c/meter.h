@@ -22,7 +22,7 @@ typedef struct {
     const char *servers;
 } load_t;
 
-/* A histogram of the recorded times. Each power of two is divided into 128 buckets, so it is accurate to 0.8 %. */
+/* A histogram of the recorded durations. Each power of two is divided into 128 buckets, so it is accurate to 0.8 %. */
 enum { FINE = 7, BUCKETS = 64 << FINE };
 static uint64_t buckets[BUCKETS], recorded;
 
@@ -50,7 +50,7 @@ static double quantile(double share) {
     return 0;
 }
 
-/* User and system seconds so far: fields 14 and 15 of /proc/PID/stat, in ticks of 10 ms. */
+/* User plus system CPU time so far, in seconds. Fields 14 and 15 of /proc/PID/stat count it in ticks of 10 ms. */
 static double cpu_of(const char *pid) {
     char path[64], text[1024];
     snprintf(path, sizeof path, "/proc/%.20s/stat", pid);
@@ -96,7 +96,7 @@ static void begin(const load_t *load) {
     began = now();
 }
 
-/* Prints the results as a line of JSON. Each recorded time covers `at_once` messages. */
+/* Prints the results as a line of JSON. Each recorded duration covers `at_once` messages. */
 static void report(const load_t *load, int at_once) {
     double took = (double)(now() - began) / 1e9, cpu = cpu_of("self") + of_servers(load, cpu_of) - cpu_began;
     double calls = (double)recorded * at_once;

@@ -116,7 +116,7 @@ static void *call_again(void *unused) {
     return unused;
 }
 
-/* Makes blocking calls, each on its own thread. */
+/* Makes blocking calls on `depth` threads. */
 static void run_calls(double seconds) {
     pthread_t *threads = calloc((size_t)load.depth, sizeof *threads);
     end = now() + (uint64_t)(seconds * 1e9);
@@ -127,7 +127,7 @@ static void run_calls(double seconds) {
     free(threads);
 }
 
-/* Sends windows of requests that end with a call, so that the server never has more requests than it can take. */
+/* Sends one-way requests in groups. Each group ends with a blocking call, so that the server is never overloaded. */
 static void run_one_way(double seconds) {
     quark_bytes_view_t view = {payload, load.payload};
     quark_error_t *error = NULL;

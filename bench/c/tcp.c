@@ -1,5 +1,5 @@
 /* The raw TCP baseline: frames over one TCP connection, about 64 per write, with one thread on each side. A
- * frame consists of its length, the index of its slot, padding the size of an envelope's other fields, and the
+ * frame consists of its length, the index of its slot, padding as long as an envelope's other fields, and the
  * payload. Each slot has one call in flight. */
 #define _GNU_SOURCE
 #include "meter.h"

@@ -17,7 +17,7 @@ static void *open_socket(int kind) {
     return opened;
 }
 
-/* Echoes messages until its standard input is closed, which it checks whenever it has read all messages. */
+/* Echoes messages until standard input is closed. Checks the input only when no message is waiting. */
 static int serve(void) {
     void *router = open_socket(ZMQ_ROUTER);
     char endpoint[128];

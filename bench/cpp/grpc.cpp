@@ -1,6 +1,6 @@
 // gRPC C++: one bidirectional stream with callbacks and generic messages, so that nothing is parsed. A message is as
 // long as an envelope with the same payload. It begins with the index of its slot; each slot has one call in flight.
-// If several messages wait to be written, all but the last are written with the hint that more follow.
+// If several messages are waiting to be written, all but the last are written with the hint that more follow.
 #include "../c/meter.h"
 
 #include <deque>

@@ -34,7 +34,7 @@ impl Echo {
 
 struct Note;
 
-/// The state is as long as the argument of the last call, and changes with every call.
+/// The state is a call counter and the last call's argument, so every call changes it.
 #[actor(state = (u64, String))]
 impl Note {
     async fn write(&self, note: &mut Turn<(u64, String)>, text: String) {
@@ -57,7 +57,7 @@ pub(crate) async fn serve(subject: &str, name: &str) {
     silo.stop(Duration::from_secs(1)).await;
 }
 
-/// The kind of calls.
+/// The actor method to call.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Method {
     Echo,

@@ -7,14 +7,14 @@ use std::time::Duration;
 pub(crate) struct Load {
     /// `NAME@ADDRESS,…`, or `-` without a server.
     pub(crate) targets: String,
-    /// Calls in flight.
+    /// The number of calls in flight.
     pub(crate) depth: usize,
-    /// Bytes of each payload.
+    /// The payload size, in bytes.
     pub(crate) payload: usize,
-    /// Actors that are called in turn.
+    /// The number of actors, which are called in turn.
     pub(crate) actors: usize,
     pub(crate) measured: Duration,
-    /// Calls in this time are not counted, because connections are opened, and caches and allocators warm up.
+    /// The initial period in which calls are not counted, while connections open and caches and allocators warm up.
     pub(crate) warm_up: Duration,
     /// The process ids of the servers.
     pub(crate) servers: Vec<String>,

@@ -1,4 +1,4 @@
-//! Measures echo calls between two processes, for Quark and for the software that it is compared with.
+//! Benchmarks Quark and its baselines, mostly with echo calls between two processes. A subject is one thing to measure.
 //! `cargo xtask bench` starts this program once for each side.
 //!
 //! `quark-bench serve SUBJECT NAME` prints `ready ADDRESS` and ends when its standard input is closed.

@@ -1,4 +1,4 @@
-//! Measures the memory of links, waiting calls and silos in the view, for `cargo xtask bench --memory`.
+//! Measures the memory of links, waiting calls, silos in the view and actors, for `cargo xtask bench --memory`.
 //!
 //! - `serve COUNT` hosts COUNT silos and prints `ready NAME@ADDRESS,…`.
 //! - `links TARGETS OTHERS PID` starts a client whose view contains the targets and OTHERS unreachable silos,
@@ -86,7 +86,7 @@ async fn client(url: &str) -> Client {
     Client::builder().membership(url).configure(roomy).start().await.expect("a client")
 }
 
-/// Finds for each target an actor that it owns.
+/// Returns one actor owned by each target.
 fn actors_of(caller: &Caller, targets: &str) -> Vec<String> {
     let find = |target: &str| {
         let name = target.split('@').next().unwrap_or_default();

@@ -24,7 +24,7 @@ pub(crate) struct Echo {
 }
 
 impl Echo {
-    /// Creates a request. Its id is the number of its slot, by which the answer is matched to the request.
+    /// Creates a request. Its id is its slot number, which is used to match the answer to the request.
     pub(crate) fn request(slot: usize, payload: Bytes) -> Self {
         Self {
             message_id: format!("{slot:032}"),

@@ -11,7 +11,7 @@ use crate::usage::{cpu_seconds, memory_kib};
 /// Measures calls. Shared by all callers.
 pub(crate) struct Meter {
     pub(crate) load: Load,
-    /// The number of messages that a recorded time covers.
+    /// The number of messages that a recorded duration covers.
     at_once: u64,
     nanoseconds: Mutex<Histogram<u64>>,
 }
@@ -49,7 +49,7 @@ impl Meter {
         let times = self.nanoseconds.lock().expect("no panic while locked");
         let calls = (times.len() * self.at_once) as f64;
         let at = |share: f64| times.value_at_quantile(share) as f64 / 1000.0;
-        // The sum of an empty iterator is -0.
+        // The sum of an empty iterator is -0; adding 0.0 keeps it from being printed as `-0`.
         let servers = 0.0 + self.load.servers.iter().map(|pid| memory_kib(pid, "VmHWM")).sum::<f64>();
         println!(
             "{{\"msgs_per_s\": {:.1}, \"p50_us\": {:.3}, \"p99_us\": {:.3}, \"p999_us\": {:.3}, \
@@ -74,7 +74,7 @@ impl Meter {
         self.report(&begun);
     }
 
-    /// Runs `depth` tasks for this time. Each makes one call after another.
+    /// Runs `depth` tasks for the duration `time`. Each makes one call after another.
     async fn lanes<F: Future<Output = ()> + Send + 'static>(
         self: &Arc<Self>,
         time: Duration,
@@ -99,7 +99,7 @@ impl Meter {
         }
     }
 
-    /// User and system seconds of this process and of the servers.
+    /// The total CPU time of this process and the servers, in seconds.
     fn cpu_seconds(&self) -> f64 {
         cpu_seconds("self") + self.load.servers.iter().map(|pid| cpu_seconds(pid)).sum::<f64>()
     }

@@ -14,7 +14,7 @@ use crate::stores;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// An actor that adds a permit whenever its reminder fires.
+/// An actor that adds a permit to the semaphore whenever its reminder fires.
 struct Device(Arc<Semaphore>);
 
 #[actor(state = String)]

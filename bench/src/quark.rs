@@ -13,7 +13,7 @@ use crate::meter::Meter;
 use crate::security::Over;
 use crate::until_dismissed;
 
-/// The payload size of [`Way::BesideLarge`], in bytes.
+/// The size of the large payloads in [`Way::BesideLarge`], in bytes.
 const LARGE: usize = 1024 * 1024;
 
 fn echo(request: Request) -> std::future::Ready<quark_core::Result<Bytes>> {
@@ -53,16 +53,15 @@ pub(crate) async fn serve(name: &str, over: Over) {
     silo.stop(Duration::from_secs(1)).await;
 }
 
-/// The kind of calls.
+/// How the calls are made.
 pub(crate) enum Way {
     /// A future for each call.
     Futures,
     /// A callback for each call.
     Functions,
-    /// One-way requests in windows that end with a call, so that the server never has more requests than it
-    /// can take.
+    /// One-way requests in groups. Each group ends with a call, so that the server is never overloaded.
     Notifications,
-    /// Futures, while another task sends and receives 1 MiB in one call after another.
+    /// Futures, while another task keeps making echo calls with 1 MiB payloads.
     BesideLarge,
 }
 
@@ -109,7 +108,8 @@ async fn measure(caller: Caller, load: Load, way: Way) {
         Way::BesideLarge => {
             let mut large = calls.clone();
             large.payload = vec![7; LARGE].into();
-            // A different actor, because requests to one actor arrive in order, small ones behind large ones.
+            // A different actor, because requests to one actor arrive in order: the small requests would wait for
+            // the large ones.
             large.ids = ["large".to_owned()].into();
             large.next = Arc::default();
             let large = tokio::spawn(async move {

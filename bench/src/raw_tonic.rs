@@ -1,5 +1,5 @@
-//! The baseline: a bidirectional stream of the same envelopes on plain tonic, with one future per request. It
-//! has no routing, deadlines, bounded queues or counters.
+//! The baseline: a bidirectional stream on plain tonic that carries messages like Quark's envelopes, with one
+//! future per request. It has no routing, deadlines, bounded queues or counters.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -26,7 +26,7 @@ const SOURCE: &str = "/quark.QuarkTransport/Source";
 
 /// The same HTTP/2 window as Quark's, which matters for large payloads.
 const WINDOW: u32 = 4 * 1024 * 1024;
-/// The frame size of `tonic-frames`. The other subjects have the default, the smallest size.
+/// The maximum HTTP/2 frame size for `tonic-frames`. The other subjects use the default, the smallest allowed.
 const FRAME: u32 = 256 * 1024;
 
 pub(crate) fn frame_of(subject: &str) -> Option<u32> {

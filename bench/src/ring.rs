@@ -1,4 +1,4 @@
-//! Measures lookups in the hash ring, and MD5 of the key alone, which each lookup needs.
+//! Measures lookups and changes in the hash ring. The baseline is the MD5 hash that each lookup computes.
 
 use std::hint::black_box;
 use std::time::Instant;

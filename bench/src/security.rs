@@ -22,7 +22,7 @@ impl Over {
         }
     }
 
-    /// Returns the settings for a silo with this name, or for a client.
+    /// Returns the TLS settings, if any, for the named silo, or for a client if `silo` is `None`.
     pub(crate) fn security(self, silo: Option<&str>) -> Option<(Transports, Tls)> {
         let transports = match self {
             Self::Plain => return None,

@@ -1,6 +1,7 @@
 //! The stores of the subjects with storage, and baselines that write to them without actors.
 //!
-//! `QUARK_BENCH_REDIS` is the URL of a Redis, and `QUARK_BENCH_SQLITE` the path of a file for SQLite, which may exist.
+//! `QUARK_BENCH_REDIS` is the URL of a Redis, and `QUARK_BENCH_SQLITE` the path of a SQLite file. An existing file
+//! is deleted.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -66,7 +67,7 @@ pub(crate) fn write_rows(load: Load, at_once: usize) {
     meter.report(&begun);
 }
 
-/// Sets keys in Redis, `at_once` in each pipeline. The depth is the number of pipelines in flight.
+/// Sets keys in Redis, `at_once` in each pipeline. `load.depth` is the number of pipelines in flight.
 pub(crate) async fn set_keys(load: Load, at_once: usize) {
     let client = redis::Client::open(variable("QUARK_BENCH_REDIS")).expect("a URL");
     let connection = client.get_multiplexed_async_connection().await.expect("a connection");

@@ -17,8 +17,8 @@ use crate::meter::Meter;
 use crate::until_dismissed;
 use crate::waiting::Waiting;
 
-/// The size of reads, which also determines that of writes. With larger ones, the two sides work in turns
-/// instead of in parallel.
+/// The read size, which also determines the write size. With larger reads, the two sides take turns instead of
+/// working in parallel.
 const CHUNK: usize = 16 * 1024;
 
 /// Frames to be written, and a signal for the writer.
@@ -35,7 +35,7 @@ impl Outgoing {
         echo.encode(&mut *bytes).expect("a buffer that grows");
     }
 
-    /// Writes as much as the socket accepts. Returns `true` if something is left.
+    /// Writes as much as the socket accepts. Returns `true` if bytes remain to be written.
     fn flush(&self, stream: &TcpStream) -> bool {
         let mut bytes = self.bytes.lock().expect("no panic while locked");
         while !bytes.is_empty() {

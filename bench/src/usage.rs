@@ -1,6 +1,6 @@
 //! Reads the CPU time and memory of processes from /proc.
 
-/// User and system seconds so far: fields 14 and 15 of /proc/PID/stat, in ticks of 10 ms.
+/// User plus system CPU time so far, in seconds. Fields 14 and 15 of /proc/PID/stat count it in ticks of 10 ms.
 pub(crate) fn cpu_seconds(pid: &str) -> f64 {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let after_name = stat.rsplit(')').next().unwrap_or_default();
@@ -8,7 +8,7 @@ pub(crate) fn cpu_seconds(pid: &str) -> f64 {
     ticks.sum::<f64>() / 100.0
 }
 
-/// A value of /proc/PID/status, in KiB: `VmRSS` is the current memory, `VmHWM` its peak.
+/// A value from /proc/PID/status, in KiB: `VmRSS` is the current memory, `VmHWM` its peak.
 pub(crate) fn memory_kib(pid: &str, key: &str) -> f64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(':'));

@@ -1,4 +1,4 @@
-//! Creates certificates. Pure: reads and writes no files.
+//! Creates certificates. No file I/O.
 
 use std::path::Path;
 
@@ -16,10 +16,10 @@ use yasna::{ASN1Result, construct_der, parse_der};
 /// Certificates are backdated by this much, to allow for clock skew.
 const BEFORE: Duration = Duration::hours(1);
 
-/// A certificate authority: a private key, and the certificate that allows it to sign others.
+/// A certificate authority: a private key, and the certificate that allows it to sign other certificates.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    /// The encoded name in an existing certificate, which issued certificates must repeat exactly.
+    /// The authority's encoded name, if read from an existing certificate. Issued certificates must repeat it exactly.
     name: Option<Vec<u8>>,
 }
 
@@ -48,7 +48,7 @@ impl Authority {
     /// The authority with this private key, which must have been created by [`Authority::new`].
     ///
     /// # Errors
-    /// If the key cannot be used, with the reason.
+    /// If the key cannot be used. The message says why.
     pub fn of_key(key: &str) -> Result<Self, String> {
         key_pair(Path::new("ca.key"), key.as_bytes()).map(Self::made_here)
     }
@@ -123,7 +123,7 @@ impl Authority {
     }
 }
 
-/// Finds the certificate of this private key.
+/// Finds the certificate that matches this private key.
 pub(crate) fn own<'a>(all: &'a [Certificate], key: &KeyPair) -> Option<(&'a Certificate, Subject<'a>)> {
     all.iter().find_map(|certificate| {
         let subject = Subject::of(&certificate.der)?;

@@ -197,7 +197,7 @@ mod tests {
         }
         let problem = place.certs("silo b").unwrap_err();
         assert!(problem.contains("certificate 1 (line 1)") && problem.contains("no CA flag"), "{problem}");
-        // The key alone is enough for an authority that was created here.
+        // The key alone is enough for an authority that `quark certs` created.
         std::fs::remove_file(other.0.join("ca.pem")).unwrap();
         other.certs("silo a").unwrap();
     }

@@ -1,6 +1,6 @@
 //! A folder with an authority and the certificates that it has issued: `ca.pem` and `ca.key`, and
-//! `<name>.pem` and `<name>.key` for each silo and client. The name is the id, encoded as in the
-//! certificate's URI.
+//! `<name>.pem` and `<name>.key` for each silo and client. `<name>` is the silo's id or the client's name,
+//! percent-encoded as in the certificate's URI.
 
 use std::fs;
 use std::io::Write as _;
@@ -50,7 +50,7 @@ impl Folder {
     /// Creates the authority.
     ///
     /// # Errors
-    /// If there is one already, or the files cannot be written.
+    /// If an authority already exists, or the files cannot be written.
     pub fn create(&self, valid: Duration) -> Result<(), String> {
         if self.authority_key().exists() {
             return Err(format!("{} exists; rotate replaces it", self.authority_key().display()));
@@ -139,8 +139,8 @@ impl Folder {
     }
 
     fn write(&self, (certificate, key): (PathBuf, PathBuf), issued: &Issued) -> Result<(), String> {
-        // The certificate comes first. A rotated `ca.pem` contains the old authority too, so if the new key cannot be
-        // written, the old key still has its certificate.
+        // The certificate is written first. A rotated `ca.pem` contains the old authority too, so if the new key
+        // cannot be written, the old key still has its certificate.
         replace(&certificate, &issued.certificate, false)?;
         replace(&key, &issued.key, true)
     }

@@ -1,7 +1,7 @@
 //! A certificate authority for development and tests: creates the certificates that Quark's TLS requires.
-//! [`command::run`] implements both the wheel's `quark certs` and `cargo xtask certs`.
+//! [`command::run`] implements both the Python package's `quark certs` and `cargo xtask certs`.
 //!
-//! In production, use a real authority. Its certificates need the same contents as those of
+//! In production, use a real authority. Its certificates need the same contents as those created by
 //! [`Authority::issue`].
 
 mod authority;

@@ -2,7 +2,7 @@
 //!
 //! It is started as `quark-chaos actors STORAGE ACTORS LONG_TURN TIMEOUT silo|client …`, with the remaining arguments
 //! described in `program`. Each call appends its id to the state of an actor. After the line `read` on standard input,
-//! a program records the states of all actors, and prints `read`.
+//! the program records the states of all actors, and prints `read`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -89,7 +89,7 @@ impl Settings {
         })
     }
 
-    /// Plans a call that appends its id.
+    /// Plans a call that appends its id to the actor's state.
     fn append(&self, id: &str) -> Planned {
         let is_long = fastrand::u32(0..LONG_TURNS) == 0;
         let takes = if is_long { self.long_turn.as_millis() as u64 } else { fastrand::u64(0..=SHORT_TURN) };
@@ -118,7 +118,7 @@ impl Ledger {
         takes: u64,
     ) -> quark_core::Result<String> {
         let _running = self.begin(&call, calls.id());
-        // Read before the pause and written after it, so that two turns at once would lose an entry.
+        // The state is read before the pause and written after it, so overlapping turns would lose an entry.
         let mut after = calls.clone();
         tokio::time::sleep(Duration::from_millis(takes)).await;
         let reply = format!("{call}/{}", call.len());

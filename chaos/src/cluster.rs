@@ -35,7 +35,7 @@ impl Programs {
         Self { rust, c, python }
     }
 
-    /// Returns the program for an id, which begins with the language.
+    /// Returns the program for a process, according to the language prefix of its id.
     pub(crate) fn of(&self, id: &str) -> Vec<String> {
         match language(id) {
             "rust" => self.rust.clone(),

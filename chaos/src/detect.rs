@@ -1,8 +1,8 @@
 //! `detect`: measures how quickly membership reacts to silo faults, with five silos and a client.
 //!
-//! Silos and client are processes in their own network namespaces, with the default settings of membership.
+//! Silos and client are processes in their own network namespaces, with the default membership settings.
 //! All observations are made from outside: the programs make calls and answer queries. A duration is measured
-//! from the fault to the time reported by the observing program; all programs use the same clock.
+//! from the fault to the timestamp reported by the observing program; all programs use the same clock.
 
 mod calls;
 mod calm;
@@ -31,7 +31,7 @@ pub(crate) use queries::QueryChannel;
 pub(crate) struct RunConfig {
     pub(crate) redis: String,
     pub(crate) folder: PathBuf,
-    /// The duration of the test without failures.
+    /// The duration of the `false-eviction` trial.
     pub(crate) minutes: u64,
     pub(crate) memberships: Vec<MembershipKind>,
     pub(crate) trials: Vec<Trial>,

@@ -1,7 +1,7 @@
 //! `chaos`: runs a cluster for each kind of membership, injects faults, and checks its ledgers.
 //!
-//! With actors, the faults begin with leaves, during which no two silos may run one actor. Without a store, all faults
-//! are leaves, because other faults lose state.
+//! With actors, the first faults are planned leaves, during which no two silos may run the same actor. Without a
+//! store, all faults are leaves, because other faults lose state.
 
 use std::fs::{self, File};
 use std::io::BufReader;
@@ -24,9 +24,9 @@ use crate::report::{self, Outcome};
 use crate::rules;
 use crate::site::MembershipKind;
 
-/// The number of silos that may be affected at the same time.
+/// The maximum number of silos affected at the same time.
 const MOST_AT_ONCE: u32 = 2;
-/// The time without faults at the beginning and at the end.
+/// The fault-free period at the beginning and at the end of a run.
 const CALM: Duration = Duration::from_secs(4);
 
 /// The settings of runs with actors. Few actors, so that many calls wait for the same one.
@@ -98,7 +98,7 @@ impl RunConfig {
         }
     }
 
-    /// Returns the number of leaves before other faults.
+    /// Returns the number of planned leaves that precede the other faults.
     fn leaves(&self, faults: usize) -> usize {
         match self.storage {
             None => 0,
@@ -134,8 +134,8 @@ async fn one_cluster(
     Ok(Outcome { title: format!("membership by {}", membership.name()), ledger, events, broken, problems })
 }
 
-/// Starts the faults in the order of the plan. Each fault waits until its silos have recovered from earlier
-/// ones and few enough other silos are affected.
+/// Starts the faults in the order of the plan. Each fault waits until its silos have recovered from earlier faults
+/// and it can start without exceeding [`MOST_AT_ONCE`].
 async fn inject_all(cluster: &Rc<Cluster>, planned: &[Planned]) {
     let places = Arc::new(Semaphore::new(MOST_AT_ONCE as usize));
     let mut running = JoinSet::new();

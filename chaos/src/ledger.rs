@@ -1,16 +1,16 @@
 //! Reads ledgers, in which each process records its calls and the executions of its handler or actors.
 //!
 //! A line is written with one `write(2)` to a file opened for appending, so that it survives SIGKILL intact. Words are
-//! separated by spaces. `CALL` is `sender:life:actor:number`, where `life` counts the starts of the process. Times are
-//! milliseconds of the monotonic clock, which all processes of a machine share.
+//! separated by spaces. `CALL` is `sender:life:actor:number`, where `life` counts the starts of the process.
+//! Timestamps are in milliseconds on the monotonic clock, which all processes of a machine share.
 //!
 //! ```text
 //! begin CALL call|notify TIMEOUT SIZE AT VIEW       a call is about to be made; VIEW is the caller's view version
 //! end CALL ok|CODE -|no|yes|unknown AT VIEW REPLY   the call has ended; REPLY is - without a reply
-//! ran CALL ACTOR SILO LIFE AT VIEW                  a handler starts; VIEW is the version by which SILO was chosen
+//! ran CALL ACTOR SILO LIFE AT VIEW                  a handler starts; VIEW is the view version used to choose SILO
 //! ```
 //!
-//! In runs with actors, VIEW is 0 in `ran`, and there are two more lines. Each call appends its id to the state
+//! In runs with actors, VIEW is 0 in `ran`, and there are two more kinds of line. Each call appends its id to the state
 //! of its actor.
 //!
 //! ```text
@@ -101,7 +101,7 @@ pub(crate) struct State {
     pub(crate) calls: Vec<CallId>,
 }
 
-/// The delivery as reported by the result.
+/// Whether the request was delivered, according to the call's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Delivered {
     /// Not reported, because the call succeeded.

@@ -16,7 +16,7 @@ use crate::record::{Record, now};
 
 /// The number of actor ids in runs with handlers.
 pub(crate) const ACTORS: u32 = 60;
-/// The number of calls in a burst to one actor, whose order can be checked.
+/// The number of calls in a burst to one actor. Bursts put the ordering of calls to the test.
 const BURST: u32 = 4;
 
 /// The calls of one process.

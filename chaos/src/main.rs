@@ -148,8 +148,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs until the end or a signal. An interrupted run is dropped, which ends its processes and removes its
-/// namespaces.
+/// Runs `work` until it ends or a signal arrives. An interrupted run is dropped, which ends its processes and
+/// removes its namespaces.
 async fn until_interrupted(work: impl Future<Output = Result<()>>) -> Result<()> {
     let mut terminated = signal(SignalKind::terminate())?;
     let tasks = tokio::task::LocalSet::new();

@@ -1,4 +1,4 @@
-//! `mixed`: replaces silos of an earlier version by the current one, one after another, and back again, while
+//! `mixed`: upgrades silos from an earlier version to the current one, one after another, then rolls them back, while
 //! all processes make calls. Silos only leave as planned, so no call may fail.
 
 use std::collections::HashMap;
@@ -20,7 +20,7 @@ use crate::soak::free_endpoints;
 
 /// All silos. The last one joins and leaves repeatedly.
 const SILOS: [&str; 5] = ["rust-1", "rust-2", "rust-3", "rust-4", "rust-guest"];
-/// The number of silos that always run.
+/// The number of silos that stay in the cluster, apart from restarts.
 const STEADY: usize = 4;
 /// Calls per second of each process.
 const RATE: u32 = 80;
@@ -33,12 +33,12 @@ const ACTORS: u32 = 200;
 
 /// The parameters of a run.
 pub(crate) struct RunConfig {
-    /// The path of this program in the earlier version.
+    /// The path of the earlier version of this program.
     pub(crate) earlier: String,
     /// The URL of a Redis.
     pub(crate) redis: String,
     pub(crate) folder: PathBuf,
-    /// The duration for each cluster. Each completes at least one upgrade and rollback.
+    /// How long each cluster runs. Each completes at least one upgrade and rollback.
     pub(crate) lasting: Duration,
     pub(crate) memberships: Vec<MembershipKind>,
     /// The network protocols to use, with TLS. `None` for HTTP/2 without TLS.
@@ -92,12 +92,12 @@ type Quieted = HashMap<String, u64>;
 struct Cluster<'a> {
     config: &'a RunConfig,
     silos: Vec<Process>,
-    /// One of each version. They make calls all the time.
+    /// One client of each version. They make calls all the time.
     clients: Vec<Process>,
-    /// One of each version, queried for their views.
+    /// One observer of each version, queried for its view.
     observers: Vec<(Process, QueryChannel)>,
     began: u64,
-    /// The time and the description of each step.
+    /// The timestamp and description of each step.
     steps: Vec<(u64, String)>,
     /// The time at which each process was told to make no more calls.
     quieted: Quieted,
@@ -234,7 +234,7 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
-    /// Asks both versions.
+    /// Asks the observers of both versions.
     async fn ask(&self, question: &str) -> Result<Vec<String>> {
         let mut answers = Vec::new();
         for (_, channel) in &self.observers {
@@ -284,8 +284,8 @@ impl<'a> Cluster<'a> {
 }
 
 /// The unexpected failures: calls that were not cancelled, not meant to fail, had enough time, and were made
-/// before their caller was told to stop. At that time the caller may still be making its last burst, for whose
-/// results it does not wait.
+/// before their caller was told to stop. After that, a caller of an earlier version may still make a last burst
+/// without waiting for its results.
 fn unexpected<'a>(ledger: &'a Ledger, quieted: &Quieted) -> Vec<&'a End> {
     let begins: HashMap<CallId, &Begin> = ledger.begins.iter().map(|begin| (begin.call, begin)).collect();
     let is_expected = |end: &End| {

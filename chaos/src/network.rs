@@ -1,8 +1,8 @@
 //! The network of a run: a bridge in its own namespace, and a namespace with one address for each process.
 //!
 //! To separate two processes, iptables drops packets in the receiver's namespace. To cut one off from all
-//! others, its port on the bridge is disabled. A slow link is a token bucket on the sender's device. All of
-//! it is removed when the network is dropped; after a killed run, the next run removes it.
+//! others, its port on the bridge is disabled. A slow link is a token bucket on the sender's device. Everything is
+//! removed when the network is dropped; after a killed run, the next run removes it.
 
 use std::cell::RefCell;
 use std::fs::File;
@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 
 use crate::Result;
 
-/// The prefix of all namespace names. The id of the process that created them follows.
+/// The prefix of all namespace names. It is followed by the id of the creating process.
 const PREFIX: &str = "quark-chaos-";
 /// The address of the bridge, on which Redis listens.
 pub(crate) const HUB_ADDRESS: &str = "10.77.0.1";
@@ -147,7 +147,7 @@ impl Undo {
 
 impl Drop for Undo {
     fn drop(&mut self) {
-        // At the end of a run, the namespaces may be deleted already.
+        // At the end of a run, the namespaces may already have been deleted.
         let _ = ip(&self.0.iter().map(String::as_str).collect::<Vec<_>>());
     }
 }

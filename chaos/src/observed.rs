@@ -1,14 +1,14 @@
 //! The observed program: a silo or a client that only answers queries.
 //!
 //! Started as `quark-chaos observed silo|client ID LIFE MEMBERSHIP CLUSTER HOST`, it prints `ready ENDPOINT`.
-//! Each line of standard input is a tag and a query. The answer is a line with the tag, the time in
-//! milliseconds of the monotonic clock, and the result. Answers come in any order. The program leaves when
-//! standard input is closed.
+//! Each line of standard input is a tag and a query. The answer is a line with the tag, a timestamp in milliseconds
+//! on the monotonic clock, and the result. Answers come in any order. The program leaves when standard input is
+//! closed.
 //!
 //! ```text
 //! silos                       SILO/INCARNATION …             the active silos in its view
 //! health                      healthy | degraded | isolated
-//! owner TYPE ID               SILO | -                       the owner of an actor by its view
+//! owner TYPE ID               SILO | -                       the owner of an actor according to its view
 //! call TYPE ID TIMEOUT_MS     ok SILO | CODE DELIVERED       the silo that replied, or the error
 //! departures                  SILO@TIME …                    the silos that have left its view since the start
 //! isolations                  TIME …                         the times at which it became isolated since the start

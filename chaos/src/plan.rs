@@ -1,4 +1,4 @@
-//! Plans faults with a seeded generator, so that a seed reproduces its plan. Pure.
+//! Plans faults with a seeded generator, so that a seed reproduces its plan. No I/O or clocks.
 
 use std::fmt;
 use std::time::Duration;
@@ -84,7 +84,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// Plans `count` faults for this many silos. The first `leaves` of them are leaves.
+/// Plans `count` faults for this many silos. The first `leaves` faults are planned leaves.
 pub(crate) fn plan(seed: u64, count: usize, leaves: usize, silos: usize, has_redis: bool) -> Vec<Planned> {
     let mut random = Rng::with_seed(seed);
     let mut before: Vec<usize> = Vec::new();

@@ -1,5 +1,5 @@
-//! The processes of a run, which can be started, told to stop calling or to leave, stopped, killed and
-//! restarted. Each start begins a new life: a numbered incarnation with its own ledger and log.
+//! The processes of a run. They can be started, suspended, killed, restarted, and told to stop calling or to leave.
+//! Each start begins a new life: a numbered incarnation with its own ledger and log.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -18,7 +18,7 @@ const START_LIMIT: Duration = Duration::from_secs(40);
 /// The time limit for a silo to rejoin. The store may be unavailable, or still consider the previous life
 /// alive.
 const RETURN_LIMIT: Duration = Duration::from_secs(90);
-/// The time limit for leaving. Programs drain for ten seconds.
+/// The time limit for leaving. Programs drain for up to ten seconds.
 const LEAVE_LIMIT: Duration = Duration::from_secs(30);
 /// The time limit for an answer to a command, such as `quiet`. Exceeds the longest call timeout.
 const ANSWER_LIMIT: Duration = Duration::from_secs(90);
@@ -55,7 +55,7 @@ struct Running {
     pipes: Option<Pipes>,
 }
 
-/// The standard input and output of a process. It leaves when its input is closed.
+/// The standard input and output of a process. The process leaves when its input is closed.
 pub(crate) struct Pipes {
     pub(crate) input: ChildStdin,
     pub(crate) output: Lines<BufReader<ChildStdout>>,
@@ -83,7 +83,7 @@ impl Process {
         self.running.as_ref()?.child.id()
     }
 
-    /// Runs another program from the next life on.
+    /// Sets the program to run from the next start on.
     pub(crate) fn become_program(&mut self, program: Vec<String>) {
         self.description.program = program;
     }
@@ -159,7 +159,7 @@ impl Process {
         Some(folder.as_ref()?.join(format!("{id}.{}.{kind}", self.life)))
     }
 
-    /// The last line of its log.
+    /// The last line of the current life's log.
     fn last_log_line(&self) -> String {
         let log = self.file("log").and_then(|log| fs::read_to_string(log).ok()).unwrap_or_default();
         log.lines().next_back().unwrap_or("(no log)").to_owned()
@@ -191,8 +191,8 @@ impl Process {
         send_signal(pid, signal)
     }
 
-    /// Tells the process to make no more calls, and waits until all have ended. Returns the numbers of
-    /// successful and failed calls.
+    /// Tells the process to make no more calls, and waits until its outstanding calls have ended. Returns the
+    /// numbers of successful and failed calls.
     pub(crate) async fn quiet(&mut self) -> Result<(u64, u64)> {
         let line = self.tell("quiet").await?;
         match line.split(' ').collect::<Vec<_>>()[..] {

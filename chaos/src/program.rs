@@ -1,10 +1,10 @@
 //! The Rust program of a run: a silo or a client that writes a ledger and makes calls, like `silo.c` and
-//! `silo.py`. `actors` is the same with actors.
+//! `silo.py`. `actors` is the variant that uses actors instead of handlers.
 //!
 //! All of them are started as `PROGRAM silo|client ID LIFE MEMBERSHIP CLUSTER HOST LEDGER RATE` and print
 //! `ready ENDPOINT`. After the line `quiet` on standard input they make no more calls, and print
-//! `quiet SUCCEEDED FAILED` once all have ended. When standard input is closed, they leave, even while they
-//! make calls.
+//! `quiet SUCCEEDED FAILED` once all calls have ended. When standard input is closed, they leave, even if they are
+//! still making calls.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::load::{ACTORS, Load, Plan, handler_call};
 use crate::node::{Node, NodeConfig, commands, log_to_stderr};
 use crate::record::{Record, now};
 
-/// The time limit for calls to end after the program has left. All should have ended before.
+/// The time limit for calls to end after the program has left. All should have ended by the time it leaves.
 const LAST_ENDINGS: Duration = Duration::from_secs(2);
 
 /// The arguments of a program.

@@ -1,4 +1,5 @@
-//! Writes the ledger of a running process, so that SIGKILL loses no line. `ledger` describes the format.
+//! Writes the ledger of a running process without buffering, so that SIGKILL loses no line. `ledger` describes the
+//! format.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
@@ -18,7 +19,7 @@ impl Record {
     }
 }
 
-/// Milliseconds of the monotonic clock, which all processes of a machine share.
+/// The current time in milliseconds on the monotonic clock, which all processes of a machine share.
 pub(crate) fn now() -> u64 {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: `time` is valid for writing.

@@ -1,4 +1,4 @@
-//! The Redis of a run, on the bridge. It can be killed, restarted, stopped and continued.
+//! The Redis server of a run, listening on the network bridge. It can be killed, restarted, suspended and resumed.
 
 use std::path::PathBuf;
 use std::process::Stdio;

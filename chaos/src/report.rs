@@ -50,7 +50,7 @@ fn counted<T: Ord + Display>(items: &[T]) -> String {
     counts.iter().map(|(item, count)| format!("{item} {count}")).collect::<Vec<_>>().join(", ")
 }
 
-/// Prints a row for each result, with a column for each language of the caller.
+/// Prints a row for each result, with a column for each caller language.
 fn print_endings(ledger: &Ledger) {
     const LANGUAGES: [&str; 3] = ["rust", "python", "c"];
     let mut table = BTreeMap::<String, [usize; 3]>::new();

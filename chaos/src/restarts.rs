@@ -1,7 +1,7 @@
 //! `restarts`: restarts silos with actors one after another, each while the one before it is still starting.
 //!
-//! Nothing crashes, so no call may fail, no state may be lost, no two silos may run one actor, and no call may wait
-//! long while its actor is idle.
+//! Nothing crashes, so no call may fail, no state may be lost, no two silos may run the same actor, and no call may
+//! wait long while its actor is idle.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -39,7 +39,7 @@ pub(crate) struct RunConfig {
     pub(crate) silos: usize,
     /// The number of times that each silo restarts.
     pub(crate) rounds: usize,
-    /// The longest that a call may wait while its actor is idle.
+    /// The maximum time that a call may wait while its actor is idle.
     pub(crate) longest_pause: Duration,
     /// The storage backends to test, each in its own cluster.
     pub(crate) storages: Vec<Storage>,

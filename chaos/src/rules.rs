@@ -1,6 +1,6 @@
-//! Checks the delivery rules against the ledgers of a run. Pure.
+//! Checks the delivery rules against the ledgers of a run. No I/O or clocks.
 //!
-//! Each call must end once, in time, and with a result that the contract allows. The delivery that it reports
+//! Each call must end once, in time, and with a result that the contract allows. The delivery status that it reports
 //! must agree with the handlers' ledgers. Calls from one sender to one actor must start in the order in which
 //! they were made. `actors` checks further rules.
 
@@ -11,15 +11,15 @@ use std::fmt;
 
 use crate::ledger::{Begin, CallId, Delivered, End, Ledger, Name};
 
-/// The tolerated delay of a result on a loaded machine, in milliseconds.
+/// How long after its timeout a call may still end on a loaded machine, in milliseconds.
 const SLACK: u64 = 3_000;
 
-/// The faults that affected processes, each named `id:life`.
+/// The faults injected during a run. Processes are named `id:life`.
 #[derive(Default)]
 pub(crate) struct Interference {
     /// Killed processes, which could not record the results of their calls.
     pub(crate) killed: HashSet<String>,
-    /// Processes stopped by a signal, each with the start and end times. Their clocks continued.
+    /// Processes stopped by a signal, with the start and end of each stop. Their clocks kept running.
     pub(crate) stopped: HashMap<String, Vec<(u64, u64)>>,
     /// The start and end of each fault other than a leave.
     pub(crate) unplanned: Vec<(u64, u64)>,
@@ -32,7 +32,8 @@ impl Interference {
         stops.iter().map(|(stop, go)| (*go).min(until).saturating_sub((*stop).max(from))).sum()
     }
 
-    /// Returns true if a fault other than a leave was active at this time, or had ended at most `recovery` ms before.
+    /// Returns true if a fault other than a leave was active at the timestamp `at`, or had ended at most `recovery`
+    /// ms before.
     fn is_disturbed(&self, at: u64, recovery: u64) -> bool {
         self.unplanned.iter().any(|(from, until)| (*from..=until + recovery).contains(&at))
     }
@@ -207,8 +208,8 @@ impl Checker<'_> {
 
     /// Checks that calls from one sender to one actor start in the order in which they were made. Only calls to
     /// the same life of a silo are compared, and only while ownership did not move: the silo must have been
-    /// chosen by the view that the caller had when it made the call. Calls that waited and were then sent
-    /// elsewhere, or were forwarded, have another view.
+    /// chosen according to the view that the caller had when it made the call. Calls that waited and were then sent
+    /// elsewhere, or were forwarded, have a different view version.
     fn check_order(&mut self, histories: &HashMap<CallId, CallHistory<'_>>) {
         let mut latest = HashMap::<(Name, Name, Name, u64), u32>::new();
         for run in &self.ledger.runs {
@@ -226,7 +227,7 @@ impl Checker<'_> {
                 continue;
             }
             let later = CallId { number: *latest, ..run.call };
-            // A one-way request is sent when its result is recorded, not when it begins.
+            // A one-way request only counts as sent once its result is recorded.
             let made_before =
                 histories[&later].begin.is_some_and(|later| !begin.one_way || end.at < later.at);
             if made_before {

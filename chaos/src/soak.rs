@@ -1,5 +1,5 @@
 //! `soak`: runs the programs of `chaos` on loopback with a higher load, while one silo leaves or is killed
-//! from time to time, and measures the resources of the others.
+//! from time to time, and measures the resource usage of the other processes.
 
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};
@@ -67,7 +67,7 @@ pub(crate) async fn run(programs: &Programs, minutes: u64) -> Result<()> {
     check_limits(&series)
 }
 
-/// Takes samples, and stops and restarts the victim, until the time is over. Returns the samples of each
+/// Takes samples, and stops and restarts the victim, until `lasting` has elapsed. Returns the samples of each
 /// steady process.
 async fn sample_for(
     lasting: Duration,

@@ -1,11 +1,11 @@
-//! Samples the resources of a process from `/proc`, and finds leaks by the growth in the second half of the
+//! Samples the resource usage of a process from `/proc`, and detects leaks from the growth in the second half of the
 //! samples. Only sampling does I/O.
 
 use std::fs;
 
 use crate::Result;
 
-/// The resources of a process at one time.
+/// The resource usage of a process at one moment.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Sample {
     /// Seconds since the start of the run.
@@ -93,7 +93,7 @@ fn least_squares(points: &[(f64, f64)]) -> f64 {
 mod tests {
     use super::*;
 
-    /// Samples of an hour, one per minute.
+    /// An hour of samples, one per minute.
     fn hour(held: impl Fn(f64) -> (f64, f64, f64)) -> Vec<Sample> {
         let sample = |minute| {
             let (memory, threads, descriptors) = held(f64::from(minute));

@@ -1,6 +1,6 @@
 //! kameo: an actor in one process answers calls from another, over kameo's own network layer, libp2p.
 //!
-//! Each process uses a one-thread runtime. A message is as long as an envelope with the same payload.
+//! Each process uses a single-threaded runtime. A message is as long as an envelope with the same payload.
 
 // This program calls only one actor, so it does not use `Load::ids`.
 #[allow(dead_code)]
@@ -28,7 +28,7 @@ use meter::Meter;
 const HEAD: usize = 117;
 const NAME: &str = "echo";
 const LIMIT: Duration = Duration::from_secs(30);
-/// kameo opens a stream for each call, and refuses more than 100 by default.
+/// kameo opens a stream for each call, and refuses more than 100 concurrent streams by default.
 const STREAMS: usize = 8192;
 
 #[derive(Actor, RemoteActor)]

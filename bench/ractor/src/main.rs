@@ -1,7 +1,7 @@
 //! ractor_cluster: an actor in one process answers calls from another, over ractor_cluster's own network
 //! layer.
 //!
-//! Each process uses a one-thread runtime. A message is as long as an envelope with the same payload.
+//! Each process uses a single-threaded runtime. A message is as long as an envelope with the same payload.
 
 // This program calls only one actor, so it does not use `Load::ids`.
 #[allow(dead_code)]
@@ -57,8 +57,8 @@ impl Actor for Echo {
     }
 }
 
-/// Starts a node and returns its port. The port is chosen here, because the node would not report one chosen
-/// by the system.
+/// Starts a node and returns it with its port. The port is chosen here, because the node does not report a port
+/// assigned by the system.
 async fn node(name: &str) -> (ActorRef<NodeServerMessage>, u16) {
     let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
     let port = free.expect("a port").port();

@@ -1,7 +1,7 @@
 //! The hot paths whose instructions callgrind counts for `cargo xtask instructions`.
 //!
 //! `instructions SUBJECT COUNT` warms up, then repeats an operation COUNT times within the function
-//! `counted`. callgrind collects only there.
+//! `counted`. callgrind counts instructions only there.
 
 use std::hint::black_box;
 use std::process::ExitCode;
@@ -36,7 +36,7 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// callgrind finds this function by its name and collects while it runs.
+/// callgrind finds this function by its name and counts instructions while it runs.
 #[inline(never)]
 fn counted<T>(work: impl FnOnce() -> T) -> T {
     black_box(work())

@@ -20,7 +20,7 @@ pub(crate) struct Caller {
     pub(crate) actors: Vec<String>,
 }
 
-/// A completed call. Times are milliseconds of the monotonic clock.
+/// A completed call. Timestamps are in milliseconds on the monotonic clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Call {
     /// The index of its caller.
@@ -59,13 +59,13 @@ impl Calls {
         Self { log, callers: running }
     }
 
-    /// Returns for each caller the time of the first reply from a silo that satisfies `by`. Only calls made at
+    /// Returns, for each caller, the timestamp of the first reply from a silo that satisfies `by`. Only calls made at
     /// `since` or later count.
     pub(crate) fn first_answers(&self, since: u64, by: impl Fn(&str) -> bool) -> Vec<Option<u64>> {
         first_answers(&self.log.ended.borrow(), self.callers.len(), since, by)
     }
 
-    /// Returns for each caller the result of its last completed call.
+    /// Returns, for each caller, the result of its last completed call.
     pub(crate) fn last_endings(&self) -> Vec<Option<Ending>> {
         let ended = self.log.ended.borrow();
         let last = |caller| ended.iter().rfind(|call| call.caller == caller);

@@ -23,12 +23,12 @@ use crate::record::now;
 
 /// The interval between each program's calls, which keep the links busy.
 const EVERY: Duration = Duration::from_millis(100);
-/// The time after the last delay in which evictions are still counted.
+/// How long evictions are still counted after the last delay.
 const AFTERWARDS: Duration = Duration::from_secs(10);
 /// Delays that began at most this long before a departure are printed with it.
 const RELATED: Duration = Duration::from_secs(20);
 
-/// A delay of one silo.
+/// A period in which one silo was stopped or cut off.
 struct Spike {
     kind: &'static str,
     silo: usize,
@@ -153,7 +153,7 @@ async fn delay_until(cluster: &Cluster, end: Instant) -> Result<Vec<Spike>> {
     }
 }
 
-/// Keeps all cores busy from time to time. Returns the total duration.
+/// Keeps all cores busy from time to time. Returns how long they were kept busy in total.
 async fn hog_until(end: Instant) -> Result<Duration> {
     let cores = std::thread::available_parallelism()?.get();
     let mut hogged = Duration::ZERO;

@@ -133,8 +133,8 @@ impl Cluster {
         Ok(answers)
     }
 
-    /// Waits until all members see the same instances of all silos. Returns the time, or `None` after
-    /// `limit`.
+    /// Waits until all members see the same instances of all silos. Returns the timestamp of the last answer, or
+    /// `None` after `limit`.
     pub(crate) async fn whole(&self, limit: Duration) -> Result<Option<u64>> {
         until(limit, async || {
             let answers = self.ask_all("silos").await?;

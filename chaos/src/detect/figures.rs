@@ -1,4 +1,4 @@
-//! The measured figures, their goals, and the table of both. Pure.
+//! The measured figures, their goals, and the table of both. No I/O or clocks.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ pub(crate) struct Figure {
 pub(crate) enum Measure {
     /// Durations; `None` for an event that did not happen within the limit.
     Times { goal: Option<Duration>, times: Vec<Option<Duration>> },
-    /// The number of events that should not happen, and a description of the total.
+    /// The number of unwanted events, and their context, such as "of 10 calls".
     Count { happened: usize, among: String },
 }
 

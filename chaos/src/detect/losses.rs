@@ -10,7 +10,7 @@ use crate::detect::watch::{Answered, LIMIT, Watch, figures_of_new_owners, passed
 use crate::record::now;
 
 const KILLED_GOAL: Duration = Duration::from_secs(5);
-/// For a silo that is stopped or cut off.
+/// The goal for a silo that is stopped or cut off.
 const SILENT_GOAL: Duration = Duration::from_secs(15);
 
 pub(crate) async fn killed(cluster: &mut Cluster) -> (Vec<Figure>, Result<()>) {

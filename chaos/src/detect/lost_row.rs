@@ -1,5 +1,4 @@
-//! Deletes a silo's row in Redis. Measures the time until it is restored, and counts evictions until
-//! then.
+//! Deletes a silo's row in Redis. Measures the time until it is restored, and counts any evictions.
 
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use crate::resp::{Connection, Reply};
 
 const FAULT: &str = "lost Redis row";
 const GOAL: Duration = Duration::from_secs(10);
-/// The time after the row is restored in which evictions are still counted.
+/// How long evictions are still counted after the row is restored.
 const AFTERWARDS: Duration = Duration::from_secs(1);
 
 pub(crate) async fn lost_row(cluster: &mut Cluster) -> (Vec<Figure>, Result<()>) {

@@ -14,7 +14,7 @@ use crate::process::Pipes;
 /// The time limit for an answer: the longest stop plus the longest call, with a margin for a loaded machine.
 const LIMIT: Duration = Duration::from_secs(15);
 
-/// An answer, with its time in milliseconds of the monotonic clock.
+/// An answer, with its timestamp in milliseconds on the monotonic clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Answer {
     pub(crate) at: u64,

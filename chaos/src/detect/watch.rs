@@ -1,5 +1,5 @@
 //! Observes a silo through calls from the other members to its actors: measures the time until another silo
-//! answers them, and until the silo answers them again.
+//! answers them, and until the original silo answers them again.
 
 use std::time::Duration;
 
@@ -11,18 +11,18 @@ use crate::record::now;
 
 /// The interval between each member's calls, which is the resolution of the figures.
 pub(crate) const EVERY: Duration = Duration::from_millis(20);
-/// The time limit for an event. One that takes longer is reported as `never`.
+/// The time limit for an event. After that, its duration is reported as `never`.
 pub(crate) const LIMIT: Duration = Duration::from_secs(40);
 
-/// Calls from the other members to actors that a silo owned at first.
+/// Calls from the other members to actors that a silo owned before the fault.
 pub(crate) struct Watch {
     silo: String,
-    /// The members that make no calls.
+    /// The indices of the silos affected by the fault. They make no calls.
     lost: Vec<usize>,
     calls: Calls,
 }
 
-/// The times until the last of the other silos, and the client, got a reply.
+/// How long it took until all calling silos had a reply, and how long until the client had one.
 #[derive(Clone, Copy)]
 pub(crate) struct Answered {
     pub(crate) silos: Option<Duration>,
@@ -33,7 +33,7 @@ impl Watch {
     /// Starts the calls and waits until the silo has answered each member. The silos in `lost`, one of which is
     /// `silo`, make no calls.
     pub(crate) async fn begin(cluster: &Cluster, silo: usize, lost: &[usize]) -> Result<Self> {
-        // Each member calls a different actor, so that not all of them move to the same new owner.
+        // Each member calls a different actor, so that not all called actors move to the same new owner.
         let actors = cluster.actors_of(silo, SILOS).await?;
         let caller = |(member, actor): (&Member, String)| {
             Ok(Caller { channel: member.channel()?.clone(), actors: vec![actor] })
@@ -59,12 +59,12 @@ impl Watch {
         format!("{} does not answer all calls before the fault: {unanswered}", self.silo)
     }
 
-    /// Waits until other silos answer calls made since `since`.
+    /// Waits until other silos answer calls made at `since` or later.
     pub(crate) async fn answered_elsewhere(&self, since: u64) -> Result<Answered> {
         self.answered(since, |silo| silo != self.silo).await
     }
 
-    /// Waits until this silo answers calls made since `since`.
+    /// Waits until this silo answers calls made at `since` or later.
     pub(crate) async fn answered_by_it(&self, since: u64) -> Result<Answered> {
         self.answered(since, |silo| silo == self.silo).await
     }
@@ -85,12 +85,12 @@ impl Watch {
 }
 
 impl Answered {
-    /// The later time of each kind.
+    /// Takes the longer duration for each field.
     pub(crate) fn later(self, other: Self) -> Self {
         Self { silos: most(&[self.silos, other.silos]), client: most(&[self.client, other.client]) }
     }
 
-    /// The later of the two times.
+    /// The longer of the two durations.
     pub(crate) fn all(self) -> Option<Duration> {
         Some(self.silos?.max(self.client?))
     }
@@ -110,7 +110,7 @@ pub(crate) fn figures_of_new_owners(
     ]
 }
 
-/// The duration between two times in milliseconds.
+/// The duration between two millisecond timestamps.
 pub(crate) fn passed(from: u64, until: u64) -> Duration {
     Duration::from_millis(until.saturating_sub(from))
 }

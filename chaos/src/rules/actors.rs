@@ -1,4 +1,4 @@
-//! Checks the guarantees of actors beyond the delivery rules. Pure.
+//! Checks the guarantees of actors beyond the delivery rules. No I/O or clocks.
 //!
 //! Each call appends its id to the state of its actor. So a state shows which calls were stored, and in which order.
 
@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use super::{Broken, Interference, Rule};
 use crate::ledger::{Begin, CallId, Delivered, End, Ledger, Name, State};
 
-/// The time after an unplanned fault in which two silos may still run one actor, in milliseconds.
+/// How long after an unplanned fault two silos may still run the same actor, in milliseconds.
 const RECOVERY: u64 = 20_000;
 
 /// Returns the broken rules about states and turns.
@@ -30,7 +30,7 @@ pub(crate) fn failures(ledger: &Ledger) -> Vec<Broken> {
 }
 
 /// Returns the calls whose turn began more than `longest` ms after both the call and the end of the actor's previous
-/// turn, and the longest such pause.
+/// turn. Also returns the longest pause of any call.
 pub(crate) fn pauses(ledger: &Ledger, longest: u64) -> (Vec<Broken>, u64) {
     let begins: HashMap<_, _> = ledger.begins.iter().map(|begin| (begin.call, begin.at)).collect();
     let (mut broken, mut most) = (Vec::new(), 0);
@@ -51,7 +51,7 @@ pub(crate) fn pauses(ledger: &Ledger, longest: u64) -> (Vec<Broken>, u64) {
     (broken, most)
 }
 
-/// A turn's start and end. A killed turn has zero duration.
+/// A turn's start and end. A turn whose process was killed has zero duration.
 struct Turn {
     call: CallId,
     on: Name,
@@ -95,7 +95,7 @@ impl Checker<'_> {
     /// answered when it was made.
     fn check_state(&mut self, state: &State) {
         let mut seen = HashSet::new();
-        // The latest start among the calls so far.
+        // The most recently made of the calls checked so far.
         let mut latest: Option<&Begin> = None;
         for call in &state.calls {
             if !seen.insert(call) {

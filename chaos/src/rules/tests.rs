@@ -119,7 +119,7 @@ fn an_ending_that_the_contract_does_not_allow_is_noticed() {
 
 /// The ledger of two calls whose handlers start in reverse order. `views` are the caller's views at the
 /// beginning and the end of the first call, and at the second call. `silos` says where the second and then the
-/// first call ran: the silo, its life, the time, and the view by which it was chosen.
+/// first call ran: the silo, its life, the time, and the view used to choose the silo.
 fn inverted(first: &str, views: [u32; 3], second_at: u32, silos: [&str; 2]) -> String {
     let [begin, end, second] = views;
     format!(
@@ -139,11 +139,11 @@ fn calls_start_in_the_order_in_which_they_were_made() {
     // The caller's view at the end of a call does not matter.
     assert_eq!(broken(&inverted("call", [1, 2, 1], 0, ["s 0 5 1", "s 0 6 1"])), [Rule::OutOfOrder]);
     // The order is not checked if the silo restarted, if the caller's view changed between the calls, or if the
-    // silo was chosen by a view other than the caller's.
+    // silo was chosen according to a view other than the caller's.
     assert_eq!(broken(&inverted("call", [1, 1, 1], 0, ["s 0 5 1", "s 1 6 1"])), []);
     assert_eq!(broken(&inverted("call", [1, 1, 2], 0, ["s 0 5 2", "s 0 6 1"])), []);
     assert_eq!(broken(&inverted("call", [1, 1, 1], 0, ["s 0 5 1", "s 0 6 2"])), []);
-    // A one-way request is sent when it ends, here at 10. Only calls made later must start after it.
+    // A one-way request counts as sent when it ends, here at 10. Only calls made later must start after it.
     assert_eq!(broken(&inverted("notify", [1, 1, 1], 9, ["s 0 5 1", "s 0 6 1"])), []);
     assert_eq!(broken(&inverted("notify", [1, 1, 1], 11, ["s 0 5 1", "s 0 6 1"])), [Rule::OutOfOrder]);
 }

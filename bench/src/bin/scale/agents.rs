@@ -1,5 +1,5 @@
-//! Membership agents. Each has a listener that closes every connection at once, which counts as an answer to
-//! a probe.
+//! Agents: cluster members that run only the membership part of a silo. Each has a listener that closes every
+//! connection at once, which counts as an answer to a probe.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use crate::Result;
 /// The time limit for all agents to see a change.
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// The default settings, except for the start timeout, because all agents start at once on two cores.
+/// The default settings, with a longer start timeout, because many agents start at once on two cores.
 fn config() -> MembershipConfig {
     let mut config = MembershipConfig::default();
     config.start_timeout = LIMIT;
@@ -52,7 +52,7 @@ impl Agent {
         self.membership.view().version()
     }
 
-    /// Waits for a view that satisfies `wanted`. Returns its arrival time, or `None` after the limit.
+    /// Waits for a view that satisfies `wanted`. Returns its arrival time, or `None` after [`LIMIT`].
     fn sees<F: Fn(&View) -> bool + Send + Sync + 'static>(
         &self,
         wanted: F,
@@ -76,7 +76,7 @@ impl Agent {
     }
 }
 
-/// The number of agents that start at once. Each reads the rows of all others, and they share one process.
+/// The maximum number of agents that start at once. Each reads the rows of all others, and they share one process.
 const STARTING: usize = 250;
 
 /// Starts all agents, at most [`STARTING`] at once.
@@ -101,7 +101,7 @@ pub(crate) async fn start_all(
     Ok(agents)
 }
 
-/// Waits until each agent has had a view that satisfies `wanted`. Must be called before the change. Returns the
+/// Waits until each agent has had a view that satisfies `wanted`. Call it before the change to be timed. Returns the
 /// time at which the last agent got such a view, or `None` if an agent never did.
 pub(crate) fn watch(
     agents: &[Agent],

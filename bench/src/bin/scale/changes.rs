@@ -10,7 +10,7 @@ use crate::{Figures, Result};
 /// The number of repetitions.
 const ROUNDS: usize = 2;
 
-/// Measures the costs of a change besides its time.
+/// Measures the costs of a change other than its duration.
 pub(crate) trait Meter {
     fn begin(&mut self) -> Result<()>;
     /// Called when the effects of a change are over. Returns the costs of the change, minus the idle load over
@@ -65,7 +65,7 @@ pub(crate) async fn measure(
     }
     for name in ["join", "leave", "kill"] {
         let of_name = || all.iter().filter(|(one, ..)| *one == name);
-        // A change that was never seen has no time.
+        // No duration is reported if an agent missed the change in any round.
         if of_name().all(|(_, took, _)| took.is_some()) {
             let longest = of_name().filter_map(|(_, took, _)| *took).fold(0.0, f64::max);
             figures.insert(format!("{name}_s"), longest);

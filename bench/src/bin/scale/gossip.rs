@@ -62,7 +62,7 @@ impl Meter for NoMeter {
     }
 }
 
-/// Returns the number of datagrams sent in this namespace so far, and their bytes with IP headers.
+/// Returns the number of datagrams sent in this namespace so far, and their total bytes, including IP headers.
 fn datagrams() -> Result<(f64, f64)> {
     counted(&iptables(&["-nvxL", "OUTPUT"])?).ok_or_else(|| "iptables counts nothing".into())
 }

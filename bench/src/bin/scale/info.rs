@@ -1,4 +1,4 @@
-//! Computes the difference between two outputs of Redis's INFO command. Pure.
+//! Computes the difference between two outputs of Redis's INFO command. No I/O or clocks.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub(crate) struct Usage {
     pub(crate) clients: f64,
 }
 
-/// The commands of the measurement itself.
+/// The commands that the benchmark itself sends. They are not counted.
 const OWN: [&str; 6] = ["info", "slowlog|len", "slowlog|reset", "mset", "slowlog", "command"];
 
 impl Usage {
@@ -59,8 +59,8 @@ impl Usage {
         self.calls.values().sum()
     }
 
-    /// Returns the excess of this usage, measured over `seconds`, above the baseline `rate`, measured over
-    /// `rate_seconds`.
+    /// Returns this usage minus a baseline. This usage covers `seconds`; the baseline `rate` covers `rate_seconds`
+    /// and is scaled to match.
     pub(crate) fn beyond(&self, rate: &Self, rate_seconds: f64, seconds: f64) -> [(&'static str, f64); 3] {
         let beyond = |mine: f64, of_rate: f64| (mine - of_rate * seconds / rate_seconds).max(0.0);
         [
@@ -70,7 +70,7 @@ impl Usage {
         ]
     }
 
-    /// Adds the usage per second.
+    /// Adds the usage per second to `figures`.
     pub(crate) fn add_to(&self, figures: &mut Figures, prefix: &str, seconds: f64) {
         let mut add = |name: &str, value: f64| {
             figures.insert(format!("{prefix}_{name}"), value / seconds);

@@ -1,11 +1,11 @@
 //! Measures the cost and speed of membership by cluster size, for `cargo xtask scale`.
 //!
-//! - `scale redis SERVER AGENTS FOREIGN SECONDS` starts a Redis with FOREIGN keys of other programs, and
+//! - `scale redis SERVER AGENTS FOREIGN SECONDS` starts a Redis with FOREIGN unrelated keys, and
 //!   AGENTS membership agents in this process.
-//! - `scale gossip AGENTS SECONDS` needs no server, but its own network namespace.
+//! - `scale gossip AGENTS SECONDS` needs no server, but must run in its own network namespace.
 //! - `scale restarts SERVER SILOS SECONDS` restarts complete silos under load.
 //!
-//! Each prints its progress to standard error, and one line of JSON at its end.
+//! Each prints its progress to standard error, and finally one line of JSON to standard output.
 
 mod agents;
 mod changes;

@@ -1,5 +1,5 @@
-//! Measures a cluster that uses Redis: a start of all agents at once, an idle period, membership changes, and a
-//! silo of the original Quark.
+//! Measures a cluster that uses Redis: a start of all agents at once, an idle period, membership changes, and joins
+//! by silos of the original Quark.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use crate::rest;
 use crate::server::Server;
 use crate::{Figures, Result};
 
-/// The settling time after a start. Includes a heartbeat.
+/// The settling time after a start. Longer than the heartbeat interval.
 const SETTLING: Duration = Duration::from_secs(15);
 /// The settling time after a change.
 const AFTER_A_CHANGE: Duration = Duration::from_secs(11);
@@ -85,7 +85,7 @@ impl Meter for RedisMeter<'_> {
 }
 
 /// Imitates two silos of the original Quark, and measures the time until all agents see each of them. The
-/// second one does not publish its join, as if the message was lost.
+/// second one does not publish its join, as if the message had been lost.
 async fn originals(server: &mut Server, agents: &[Agent], figures: &mut Figures) -> Result<()> {
     for (id, is_heard, name) in
         [("original-1", true, "original_heard_s"), ("original-2", false, "original_unheard_s")]

@@ -1,4 +1,4 @@
-//! Measures an idle cluster, and the memory of this process and of rings.
+//! Measures an idle cluster, the memory of this process, and the costs of a hash ring.
 
 use std::time::{Duration, Instant};
 
@@ -8,8 +8,8 @@ use crate::agents::{Agent, views};
 use crate::usage::{cpu_seconds, memory_kib};
 use crate::{Figures, Result};
 
-/// Waits for `seconds`. Adds the CPU usage of the agents and the number of views that they published, which
-/// should be zero. Returns the exact duration in seconds.
+/// Waits for `seconds`. Adds to `figures` the CPU usage of the agents and the number of views that they published,
+/// which should be zero. Returns the exact duration in seconds.
 pub(crate) async fn pass(agents: &[Agent], seconds: u64, figures: &mut Figures) -> Result<f64> {
     let (began, cpu, views_before) = (Instant::now(), cpu_seconds("self"), views(agents));
     tokio::time::sleep(Duration::from_secs(seconds)).await;
@@ -25,7 +25,7 @@ pub(crate) fn memory() -> f64 {
     memory_kib("self", "VmRSS")
 }
 
-/// Adds the costs of a ring of `count` silos: the time to build it, the time to add a silo, and its memory.
+/// Measures the costs of a ring of `count` silos: the time to build it, the time to add a silo, and its memory.
 /// Each silo of a cluster has such a ring.
 pub(crate) fn ring(count: usize, figures: &mut Figures) -> Result<()> {
     const COPIES: usize = 16;

@@ -1,8 +1,8 @@
 //! Restarts complete silos under a steady load of calls: one after another, all at once, and one silo again
 //! and again.
 //!
-//! The silos share this process and a loopback network; membership is in Redis. The calling client follows
-//! the owners of all actors from view to view.
+//! The silos share this process and a loopback network; membership is in Redis. The calling client counts the
+//! actors that change owner with each new view.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -166,8 +166,7 @@ fn actor(number: usize) -> String {
     format!("actor-{number}")
 }
 
-/// The observations of the client during a change: its views, the actors that moved between them, and failed
-/// calls.
+/// Counts what the client sees during a change: new views, actors that change owner, and failed calls.
 struct Watch<'a> {
     load: &'a Load,
     calls: u64,
@@ -202,7 +201,7 @@ impl<'a> Watch<'a> {
         Self { load, calls: load.calls.load(Ordering::Relaxed), failed, over, following }
     }
 
-    /// Adds the figures since the beginning, once all calls have had time to end.
+    /// Gives outstanding calls time to end, then adds the counts since `begin` to `figures`.
     async fn end(self, name: &str, figures: &mut Figures) {
         tokio::time::sleep(CALL_TIMEOUT + Duration::from_secs(1)).await;
         self.over.store(true, Ordering::Relaxed);

@@ -75,7 +75,7 @@ impl Server {
         Ok(Usage::of(&self.ask(&["INFO", "all"])?))
     }
 
-    /// Returns the number of commands that took 5 ms or more since the last call.
+    /// Returns the number of commands that took 5 ms or more since this method was last called.
     pub(crate) fn slow_commands(&mut self) -> Result<f64> {
         let slow = self.ask(&["SLOWLOG", "LEN"])?.parse()?;
         self.ask(&["SLOWLOG", "RESET"])?;
