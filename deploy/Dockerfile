@@ -3,6 +3,6 @@ FROM python:3.13-slim
 COPY *.whl /tmp/
 RUN pip install --no-cache-dir /tmp/*.whl
 COPY service.py /
-# A number, so that Kubernetes can check that it is not root.
+# A numeric user id, so that Kubernetes can check that it is not root.
 USER 65534
 CMD ["python", "/service.py"]

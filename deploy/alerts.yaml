@@ -1,5 +1,5 @@
-# Rules for Prometheus. docs/OPERATIONS.md says what to do. Replace `quark` in `job="quark"` by the job that scrapes the silos of one
-# cluster, and 3 by the number of silos.
+# Alerting rules for Prometheus. docs/OPERATIONS.md says how to respond to them. Replace `quark` in `job="quark"`
+# with the job that scrapes the silos of one cluster, and the 3 in QuarkSilosMissing with the number of silos.
 groups:
   - name: quark
     rules:
@@ -18,7 +18,7 @@ groups:
           summary: "{{ $labels.instance }}
             {{ if eq $value 3.0 }}does not answer{{ else if eq $value 2.0 }}is isolated{{ else }}is degraded{{ end }}"
       - alert: QuarkSiloSlow
-        # Compares methods with ten requests or more. Needs three silos.
+        # Compares the silos that served more than ten requests to a method. Needs at least three silos.
         expr: >
           sum by (instance, rpc_method) (increase(rpc_server_call_duration_seconds_sum{job="quark", error_type=""}[5m]))
           / (sum by (instance, rpc_method) (increase(rpc_server_call_duration_seconds_count{job="quark", error_type=""}[5m])) > 10)

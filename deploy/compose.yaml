@@ -1,10 +1,10 @@
 # Three silos on one machine, with Redis for their membership and the states of their actors. Use it with
 #   docker compose up --build --scale silo=3
-# The page about the cluster is at http://localhost:9464.
+# The cluster's status page is at http://localhost:9464.
 services:
   redis:
     image: redis:7
-    # Each change is on the disk before an actor replies.
+    # Each change is on disk before an actor replies.
     command: redis-server --appendonly yes --appendfsync always --maxmemory-policy noeviction --protected-mode no
     volumes: ["states:/data"]
     restart: unless-stopped
@@ -20,10 +20,10 @@ services:
       QUARK_HTTP: 0.0.0.0:9464
       # More than half of the silos, so that none serves before it sees the others.
       QUARK_MIN_SILOS: "2"
-      # The network of this file is its own. Silos on several machines need certificates; see SECURITY.md.
+      # These containers have a private network. Silos on several machines need certificates; see SECURITY.md.
       QUARK_ALLOW_PLAINTEXT: "true"
     depends_on: [redis]
-    # One silo gets each of these ports.
+    # Each silo gets one of these ports.
     ports: ["127.0.0.1:9464-9466:9464"]
     # More than the 10 s for which a silo waits for its handlers and actors.
     stop_grace_period: 20s

@@ -10,7 +10,7 @@ metadata:
   labels: {app: quark}
 spec:
   clusterIP: None
-  # Needed only where this name is the seed of gossip, which has to reach silos that are not ready.
+  # Needed only if this Service is the gossip seed: gossip has to reach silos that are not ready.
   publishNotReadyAddresses: true
   selector: {app: quark}
   ports:
@@ -74,8 +74,9 @@ spec:
               valueFrom: {secretKeyRef: {name: quark-redis, key: url}}
             # More than half of the silos, so that none serves before it sees the others.
             - {name: QUARK_MIN_SILOS, value: "2"}
-            # Without certificates, only pods that may call silos should reach their ports. A Secret with a certificate for each
-            # pod replaces this by QUARK_TLS_AUTHORITY, QUARK_TLS_CERTIFICATE=/certs/$(QUARK_SILO_ID).pem and QUARK_TLS_KEY.
+            # Without certificates, only pods that may call silos should reach their ports. If a Secret holds a
+            # certificate for each pod, replace this with QUARK_TLS_AUTHORITY,
+            # QUARK_TLS_CERTIFICATE=/certs/$(QUARK_SILO_ID).pem and QUARK_TLS_KEY.
             - {name: QUARK_ALLOW_PLAINTEXT, value: "true"}
           # A silo that is cut off recovers by itself, so only readiness depends on the cluster.
           readinessProbe:
@@ -85,6 +86,6 @@ spec:
             httpGet: {path: /livez, port: http}
             failureThreshold: 6
           resources:
-            # Without a CPU limit, because a throttled silo answers probes late.
+            # No CPU limit, because a throttled silo answers probes late.
             requests: {cpu: 500m, memory: 256Mi}
             limits: {memory: 1Gi}

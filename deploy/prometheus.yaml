@@ -1,5 +1,5 @@
 # Lets Prometheus find the silos of kubernetes.yaml. The alerts and the dashboard name silos by the label `instance`, which is the id
-# of the silo here. For silos with fixed addresses, replace the last two keys by
+# of the silo here. For silos with fixed addresses, replace the last two keys with
 #   static_configs:
 #     - {targets: ["10.0.0.1:9464"], labels: {instance: web-1}}
 #     - {targets: ["10.0.0.2:9464"], labels: {instance: web-2}}

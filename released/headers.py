@@ -52,7 +52,7 @@ def declarations(source: str) -> Iterator[Tuple[str, str, str]]:
 
 
 def parameters(text: str) -> List[str]:
-    """Splits the parameters between two parentheses."""
+    """Splits a parameter list at its top-level commas."""
     found, depth = [""], 0
     for char in text:
         depth += (char in "(<{[") - (char in ")>}]")
@@ -106,7 +106,7 @@ def facts(source: str, scope: str = "") -> Iterator[str]:
 
 
 def main(header: Path) -> None:
-    # Literals may contain what begins a comment, as URLs do.
+    # Strips comments but skips literals, which may contain `//`, as URLs do.
     pattern = re.compile(r"""("(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])')|/\*.*?\*/|//[^\n]*""", re.DOTALL)
     source = pattern.sub(lambda found: found[1] or " ", header.read_text())
     source = source.replace("\\\n", " ")

@@ -1,6 +1,6 @@
 """Prints the interface of the Python package, one fact per line: `python.py TREE`.
 
-The package is imported from its source, with the stubs in place of the native module, so that nothing must be built.
+The package is imported from its source, with the stubs in place of the native module, so that nothing has to be built.
 """
 
 import __future__

@@ -90,7 +90,7 @@ def of_page(item: str, page: Page) -> Iterator[str]:
 
 
 def main(folder: Path) -> None:
-    # Only the pages in this list are up to date: the folder still has those of removed items.
+    # Only the pages listed in all.html are up to date: the folder may still have pages of removed items.
     for link in re.findall(r'<li><a href="([^"]+\.html)"', (folder / "all.html").read_text()):
         *module, page = link.split("/")
         if module[:1] != SKIPPED:

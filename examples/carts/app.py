@@ -104,7 +104,7 @@ async def refuse(request: Request, error: CartClosed) -> JSONResponse:
 
 @app.exception_handler(quark.QuarkError)
 async def ask_to_repeat(request: Request, error: quark.QuarkError) -> JSONResponse:
-    """A worker has died or the store is away, for example. All requests may be repeated."""
+    """Asks the client to retry, for example if a worker has died or the store is down. All requests are idempotent."""
     if isinstance(error, quark.HandlerFailedError):
         raise error  # A bug in an actor.
     return JSONResponse({"detail": str(error)}, status_code=503, headers={"Retry-After": "1"})

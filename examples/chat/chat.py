@@ -1,4 +1,4 @@
-"""Chat sessions that answer word by word. Each session is an actor in one of the workers, whichever the browser reaches."""
+"""Chat sessions that answer word by word. Each session is an actor in one worker, reachable through any of them."""
 
 import asyncio
 import contextlib
@@ -14,7 +14,7 @@ from fastapi.responses import HTMLResponse, StreamingResponse
 
 MEMBERSHIP = os.environ.get("QUARK_MEMBERSHIP", "gossip://127.0.0.1:7947?seed=127.0.0.1:7947")
 STORAGE = os.environ.get("QUARK_STORAGE", "sqlite:chats.db")
-#: Seconds for a word.
+#: Seconds per word.
 PACE = float(os.environ.get("CHAT_PACE", 0.15))
 
 
@@ -68,7 +68,7 @@ class Chat(quark.Actor[History]):
             self._is_answering = False
 
     async def follow(self) -> AsyncIterator[Line]:
-        """Gives the history, then each change. A line of ``...`` replaces the one before it."""
+        """Yields the history, then each change. A line whose ``who`` is ``...`` is unfinished; the next line replaces it."""
         tab: "asyncio.Queue[Line]" = asyncio.Queue()
         self._tabs.add(tab)
         try:

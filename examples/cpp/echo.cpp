@@ -1,4 +1,4 @@
-// A silo with an echo handler, which calls itself. See docs/C.md for building it.
+// A silo that calls its own echo handler. docs/C.md shows how to build it.
 #include <iostream>
 #include <quark.hpp>
 

@@ -45,7 +45,7 @@ class Device(quark.Actor[Condition]):
         return self.state
 
     async def _judge(self) -> None:
-        """Takes the mean of a second, because single readings may be wrong."""
+        """Averages the last second's readings, because single readings may be wrong."""
         if self.recent:
             self.state.is_hot = statistics.fmean(self.recent) > HOT
             self.recent.clear()

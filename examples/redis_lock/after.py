@@ -39,7 +39,7 @@ class Stock(quark.Actor[Shelf]):
         return self.state.left
 
     async def on_activate(self) -> None:
-        """For the move: takes the item over from before.py. A repetition after a crash finds the same data."""
+        """For the move: takes the item over from before.py. A second attempt after a crash finds the same data."""
         if not self.state.has_moved:
             async with redis.lock(f"lock:{self.id}", timeout=10):
                 await redis.set(f"moved:{self.id}", 1)  # From here on, before.py does not change the data.
@@ -80,7 +80,7 @@ async def refuse(request: Request, error: SoldOut) -> JSONResponse:
 
 @app.exception_handler(quark.QuarkError)
 async def ask_to_repeat(request: Request, error: quark.QuarkError) -> JSONResponse:
-    """A worker has died, for example. All requests may be repeated."""
+    """Asks the client to retry, for example if a worker has died. All requests are idempotent."""
     if isinstance(error, quark.HandlerFailedError):
         raise error  # A bug in an actor.
     return JSONResponse({"detail": str(error)}, status_code=503, headers={"Retry-After": "1"})

@@ -49,7 +49,7 @@ public:
 
 private:
     void tick() {
-        // Look for players who left: a call that reported them could be refused by a full mailbox.
+        // Poll for players who left, because a call announcing a departure could be refused by a full mailbox.
         for (auto it = positions_.begin(); it != positions_.end();) {
             it = players_.count(it->first) ? std::next(it) : positions_.erase(it);
         }
@@ -91,7 +91,7 @@ void handle(const quark::Silo &silo, Players &players, Id id, const std::string 
     quark::ActorRef<Room>(silo, room).then(report, &Room::place, id, x, y);
 }
 
-// Handles the lines that have arrived. Returns false if the player has left or sends an endless line.
+// Handles the lines that have arrived. Returns false if the player has left or sends an overlong line.
 bool receive(const quark::Silo &silo, Players &players, Id id) {
     Player &player = players.at(id);
     char buffer[1024];

@@ -1,7 +1,7 @@
 """A silo with counters that outlive it.
 
 ``counters.py ID REDIS_URL CLUSTER`` runs until its standard input is closed. It prints the name and the value of each counter
-that begins to live here.
+that is activated here.
 """
 
 import asyncio

@@ -28,7 +28,7 @@ class Ledger:
 
     def __init__(self) -> None:
         self.answered = self.in_doubt = self.latest = 0
-        #: Replies that did not exceed all earlier ones.
+        #: The number of replies that did not exceed the highest value seen before their call.
         self.backwards = 0
 
     async def increment(self, counter: Counter) -> None:
@@ -98,7 +98,7 @@ class Show:
         self.started, self.joined = time.monotonic(), 0
 
     def note(self, silo_id: str, counter: str, value: str) -> None:
-        """A counter has begun to live in a silo."""
+        """Records that a counter was activated in a silo."""
         home = self.homes.get(counter, silo_id)
         if home != silo_id:
             self.moves.append(f"{counter} moved from {home} to {silo_id} with {value}")
@@ -112,7 +112,7 @@ class Show:
         return silo.silo_id
 
     async def fault(self) -> str:
-        """One silo joins, leaves or is killed."""
+        """Starts, stops or kills one silo, and returns a description of the fault."""
         kinds = ["leave", "kill"] if len(self.silos) > 2 else []
         kinds += ["join"] * (2 if len(self.silos) < self.options.silos + 2 else 0)
         kind = self.random.choice(kinds)

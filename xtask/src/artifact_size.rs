@@ -9,7 +9,8 @@ use crate::process::{Failure, Result};
 /// accidental dependency and unstripped symbols.
 const MAX_GROWTH: f64 = 1.25;
 
-/// Prints the size of a file. Fails if it exceeds `before`, the recorded size in MiB, by more than [`MAX_GROWTH`].
+/// Prints the size of a file. Fails if it exceeds `before`, the recorded size in MiB, by more than a factor of
+/// [`MAX_GROWTH`].
 pub(crate) fn check(what: &str, file: &Path, before: f64) -> Result<()> {
     let size = mib(file)?;
     println!("   {what}: {size:.2} MiB, recorded {before:.2} MiB");

@@ -14,7 +14,7 @@ use crate::redis;
 /// The Python programs.
 const HANDLERS: &str = "chaos/silo.py";
 const ACTORS: &str = "chaos/actors.py";
-/// The longest time for which a call may wait during restarts, beyond the running turn.
+/// How long a call may wait during restarts, in addition to waiting for the running turn.
 const LONGEST_PAUSE_MS: u64 = 1_000;
 
 pub(crate) fn chaos(mut args: Args) -> Result<()> {
@@ -87,7 +87,7 @@ struct Built {
 impl Built {
     fn ready() -> Result<Self> {
         let binaries = target().join("debug");
-        // Actors in Python need msgspec, which the tests import, too.
+        // Python actors need msgspec, which is among the test dependencies.
         Ok(Self { c_program: binaries.join("chaos-silo-c"), binaries, python: Venv::ready(Needs::Tests)? })
     }
 
@@ -131,7 +131,7 @@ pub(crate) fn check_transport(transport: &str) -> Result<()> {
     Err(Failure::new(format!("--transport is plain, http2, http3 or http2+http3, not {transport:?}")))
 }
 
-/// Fails unless network namespaces can be created.
+/// Fails unless the tools that set up network namespaces can be run.
 pub(crate) fn require_namespaces() -> Result<()> {
     let hint = "run it as root on Linux, with iproute2 and iptables installed";
     let tools: [&[&str]; 4] =

@@ -1,7 +1,7 @@
-//! `ci-checks`: runs all CI checks other than the tests. A failed check does not stop the others.
+//! `ci-checks`: runs formatting, lints and the other checks in [`CHECKS`]. A failed check does not stop the others.
 //!
-//! Most checks compile and read files. CI runs these alongside the tests, at the lowest priority (`--untimed`), and
-//! those that run programs with time limits afterwards (`--timed`).
+//! Most checks only compile code or read files. CI runs these alongside the tests, at the lowest priority
+//! (`--untimed`), and those that run programs with time limits afterwards (`--timed`).
 
 use std::fs;
 use std::path::PathBuf;
@@ -69,7 +69,7 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
 fn formatting() -> Result<()> {
     step("formatting", || {
         process::run(&mut cargo(&["fmt", "--all", "--check"]))?;
-        // Separate workspaces.
+        // `--all` does not cover these separate workspaces.
         ["fuzz/Cargo.toml", "bench/kameo/Cargo.toml", "bench/ractor/Cargo.toml"]
             .iter()
             .try_for_each(|one| process::run(&mut cargo(&["fmt", "--check", "--manifest-path", one])))
@@ -108,7 +108,7 @@ pub(crate) fn documentation() -> Result<()> {
     })
 }
 
-/// Builds the documentation of only the crates for users, and returns its folder.
+/// Builds the documentation of the public crates only, and returns its folder.
 pub(crate) fn public_documentation() -> Result<PathBuf> {
     let built = folder().join("doc");
     let _ = fs::remove_dir_all(&built);
@@ -119,7 +119,8 @@ pub(crate) fn public_documentation() -> Result<PathBuf> {
     Ok(built)
 }
 
-/// The build folder of the checks. Cargo runs only one build at a time in a folder, and the tests build too.
+/// The build folder of the checks. It is separate because Cargo runs only one build at a time in a folder, and the
+/// tests build too.
 pub(crate) fn folder() -> PathBuf {
     target().join("checks")
 }

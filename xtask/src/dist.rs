@@ -67,14 +67,14 @@ fn release() -> Result<()> {
 /// Builds both libraries and `quark-certs`, and returns their folder.
 fn build() -> Result<PathBuf> {
     let mut build = cargo(&["build", "--locked", "--profile", "dist", "--lib", "--bins"]);
-    // In one build, because each selection of packages compiles the dependencies with other features.
+    // Built together, because separate builds would compile the dependencies twice, with different features.
     build.args(["--package", "quark-ffi", "--package", "quark-certs"]);
     let flags = format!("{}\u{1f}--print=native-static-libs", portable_flags());
     // A separate target directory lets the wheel be built at the same time.
     let folder = target().join("libquark");
     build.env("CARGO_TARGET_DIR", &folder);
     let output = process::run_quietly(build.env_remove("RUSTFLAGS").env("CARGO_ENCODED_RUSTFLAGS", flags))?;
-    // Cargo repeats the output of a build that was up to date.
+    // Cargo replays rustc's output even if nothing was rebuilt.
     let output = String::from_utf8_lossy(&output.stderr);
     let needed =
         needed(&output).ok_or_else(|| Failure::new(format!("rustc names no libraries:\n{output}")))?;

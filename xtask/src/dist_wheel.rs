@@ -13,7 +13,7 @@ use crate::python::{DIST_LOCK, Needs, Profile, Venv, features_of_the_tests, lock
 const WHEEL_SIZE: f64 = 6.54;
 const LIBRARY_SIZE: f64 = 14.4;
 
-/// Files to look for in a source distribution. Compiled sources are not listed, because the build fails
+/// Files that a source distribution must contain. Rust sources are not listed, because the build fails
 /// without them.
 const SOURCES: [&str; 4] = ["README.md", "LICENSE", "Cargo.lock", "python/quark/py.typed"];
 

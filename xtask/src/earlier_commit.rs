@@ -53,7 +53,7 @@ impl Earlier {
         })
     }
 
-    /// Builds the commit's wheel in the published profile, once, and returns an environment that has it.
+    /// Builds the commit's wheel in the published profile, once, and returns an environment with it installed.
     pub(crate) fn install_wheel(&self) -> Result<Venv> {
         let venv = Venv::at(self.build.join("venv"), &Interpreter::find()?)?;
         venv.fill(Needs::Tests)?;

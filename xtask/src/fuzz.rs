@@ -22,7 +22,7 @@ const RUSTFLAGS: [&str; 8] = [
     "-Ccodegen-units=1",
     "-Cdebuginfo=line-tables-only",
 ];
-/// The default total time of all targets.
+/// The default duration of the whole run.
 const SECONDS: u64 = 300;
 /// An input that takes longer counts as a hang; inputs normally take microseconds.
 const TIMEOUT_S: u32 = 10;

@@ -38,7 +38,7 @@ const HOT_PATHS: [HotPath; 11] = [
     path(C_BATCHES, 12_800, 8.0),
 ];
 
-/// The hot path measured by a C program.
+/// The hot path that is run by a C program.
 const C_BATCHES: &str = "c-batches";
 
 const KEPT: &str = "bench/instructions.txt";

@@ -47,7 +47,7 @@ impl Interpreter {
             .hint("install CPython 3.9 or later with its venv module, or name one in QUARK_PYTHON"))
     }
 
-    /// Returns the newest CPython of each supported version and build on this machine, in order.
+    /// Returns the newest CPython of each supported version and build on this machine, oldest version first.
     pub(crate) fn all() -> Vec<Self> {
         newest_of_each(candidates().iter().filter_map(|path| Self::probe(&path.to_string_lossy()).ok()))
     }

@@ -1,6 +1,6 @@
 //! The development commands of the project: `cargo xtask COMMAND`.
 //!
-//! Each command has its own module. Shared modules are `process` (running programs), `python` (the
+//! Most commands have their own module. The main shared modules are `process` (running programs), `python` (the
 //! environment and the wheel), `interpreter` and `redis`.
 
 mod args;

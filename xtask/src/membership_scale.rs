@@ -14,9 +14,9 @@ use crate::redis;
 
 /// The time limit of one measurement.
 const LIMIT: Duration = Duration::from_secs(1_800);
-/// All agents must see a join or a leave within this many seconds.
+/// All agents (the cluster's members) must see a join or a leave within this many seconds.
 const GOAL: f64 = 1.0;
-/// The largest allowed growth of the commands per agent in a cluster ten times as large, as a factor.
+/// The maximum factor by which the Redis commands per agent may grow when the cluster grows tenfold.
 const MOST_GROWTH: f64 = 1.25;
 
 /// A row of a table: label, figure, unit and upper limit.
@@ -187,7 +187,7 @@ fn table(lines: &[Line], columns: &[(String, Figures)]) -> (String, Vec<String>)
         text += &format!("| {what} | {} |", goal_text.trim());
         for (name, figures) in columns {
             let value = figures.get(*figure);
-            // A change that was never seen misses any goal.
+            // A change that was never seen counts as a miss, even without a goal.
             let is_missed =
                 value.map_or(figure.ends_with("_s"), |value| goal.is_some_and(|goal| *value > goal));
             let shown = value.map_or_else(|| "never".to_owned(), |value| format!("{} {unit}", short(*value)));

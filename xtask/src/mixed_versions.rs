@@ -1,6 +1,6 @@
 //! `mixed`: runs silos of an earlier commit and of the current source in one cluster, under load.
 //!
-//! The crate `quark-chaos`, built from both sources, runs the silos.
+//! The crate `quark-chaos`, built once for each version, runs the silos.
 
 use crate::args::Args;
 use crate::chaos::{check_membership, check_transport};

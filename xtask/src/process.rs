@@ -10,7 +10,7 @@ use std::time::Instant;
 
 pub(crate) type Result<T> = std::result::Result<T, Failure>;
 
-/// A problem in one line, and a hint for its solution.
+/// An error message, with an optional hint on how to fix the problem.
 #[derive(Debug)]
 pub(crate) struct Failure {
     message: String,
@@ -131,7 +131,7 @@ pub(crate) fn run_quietly(command: &mut Command) -> Result<Output> {
     Err(Failure::new(format!("`{}` ended with {}\n{said}", shown(command), output.status)))
 }
 
-/// Runs the tests whose names contain `name` and shows what they print. Fails if there is none.
+/// Runs the tests whose names contain `name` and shows what they print. Fails if a test fails or none matches.
 pub(crate) fn run_test(tests: &mut Command, name: &str, mut see: impl FnMut(&str)) -> Result<()> {
     let mut ran = false;
     let ended = run_and_see(

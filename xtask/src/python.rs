@@ -171,7 +171,7 @@ impl Venv {
         if cfg!(target_os = "linux") {
             // maturin searches the PATH for zig and for a Python with the zig package.
             maturin.args(["--zig", "--compatibility", "manylinux2014"]).env("PATH", self.path()?);
-            // Only for the library itself.
+            // Flags after `--` apply only to the library, not to its dependencies.
             maturin.arg("--").arg(format!("-Clink-arg={}", unwinder()?));
         }
         Ok(maturin.env_remove("RUSTFLAGS").env("CARGO_ENCODED_RUSTFLAGS", portable_flags()))
@@ -256,7 +256,7 @@ pub(crate) fn locked(what: &str) -> Result<fs::File> {
 
 /// Compiler flags for published artifacts, in the format of `CARGO_ENCODED_RUSTFLAGS`.
 pub(crate) fn portable_flags() -> String {
-    // Panic messages contain source paths. Those of this machine are replaced.
+    // Panic messages contain source paths. Replace the prefixes that are specific to this machine.
     let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
     let cargo = home.or_else(|| std::env::home_dir().map(|home| home.join(".cargo"))).unwrap_or_default();
     let remapped = [(process::root(), "quark"), (cargo, "cargo")];

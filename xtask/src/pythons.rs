@@ -25,7 +25,7 @@ const OF_PROCESSES: &str = "test_exits or test_loop_exits or test_forks or test_
 /// The selection of wheel and interpreters.
 struct Which {
     /// Uses the wheel of `dist-wheel` instead of building one. The newest CPython runs all tests, the others
-    /// only [`OF_PROCESSES`]. With `others`, all run only those.
+    /// only [`OF_PROCESSES`]. With `--others`, the newest also runs only that subset.
     dist: bool,
     /// Leaves out the version that `cargo xtask test` uses.
     others: bool,

@@ -9,7 +9,7 @@ use crate::ci_checks;
 use crate::process::{self, Failure, Result, command, relative, step, target};
 use crate::python::{Needs, Venv};
 
-/// A language, the function that builds its reference into a folder, and the first page there.
+/// A language, the function that builds its reference into a folder, and the start page in that folder.
 type Part = (&'static str, fn(&Path) -> Result<()>, &'static str);
 
 const PARTS: [Part; 3] =

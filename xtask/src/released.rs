@@ -86,8 +86,8 @@ fn read(file: &str) -> Result<String> {
     fs::read_to_string(&path).map_err(|e| Failure::new(format!("{}: {e}", path.display())))
 }
 
-/// Returns the released facts that are missing, each with its location and the most similar new fact. Removes
-/// corrected facts from `corrections`.
+/// Returns the released facts that are missing, each with its location and the most similar new fact. A missing
+/// fact that is listed in `corrections` is removed from that set instead.
 fn gone(file: &str, released: &str, today: &str, corrections: &mut HashSet<String>) -> Vec<String> {
     let (before, now): (HashSet<_>, HashSet<_>) = (released.lines().collect(), today.lines().collect());
     let mut problems = Vec::new();

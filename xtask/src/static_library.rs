@@ -1,4 +1,4 @@
-//! Makes the published static library: one object that defines the functions of the header and nothing else.
+//! Makes the published static library: one object file that exports the functions of the header and nothing else.
 //!
 //! The library built by rustc also has global symbols of zstd, ring and Rust's standard library, such as
 //! `rust_eh_personality`. A program with its own zstd or another Rust library could not be linked with it.
@@ -24,7 +24,7 @@ pub(crate) fn declared(header: &str) -> BTreeSet<String> {
     names.filter(|name| name.starts_with("quark_")).map(str::to_owned).collect()
 }
 
-/// Writes `library` from the static library `made` by rustc. Only `functions` stay visible.
+/// Writes `library` from `made`, the static library that rustc built. Only `functions` stay visible.
 pub(crate) fn write(made: &Path, functions: &BTreeSet<String>, library: &Path) -> Result<()> {
     let object = library.with_extension("o");
     let names = library.with_extension("names");

@@ -14,8 +14,8 @@ pub(crate) fn run(args: Args) -> Result<()> {
     check()
 }
 
-/// Checks licences, sources and bans offline. The advisory database needs the network; CI must not fail
-/// without it.
+/// Checks licences, sources, bans and advisories. The advisory database needs the network; if it cannot be fetched,
+/// advisories are skipped.
 pub(crate) fn check() -> Result<()> {
     let deny = step("cargo-deny", installed)?;
     step("licences, sources and bans", || {

@@ -14,11 +14,11 @@ use crate::python::{Needs, Profile, Venv};
 use crate::redis;
 use crate::test_counts::TestCounts;
 
-/// The packages of `cargo test` and of the build before it. The wheel is tested from Python, the generators
+/// Selects the packages for `cargo test` and the build before it. The wheel is tested from Python, the generators
 /// by `gen`.
 const WORKSPACE: [&str; 6] = ["--locked", "--workspace", "--exclude", "quark-py", "--exclude", "xtask-gen"];
 
-/// Maximum number of failed tests that are run a second time.
+/// Failed tests are run a second time only if there are at most this many.
 const MAX_RETRIES: usize = 5;
 
 /// The C and C++ tests that can use an installed library.
@@ -92,7 +92,7 @@ fn programs_with_tree(tree: &Path, filter: Option<&str>) -> Result<()> {
     }
 }
 
-/// The packages that belong to a part.
+/// The cargo arguments that select the packages of a part (`rust` or `c`), or of all parts.
 fn selection(part: Option<&str>) -> Vec<&'static str> {
     match part {
         Some("c") => vec!["--locked", "--package", "quark-ffi"],
@@ -103,7 +103,7 @@ fn selection(part: Option<&str>) -> Vec<&'static str> {
 
 fn build(selection: &[&str]) -> Result<()> {
     step("Rust build", || {
-        // The same packages as in the tests, so that nothing is compiled again with other features. This also
+        // The same packages as in the tests, so that nothing is compiled again with different features. This also
         // puts the C library in the folder where C programs look for it.
         process::run(cargo(&["build", "--lib", "--bins", "--tests", "--examples"]).args(selection))
     })
@@ -224,7 +224,7 @@ pub(crate) fn pytest(
         };
         run_tests(command, counts, TestCounts::see_pytest)
     })?;
-    // pytest exits with 5 if no test matched. The filter may be meant for other parts; a run without any test
+    // pytest exits with 5 if no test matched. The filter may be meant for the Rust or C tests; a run without any test
     // fails at the end.
     let nothing_matched = filter.is_some() && status.code() == Some(5);
     if status.success() || nothing_matched {

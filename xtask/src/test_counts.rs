@@ -13,18 +13,18 @@ pub(crate) struct TestCounts {
     pub(crate) passed: usize,
     pub(crate) failed: usize,
     pub(crate) skipped: usize,
-    /// A description of each skip, or of several at one place.
+    /// Descriptions of the skips. pytest reports skips at the same source line as one.
     skips: Vec<String>,
     /// The beginnings of lines that contained a password.
     leaks: Vec<String>,
     /// The names of failed tests, as their runner accepts them.
     failures: Vec<String>,
-    /// Failed targets of `cargo test` without a result. Their processes crashed.
+    /// The number of `cargo test` targets that crashed before printing a result.
     crashed: isize,
 }
 
 impl TestCounts {
-    /// Evaluates a line of `cargo test`.
+    /// Processes a line of `cargo test` output.
     pub(crate) fn see_cargo(&mut self, line: &str) {
         if let Some(result) = line.strip_prefix("test result: ") {
             self.crashed -= isize::from(result.starts_with("FAILED"));
@@ -48,7 +48,7 @@ impl TestCounts {
         }
     }
 
-    /// Evaluates a line of standard error.
+    /// Processes a line of standard error.
     pub(crate) fn see_error(&mut self, line: &str) {
         self.crashed += isize::from(line.starts_with("error: test failed, to rerun pass"));
         self.see_output(line);
@@ -79,7 +79,7 @@ impl TestCounts {
         &self.leaks
     }
 
-    /// Evaluates a line of pytest.
+    /// Processes a line of pytest output.
     pub(crate) fn see_pytest(&mut self, line: &str) {
         if let Some(skip) = line.strip_prefix("SKIPPED [").and_then(|skip| skip.split_once("] ")) {
             self.skips.push(format!("python {}", skip.1));
@@ -116,8 +116,8 @@ impl TestCounts {
         }
     }
 
-    /// Prints the skips and compares them with the list of expected ones. Returns all problems; those that
-    /// occurred outside of tests count as failures too.
+    /// Prints the skips and compares them with the list of expected ones. Returns `problems` plus the unexpected
+    /// skips. If no test failed, each problem counts as a failure.
     pub(crate) fn check_skips(&mut self, mut problems: Vec<Failure>) -> Result<Vec<Failure>> {
         self.skips.iter().for_each(|skip| println!("skipped: {skip}"));
         for skip in self.count_unexpected_skips(&expected_skips()?) {

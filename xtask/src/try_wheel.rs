@@ -71,7 +71,7 @@ fn install(venv: &Venv, path: &OsString) -> Result<()> {
     )
 }
 
-/// Gives a command this PATH, and removes the variables that cargo has set.
+/// Gives a command this PATH, and removes the variables `CARGO` and `RUSTC`.
 fn bare<'a>(command: &'a mut Command, path: &OsString) -> &'a mut Command {
     command.env("PATH", path).env_remove("CARGO").env_remove("RUSTC")
 }
@@ -129,7 +129,7 @@ fn offenders(venv: &Venv, path: &OsString) -> Result<()> {
     Ok(())
 }
 
-/// The time of the module itself, in microseconds, from a line of `-X importtime`.
+/// The import time of a module without its own imports, in microseconds, from a line of `-X importtime`.
 fn own_time(line: &str) -> Option<u64> {
     line.strip_prefix("import time:")?.split('|').next()?.trim().parse().ok()
 }

@@ -66,7 +66,8 @@ fn completeness(venv: &Venv) -> Result<()> {
     Ok(())
 }
 
-/// pyright, packaged as a wheel. It finds the installed package through the Python in the PATH.
+/// Creates a command for basedpyright, a fork of pyright that is packaged as a wheel. It finds the installed
+/// package through the Python in the PATH.
 fn basedpyright(venv: &Venv) -> Result<Command> {
     let mut pyright = process::command(venv.program("basedpyright"));
     pyright.env("PATH", venv.path()?);

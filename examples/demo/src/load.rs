@@ -18,7 +18,7 @@ pub(crate) const COUNTERS: usize = 1000;
 const THINKING: Duration = Duration::from_millis(50);
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The last silo that answered the client for a counter, and the time.
+/// The last silo that answered the client for a counter, and when it did.
 #[derive(Clone, Default)]
 pub(crate) struct Seen {
     pub(crate) silo: String,
@@ -54,7 +54,7 @@ impl Load {
         self.stop.set(true);
     }
 
-    /// The calls of a session never overlap, so that the counts can be checked.
+    /// Runs one session. Its calls never overlap, so that the counts can be checked.
     async fn call_until_stopped(self: Rc<Self>, caller: Caller, counter: usize) {
         let actor = Counter::at(&caller, format!("counter-{counter}")).timeout(TIMEOUT);
         while !self.stop.get() {
@@ -93,7 +93,7 @@ impl Load {
         }
     }
 
-    /// The number of counters that have answered since `since`.
+    /// The number of counters in `among` that have answered since `since`.
     pub(crate) fn answered_since(&self, since: Instant, among: &[usize]) -> usize {
         let seen = self.seen.borrow();
         among.iter().filter(|counter| seen[**counter].at.is_some_and(|at| at >= since)).count()
@@ -109,7 +109,7 @@ impl Load {
     }
 }
 
-/// Parses a line of `silo.c`: the counter, the result, and the duration of a failed call.
+/// Parses a line printed by `silo.c`: the counter, the result, and the duration of a failed call.
 fn parse(line: &str) -> Option<(usize, quark_actors::Result<Counted>, Duration)> {
     let (kind, rest) = line.split_once(' ')?;
     let (counter, rest) = rest.split_once(' ')?;

@@ -18,7 +18,7 @@ pub(crate) enum Caller {
     SiloInC,
 }
 
-/// The observations of one counter. Its state may be lost with its silo, and a new one then begins at 1.
+/// The observations of one counter. Its state may be lost with its silo, and the count then restarts at 1.
 #[derive(Default)]
 struct Observed {
     /// The counts seen for each state, keyed by the state's creation time.

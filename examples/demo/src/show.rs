@@ -62,7 +62,7 @@ async fn course(c_silo: &str, python: &str, python_silo: &str, url: Option<&str>
     let away = watch_return(&screen, &load, &orphans, "silo-py-2", killed_at).await?;
 
     screen.heading("4  A new silo joins");
-    // On a busy machine, the C silo's reports of the kill may still be unread.
+    // On a busy machine, the C silo's reports of calls lost in the kill may still be unread.
     let other_failures = || load.rules.borrow().failures() - load.rules.borrow().lost_with("silo-py-2");
     let failures = other_failures();
     let joining_at = Instant::now();

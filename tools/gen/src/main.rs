@@ -1,6 +1,6 @@
 //! Writes the generated files of the repository; with `--check` compares them instead.
 //!
-//! Run it as `cargo xtask gen`. Each generator returns a [`Generated`]; only [`main`] writes files.
+//! Run it as `cargo xtask gen`. Each generator returns a [`Generated`]; only [`run`] writes to the repository.
 
 mod header;
 mod proto;
@@ -89,7 +89,7 @@ fn first_difference(committed: &str, generated: &str) -> String {
     }
 }
 
-/// Formats a source with rustfmt and the settings of this repository.
+/// Formats source code with rustfmt and the settings of this repository.
 fn rustfmt(root: &Path, source: &str) -> Result<String> {
     use std::io::Write as _;
     let hint = "; is it installed? (`rustup component add rustfmt`)";

@@ -3,7 +3,7 @@
 use super::results::Results;
 use super::subjects_and_loads::{ASYNCIO_TCP, Group, Load, RAW_TONIC};
 
-/// Classes: h heading, o other software, q Quark, l line, c0 to c2 curves.
+/// CSS classes: `h` heading, `o` other software, `q` Quark, `l` dashed line, `c0` to `c2` curves.
 const STYLE: &str = "<style>text{font:13px system-ui,sans-serif;fill:#24292f}.h{font-weight:600}.o{fill:#8c959f}.q{fill:#0969da}\
 .l{stroke:#57606a;stroke-dasharray:4 3}.c0{stroke:#8c959f}.c1{stroke:#0969da}.c2{stroke:#bc4c00}\
 @media(prefers-color-scheme:dark){text{fill:#e6edf3}.o{fill:#6e7681}.q{fill:#4493f8}.l{stroke:#9198a1}.c0{stroke:#9198a1}\
@@ -30,7 +30,7 @@ pub(super) fn bars(all: &Results, groups: &[Group]) -> String {
     svg(740, y, &body)
 }
 
-/// Draws the bars of one group below `y`.
+/// Draws the bars of one group, starting at `y`, and moves `y` past them.
 fn section(y: &mut usize, all: &Results, group: &Group, baseline: &str) -> String {
     let rate = |name: &str| all.median(name, LOAD, "msgs_per_s");
     let Some(base) = rate(baseline) else { return String::new() };
@@ -58,7 +58,7 @@ fn section(y: &mut usize, all: &Results, group: &Group, baseline: &str) -> Strin
     body
 }
 
-/// Draws bars of the throughput for each of `bars`, and below them curves of the median latency by number of
+/// Draws throughput bars for each group in `bars`, and below them curves of the median latency by number of
 /// callers. Both axes of the curves are logarithmic.
 pub(super) fn growth(all: &Results, bars: &[Group], callers: &Group) -> String {
     let mut top = 24;

@@ -27,10 +27,10 @@ struct Goal {
 /// The baseline that a measurement is divided by.
 enum Baseline {
     Nothing,
-    /// The same figure of a peer.
+    /// The same figure of another measurement, the peer.
     Peer(MeasurementId),
-    /// An absolute figure. Because machines differ, a second row shows the figure scaled to the machine on
-    /// which the goal was set. A figure of a peer tells how much faster that machine was.
+    /// No baseline: the bound is absolute. Because machines differ, a second row shows the figure scaled to the
+    /// machine on which the goal was set. A figure of a peer tells how much faster that machine was.
     Calibration(Calibration),
 }
 
@@ -100,8 +100,9 @@ const TONIC_CPU: Calibration = Calibration { peer: RAW_TONIC, load: None, figure
 const ASYNCIO_CPU: Calibration = Calibration { peer: ASYNCIO_TCP, load: None, figure: CPU, reference: 0.48 };
 const ASYNCIO_P99: Calibration =
     Calibration { peer: ASYNCIO_TCP, load: None, figure: P99, reference: 1400.0 };
-/// The speed of an interpreter depends on caches and memory, which MD5 does not measure. The load is depth
-/// 256, because at depth 1 the peer mostly measures wake-ups, which a local call does not need.
+/// Calibrates local calls in Python. The speed of an interpreter depends on caches and memory, which MD5 does not
+/// measure. The load is depth 256, because at depth 1 the peer mostly measures wake-ups, which a local call does
+/// not need.
 const ASYNCIO_TIME: Calibration =
     Calibration { peer: ASYNCIO_CALIBRATION, load: Some(DEEP), figure: US_PER_MSG, reference: 4.81 };
 
@@ -309,8 +310,8 @@ pub(super) fn measurement_ids() -> Vec<MeasurementId> {
     of_goals.chain([(TOKIO_TCP, DEEP)]).collect()
 }
 
-/// The figures of Quark in the goals for handlers and the ring, which the released version has too. A figure that
-/// several goals share is repeated.
+/// The goals' figures that can also be measured with the released version: those of handlers and the ring. A figure
+/// that several goals share is repeated.
 pub(super) fn released_figures() -> impl Iterator<Item = (MeasurementId, &'static str)> {
     let is_released = |goal: &&Goal| !matches!(goal.of, (_, ACTORS | STORED) | (PYTHON_PARTS, _));
     GOALS.iter().filter(is_released).map(|goal| (goal.of, goal.figure))
@@ -374,7 +375,7 @@ impl Goal {
         ratio.map(|ratio| ratio * calibration.reference)
     }
 
-    /// Returns a row of the table, or nothing if the figure was not measured.
+    /// Returns a row of the table, or an empty string if the figure was not measured.
     fn row(&self, what: &str, measured: &[f64]) -> String {
         let (sign, bound) = match self.bound {
             AtLeast(bound) => ("≥", bound),

@@ -10,7 +10,7 @@ use super::results::{Figures, parse_figures};
 use super::subjects_and_loads::{Load, Subject};
 use crate::process::{Failure, Result, shown};
 
-/// The duration of a measurement and the number of rounds.
+/// The durations of the warm-up and the measurement, in seconds, and the number of rounds.
 pub(super) struct Timing {
     pub(super) warm_up: f64,
     pub(super) measured: f64,

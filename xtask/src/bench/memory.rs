@@ -1,4 +1,4 @@
-//! `bench --memory`: measures the memory of links, waiting calls, silos in the view and actors, and a million
+//! `bench --memory`: measures the memory used by links, waiting calls, actors, the silos in a view, and a million
 //! concurrent calls.
 
 use std::process::Command;
@@ -90,7 +90,7 @@ fn bench(words: &[&str]) -> Command {
     command
 }
 
-/// Starts processes with `each` silos each. Returns them with the addresses of all silos.
+/// Starts servers with `each` silos per process. Returns them with the addresses of all silos.
 fn silos(processes: usize, each: usize) -> Result<(Vec<ChildGuard>, String)> {
     let mut running = Vec::new();
     let mut targets = Vec::new();

@@ -5,7 +5,7 @@
 //! - `subjects_and_loads` defines the measurements, and `selection` chooses among them.
 //! - `programs` builds the programs, and `measure` runs a client against servers.
 //! - `report`, `goals`, `chart` and `publish` present the results.
-//! - `memory` and `against_release` are different kinds of measurement.
+//! - `memory` and `against_release` implement `--memory` and `--released`.
 
 mod against_release;
 mod chart;
@@ -199,7 +199,7 @@ fn finish(part: &str, groups: &[Group], run: &Run, quick: bool, publishing: bool
     write_output(&format!("{report}.md"), &text)?;
     write_output(&format!("{figures}.json"), &run.all.json())?;
     match part {
-        // The page has only the tables of the goals; the report has all others.
+        // Only the chart is published; the tables stay in the report.
         "echo" if publishing => publish::chart("speed", &chart::bars(&run.all, groups))?,
         _ if publishing => {
             publish::tables(part, &text)?;
@@ -223,7 +223,7 @@ fn write_output(name: &str, text: &str) -> Result<()> {
     Ok(())
 }
 
-/// Prints how often a large payload is copied between two Python programs.
+/// Prints how many times a large payload is copied between two Python programs.
 fn count_copies() -> Result<()> {
     let venv = Venv::ready(Needs::Tests)?;
     venv.install_wheel(Profile::Dist)?;

@@ -74,7 +74,7 @@ impl Drivers {
         }
     }
 
-    /// Builds the programs of an earlier commit for these subjects, which must be Quark's own.
+    /// Builds the programs of an earlier commit for these subjects, all of which must measure Quark.
     pub(super) fn of_earlier(earlier: &Earlier, subjects: &[&Subject]) -> Result<Self> {
         let wanted = |driver| subjects.iter().any(|subject| subject.uses(driver));
         let mut drivers = Self::new(earlier.tree.clone(), &earlier.build);
@@ -90,7 +90,7 @@ impl Drivers {
 
     /// Builds the programs of these subjects.
     ///
-    /// They run in `network`; without one, in the host's network.
+    /// They run in `network` if it is given, otherwise in the host's network.
     pub(super) fn ready(subjects: &[&Subject], network: Option<&Network>) -> Result<Self> {
         let wanted = |driver| subjects.iter().any(|subject| subject.uses(driver));
         let mut drivers = Self::new(process::root(), &target());
@@ -245,7 +245,8 @@ impl Drivers {
     }
 
     fn python_ready(&mut self) -> Result<()> {
-        // The libraries for comparison come from the package index. The run continues without them.
+        // The libraries for comparison come from the package index. If they cannot be installed, the run continues
+        // without them.
         let venv = Venv::ready(Needs::Bench).or_else(|failure| {
             eprintln!("{failure}");
             Venv::ready(Needs::Tests)

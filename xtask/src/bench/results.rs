@@ -14,7 +14,7 @@ impl Results {
         self.0.entry((subject, load)).or_default().push(figures);
     }
 
-    /// Returns one figure of each round; `None` where it was not measured.
+    /// Returns the value of `figure` in each round; `None` where it was not measured.
     fn rounds(&self, subject: &str, load: &str, figure: &str) -> impl Iterator<Item = Option<f64>> {
         let found = self.0.iter().find(|((s, l), _)| *s == subject && *l == load);
         found.into_iter().flat_map(|(_, rounds)| rounds).map(move |round| round.get(figure).copied())

@@ -6,9 +6,9 @@ use crate::process::{Failure, Result};
 
 pub(super) struct Selection {
     pub(super) quick: bool,
-    /// Alternatives. Each is a list of words that must all match.
+    /// The alternatives of `--only`. Each is a list of words that must all match.
     only: Option<Vec<Vec<String>>>,
-    /// Only these subjects under these loads.
+    /// Restricts the run to these pairs of subject and load.
     measurement_ids: Option<Vec<MeasurementId>>,
 }
 
@@ -31,7 +31,7 @@ impl Selection {
     /// The subjects of a group that are measured under this load.
     pub(super) fn subjects(&self, group: &'static Group, load: &Load) -> Vec<&'static Subject> {
         let wanted = |subject: &&Subject| {
-            // Measurements selected by name are included in a quick run.
+            // Measurements selected by name are included even in a quick run.
             let in_time = !self.quick || self.is_partial() || (load.quick && subject.quick);
             let names = format!("{}; {}", load.name, subject.name).to_lowercase().replace(',', "");
             let matches = |words: &Vec<String>| words.iter().all(|word| names.contains(word));

@@ -1,6 +1,6 @@
 //! The measurements, as data: subjects, loads, and their grouping into tables.
 
-/// A program that can be server and client.
+/// A program that can act as server or client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Driver {
     Rust,
@@ -29,14 +29,14 @@ pub(super) enum Driver {
 /// A measured pair of server and client.
 pub(super) struct Subject {
     pub(super) name: &'static str,
-    /// The server's program and its argument SUBJECT; `None` if a process calls itself.
+    /// The server's program and its SUBJECT argument; `None` if a process calls itself.
     pub(super) serve: Option<(Driver, &'static str)>,
-    /// The client's program and its argument SUBJECT.
+    /// The client's program and its SUBJECT argument.
     pub(super) call: (Driver, &'static str),
     /// The number of server processes.
     pub(super) silos: usize,
     pub(super) actors: usize,
-    /// The largest depth. Limited for subjects that need a thread for each call.
+    /// The maximum depth (number of calls in flight). Limited for subjects that need a thread for each call.
     pub(super) max_depth: usize,
     /// Included in quick runs.
     pub(super) quick: bool,
@@ -205,7 +205,7 @@ pub(super) const RAY: &str = "Ray";
 pub(super) const XOSCAR: &str = "xoscar";
 pub(super) const TOKIO_TCP: &str = "tokio TCP + prost, a future per request";
 pub(super) const ASYNCIO_TCP: &str = "asyncio TCP";
-/// asyncio TCP, measured again in the same rounds as the subjects that are compared with it.
+/// asyncio TCP, measured again in the same rounds as the subjects that it calibrates.
 pub(super) const ASYNCIO_CALIBRATION: &str = "asyncio TCP in these rounds";
 pub(super) const REDIS_PIPELINES: &str = "Redis, SETs in pipelines";
 pub(super) const MD5: &str = "MD5 of the key alone";

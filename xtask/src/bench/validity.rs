@@ -4,7 +4,7 @@ use super::results::Results;
 use super::subjects_and_loads::{RAW_TONIC, TOKIO_TCP};
 use crate::process::{Failure, Result};
 
-/// If raw tonic reaches less than this ratio to TCP, the baseline itself is slow, and ratios to it mean
+/// If raw tonic reaches less than this fraction of TCP's throughput, the baseline itself is slow, and ratios to it mean
 /// nothing.
 const MIN_BASELINE_RATIO: f64 = 0.6;
 

@@ -4,8 +4,8 @@
 //! Only the language is required. If the next such comment is `<!-- output -->`, the block after it is the
 //! expected output, in which three dots match any text.
 //!
-//! `file` saves a Python program for the `console` blocks of its page. In those blocks, lines that begin with `$ ` are
-//! commands and the rest is expected output.
+//! The language `file` saves a Python program for the `console` blocks of its page. In those blocks, lines that
+//! begin with `$ ` are commands and the rest is expected output.
 
 use crate::process::{Failure, Result};
 
@@ -17,7 +17,7 @@ pub(crate) struct Example {
     /// The number of the block's first line, for messages.
     pub(crate) line: usize,
     pub(crate) code: String,
-    /// Seconds.
+    /// The time limit, in seconds.
     pub(crate) timeout: u64,
     pub(crate) output: Option<String>,
 }
@@ -39,7 +39,7 @@ const DEFAULT_TIMEOUT: u64 = 60;
 /// Returns the marked examples in order.
 ///
 /// # Errors
-/// Names the line of an invalid mark, or of one without a block. Ignoring it would leave its example
+/// Fails with the line number if a mark is invalid or has no block. Ignoring the mark would leave its example
 /// unchecked.
 pub(crate) fn examples(text: &str) -> Result<Vec<Example>> {
     let mut found: Vec<Example> = Vec::new();

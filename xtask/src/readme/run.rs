@@ -143,7 +143,7 @@ impl<'a> Runner<'a> {
         Ok(path)
     }
 
-    /// Runs in the root of the repository, like a reader's shell.
+    /// Creates a command that runs a script in the root of the repository, as a reader would.
     fn shell(&self, script: &Path) -> Command {
         let mut shell = process::command("sh");
         shell.arg("-eu").arg(script).env("PATH", &self.path);
