@@ -261,3 +261,25 @@ async fn a_silo_that_stops_ends_endless_answers() -> Result<()> {
     );
     Ok(())
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_quiet_stream_survives_a_broken_link() -> Result<()> {
+    let network = LoopbackNetwork::new();
+    let pause_between_parts = |request: Request| async move {
+        let parts = request.parts()?;
+        parts.send("0").await?;
+        tokio::time::sleep(Duration::from_secs(50)).await;
+        parts.send("1").await.map(|()| "")
+    };
+    let silo = Silo::builder("a").membership("memory://parts-quiet".parse()?).network(&network);
+    let _silo = silo.handler(pause_between_parts).start().await?;
+    let client =
+        Client::builder().membership("memory://parts-quiet".parse()?).network(&network).start().await?;
+    let break_link = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        network.reset("a", client.id().as_str());
+    };
+    let (read, ()) = tokio::join!(read_all(client.call(("T", "1"), "", "").parts()), break_link);
+    assert_eq!(read?.0, 2);
+    Ok(())
+}

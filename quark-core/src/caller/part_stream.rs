@@ -261,18 +261,14 @@ impl PartStream {
             Err(error) => error,
         };
         // Transient errors. After a forwarded call, the sending silo may not be in the view yet.
-        let transient = [
-            ErrorKind::Timeout,
-            ErrorKind::ConnectionLost,
-            ErrorKind::Unreachable,
-            ErrorKind::Overloaded,
-            ErrorKind::NoSilo,
-        ];
-        let since = *self.failing_since.get_or_insert_with(Instant::now);
+        let transient =
+            [ErrorKind::ConnectionLost, ErrorKind::Unreachable, ErrorKind::Overloaded, ErrorKind::NoSilo];
         // A long poll that times out is not a failure.
         if error.kind() == ErrorKind::Timeout {
             self.failing_since = None;
+            return Ok(());
         }
+        let since = *self.failing_since.get_or_insert_with(Instant::now);
         if transient.contains(&error.kind()) && since.elapsed() < RETRY_WINDOW {
             return Ok(());
         }
