@@ -11,9 +11,6 @@ use crate::actor_type::Type;
 use crate::host::Host;
 use crate::lifecycle::Phase;
 
-/// The default idle timeout.
-pub(crate) const DEFAULT_IDLE: Duration = Duration::from_secs(15 * 60);
-
 impl<H: Host> Type<H> {
     /// Schedules an idle check of an actor.
     pub(crate) fn schedule_idle_check(&self, activation: &Arc<Activation<H>>, due: Duration) {

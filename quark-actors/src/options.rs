@@ -7,7 +7,6 @@ use bytes::Bytes;
 use quark_core::{MAX_TIMEOUT, Text};
 
 use crate::clock::Clock;
-use crate::idle_timeout::DEFAULT_IDLE;
 use crate::lifecycle::OnFailure;
 use crate::storage::Store;
 use crate::typed_calls::JSON;
@@ -74,7 +73,7 @@ impl Options {
 impl Default for Options {
     fn default() -> Self {
         Self {
-            idle: DEFAULT_IDLE,
+            idle: Duration::from_secs(15 * 60),
             mailbox: 1024,
             mailbox_bytes: 16 << 20,
             on_failure: OnFailure::default(),

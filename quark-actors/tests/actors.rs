@@ -349,3 +349,16 @@ async fn a_method_that_waits_ends_when_the_reader_of_its_parts_leaves() {
     };
     tokio::time::timeout(LIMIT, ended).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_actor_does_not_wait_for_the_timeout_of_a_younger_one() {
+    let seen = Arc::<Seen>::default();
+    let theirs = seen.clone();
+    let options = Options { idle: Duration::from_secs(15), ..Options::default() };
+    let silo = silo("a", "younger").actor_with(options, move |_| Cart(theirs.clone())).start().await.unwrap();
+    for (id, pause) in [("ann", 1), ("ann", 13), ("bob", 4)] {
+        Cart::at(&silo, id).add("apple".to_owned(), 1).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(pause)).await;
+    }
+    assert_eq!(*seen.ended.lock().unwrap(), [EndReason::Idle]);
+}
