@@ -166,8 +166,6 @@ def rust_value(written: str) -> Any:
         "Transports::HTTP2": "http2",
         '"quark".to_owned()': "quark",
     }
-    if written == "DEFAULT_IDLE":
-        [written] = re.findall(r"DEFAULT_IDLE: Duration = (.+);", text_of("quark-actors/src/idle_timeout.rs"))
     number = re.sub(r"Duration::from_(secs|millis)\((.+)\)", lambda time: f"({time[2]}) / {UNITS[time[1]]}", written)
     return eval(number) if re.fullmatch(r"[\d_ */<()]+", number) else words.get(written)
 

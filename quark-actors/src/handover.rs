@@ -35,6 +35,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// The size at which the states or the actor list of a message are cut off. The last entry may go over it.
 const MAX_BYTES: usize = 512 << 10;
+/// The approximate size of an encoded actor without its id and state.
+const ACTOR_OVERHEAD_BYTES: usize = 16;
 /// The retry delay if a message is too large for its receiver. Also the interval between checks for absent silos.
 const LONG_RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -284,15 +286,19 @@ impl<H: Host> Type<H> {
                 continue;
             }
             let (mut actors, mut bytes) = (Vec::new(), 0);
-            while bytes < max_bytes
-                && let Some(ring_key) = queue.next(&to)
-            {
+            while let Some(ring_key) = queue.next(&to) {
                 // A live actor is queued again when it is deactivated.
                 let state =
                     self.find(&ring_key.1).map_or(Some(None), |activation| activation.state_if_ended());
                 if let Some(state) = state.filter(|_| self.handover.with(|rights| rights.is_owed(&ring_key)))
                 {
-                    bytes += ring_key.1.len() + state.as_ref().map_or(0, |state| state.data.len());
+                    bytes += ACTOR_OVERHEAD_BYTES
+                        + ring_key.1.len()
+                        + state.as_ref().map_or(0, |state| state.data.len());
+                    if bytes > max_bytes && !actors.is_empty() {
+                        queue.add([ring_key]);
+                        break;
+                    }
                     actors.push((ring_key, state));
                 }
             }

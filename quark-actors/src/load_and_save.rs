@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quark_core::host::RequestScope;
-use quark_core::{Delivered, Error, ErrorKind, Result};
+use quark_core::{Caller, Delivered, Error, ErrorKind, Result};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::activation::{Activation, ActivationState};
@@ -243,8 +243,7 @@ impl<H: Host> Activation<H> {
     /// # Errors
     /// `PAYLOAD_TOO_LARGE`.
     pub(crate) fn commit_to_memory(&self, generation: u32, state: Option<StoredState>) -> Result<()> {
-        let (size, limit) =
-            (state.as_ref().map_or(0, |state| state.data.len()), self.actor_type().options.max_state);
+        let (size, limit) = (state.as_ref().map_or(0, |state| state.data.len()), self.max_state());
         if size > limit {
             let message = format!(
                 "the state of {}/{} has {size} bytes, the limit is {limit}",
@@ -257,6 +256,15 @@ impl<H: Host> Activation<H> {
             current.stored.state = state;
         }
         Ok(())
+    }
+
+    /// Returns the size limit of the state. Without a store, it must also fit into a handover message.
+    fn max_state(&self) -> usize {
+        const MESSAGE_OVERHEAD_BYTES: usize = 256;
+        let options = &self.actor_type().options;
+        let caller = self.actor_type().caller.get().filter(|_| options.store.is_none());
+        let max_payload = caller.map_or(usize::MAX, Caller::max_payload);
+        options.max_state.min(max_payload.saturating_sub(MESSAGE_OVERHEAD_BYTES + self.id().len()))
     }
 
     /// Writes a change to the store. Returns the new record; `None` after a deletion.

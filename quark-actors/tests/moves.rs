@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quark_actors::{Client, LoopbackNetwork, Result, Silo, Turn, WithActors as _, actor};
+use quark_actors::{Client, ErrorKind, LoopbackNetwork, Result, Silo, Turn, WithActors as _, actor};
 use tokio::time::{Instant, sleep};
 
 const SILOS: [&str; 4] = ["a", "b", "c", "d"];
@@ -140,6 +140,37 @@ async fn a_caller_that_does_not_know_of_a_leave_does_not_wait_for_the_last_turn(
     assert_eq!(turn.await.unwrap().unwrap(), 1);
     stop.await.unwrap();
     drop(a);
+}
+
+struct Note;
+
+#[actor(state = String)]
+impl Note {
+    async fn grow(&self, text: &mut Turn<String>, bytes: usize) -> usize {
+        text.push_str(&"x".repeat(bytes));
+        text.len()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn states_that_exceed_the_payload_limit_together_move_in_several_messages() {
+    let network = LoopbackNetwork::new();
+    let start = |id| {
+        let silo = Silo::builder(id).membership("memory://large".parse().unwrap()).network(&network);
+        silo.configure(|config| config.transport.max_payload = 100_000).actor(|_| Note).start()
+    };
+    let sizes = [40_000, 70_000, 99_700].into_iter().cycle().take(20).enumerate();
+    let a = start("a").await.unwrap();
+    for (id, bytes) in sizes.clone() {
+        Note::at(&a, id.to_string()).grow(bytes).await.unwrap();
+    }
+    let too_large = Note::at(&a, "0").grow(60_000).await.unwrap_err();
+    assert_eq!(too_large.kind(), ErrorKind::PayloadTooLarge, "this state could never move");
+    let b = start("b").await.unwrap();
+    a.stop(Duration::from_secs(20)).await;
+    for (id, bytes) in sizes {
+        assert_eq!(Note::at(&b, id.to_string()).grow(0).await.unwrap(), bytes);
+    }
 }
 
 /// Lets silos come and go while a client calls. Views are late by up to `lag_ms`. Returns the longest pause.
