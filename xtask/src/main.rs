@@ -59,7 +59,7 @@ cargo xtask COMMAND
                                  measures echo calls beside C TCP, tokio TCP, ZeroMQ, raw tonic, asyncio TCP,
                                  pyzmq, grpc.aio and others, as ratios, and checks the goals; --only selects
                                  measurements whose name contains WORD, or both of WORD+WORD; --list prints the
-                                 selection; --publish writes docs/SPEED.md
+                                 selection; --publish writes the chart or table of a run into docs/
   bench --goals [--quick] [--only WORDS] [--publish]
                                  measures what the goals need in three runs, and checks each goal in each run
   bench --released [--quick] [--only WORDS] [--publish]
@@ -108,8 +108,8 @@ cargo xtask COMMAND
                                  under load
   readme                         runs the examples of the README and of docs/ with a temporary Redis
   reference [rust|c|python]      builds the reference manuals of the public interfaces into target/reference
-  ci-checks [NAME]               runs one or all checks: formatting, lints, generated files, documentation,
-                                 reference manuals, released interfaces, typing, README
+  ci-checks [NAME]               runs one or all checks: formatting, lints, features, generated files,
+                                 documentation, reference, released, typing, README, demo
   released                       compares the interfaces for Python, C, C++, Rust and the shell with those of the
                                  release, in released/
   released --write COMMIT        writes the interfaces of COMMIT, the new release, to released/

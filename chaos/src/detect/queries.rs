@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::Result;
 use crate::process::Pipes;
 
-/// The time limit for an answer: the longest stop plus the longest call, with a margin for a loaded machine.
+/// The time limit for an answer: the longest SIGSTOP plus the longest call, with a margin for a loaded machine.
 const LIMIT: Duration = Duration::from_secs(15);
 
 /// An answer, with its timestamp in milliseconds on the monotonic clock.

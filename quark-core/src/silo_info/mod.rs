@@ -14,7 +14,7 @@ use crate::silo_info::drain_announcement::Drain;
 use crate::types::endpoint::Endpoint;
 use crate::types::names::SiloId;
 
-/// Default number of virtual nodes. Original silos assume it for every silo.
+/// Default number of virtual nodes. The .NET predecessor assumes this number for every silo.
 pub const DEFAULT_VIRTUAL_NODES: u32 = 150;
 /// The protocol version of this build.
 pub const PROTOCOL_VERSION: u32 = 1;

@@ -115,7 +115,7 @@ impl RequestReceiver for FuzzHandler {
     fn resend(&self, _frames: Vec<QueuedRequest>) {}
 }
 
-/// Feeds a link with messages of every kind in any order, from announced and plain peers that may not read
+/// Feeds a link with messages of every kind in any order, from announced and plain peers that might never read
 /// their answers, while calls to the peer are pending. Each call must end exactly once, and the memory of
 /// waiting messages must stay bounded.
 pub(crate) fn link(bytes: &[u8]) {

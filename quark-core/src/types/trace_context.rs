@@ -3,7 +3,7 @@
 use crate::types::envelope::Text;
 use crate::types::error::{Error, Result};
 
-/// Creates a traceparent for calls made outside any trace, so that they share a trace id. Its parent id is zero:
+/// Creates a traceparent with a new random trace id, for use when no trace is active. Its parent id is zero:
 /// tracers ignore such a parent and apply their own sampling, which any other value would override.
 #[must_use]
 pub fn new_traceparent() -> Text {

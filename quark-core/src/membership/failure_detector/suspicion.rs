@@ -187,7 +187,7 @@ impl FailureDetector {
         }
         let is_dead = |(id, member): &(&SiloId, &Member)| match member.failure {
             Some(ProbeFailure { refused: true, .. }) => now >= since + LIVENESS_TIMEOUT,
-            // Original silos do not write to the index.
+            // Silos of the .NET predecessor do not appear in `ages`.
             Some(_) if !member.info.is_original() => ages
                 .get(*id)
                 .zip(max_write_interval)

@@ -25,7 +25,7 @@ class Changes(NamedTuple):
         return bool(self.joining or self.leaving or self.weights)
 
     def apply_to(self, ring: HashRing) -> HashRing:
-        """Applies the changes to a ring and returns it. Leaves and weights of silos not on the ring are ignored."""
+        """Applies the changes to a ring and returns it. Departures and weights of silos not on the ring are ignored."""
         for silo_id in self.leaving:
             ring.remove(silo_id)
         for silo_id, number in self.weights.items():
