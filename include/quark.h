@@ -103,6 +103,31 @@
 #define QUARK_DELIVERED_UNKNOWN 3
 
 /**
+ * The actor reached its idle timeout, or deactivated itself.
+ */
+#define QUARK_END_IDLE 1
+
+/**
+ * Another silo owns the actor.
+ */
+#define QUARK_END_MOVED 2
+
+/**
+ * The silo is stopping.
+ */
+#define QUARK_END_STOPPED 3
+
+/**
+ * A turn failed. The next activation begins with the stored state.
+ */
+#define QUARK_END_FAILED 4
+
+/**
+ * The actor deleted itself.
+ */
+#define QUARK_END_DELETED 5
+
+/**
  * Maximum number of requests or outcomes passed to one batch callback.
  */
 #define QUARK_MAX_BATCH 256
@@ -118,15 +143,10 @@
 #define QUARK_SILO_LEFT 2
 
 /**
- * A silo in the view changed: its incarnation, endpoint, status, weight, set of actor types, or whether it
- * drains.
+ * A silo in the view changed: its incarnation, endpoint, status, weight, set of actor types, or draining
+ * state.
  */
 #define QUARK_SILO_UPDATED 3
-
-/**
- * Size of each of the two buffers filled by a `quark_credentials_fn`, in bytes.
- */
-#define QUARK_CREDENTIAL_BYTES 4096
 
 /**
  * Log level: errors.
@@ -154,29 +174,9 @@
 #define QUARK_LOG_TRACE 5
 
 /**
- * The actor had no call for its idle time, or deactivated itself.
+ * Size of each of the two buffers filled by a `quark_credentials_fn`, in bytes.
  */
-#define QUARK_END_IDLE 1
-
-/**
- * Another silo owns the actor.
- */
-#define QUARK_END_MOVED 2
-
-/**
- * The silo stops.
- */
-#define QUARK_END_STOPPED 3
-
-/**
- * A turn failed. The next activation begins with the stored state.
- */
-#define QUARK_END_FAILED 4
-
-/**
- * The actor deleted itself.
- */
-#define QUARK_END_DELETED 5
+#define QUARK_CREDENTIAL_BYTES 4096
 
 /**
  * After a failed turn, the next request starts the actor again from its stored state.
@@ -184,12 +184,13 @@
 #define QUARK_ON_FAILURE_RESUME 0
 
 /**
- * The same, but with a backoff of 1 s to 30 s after three failures within a minute.
+ * As `QUARK_ON_FAILURE_RESUME`, but with a backoff of 1 s to 30 s after three failures within a minute.
  */
 #define QUARK_ON_FAILURE_RESTART 1
 
 /**
- * The same, and requests that wait for the actor are refused.
+ * After a failed turn, queued requests are refused. The next request starts the actor again from its stored
+ * state.
  */
 #define QUARK_ON_FAILURE_STOP 2
 
@@ -260,7 +261,7 @@
 #define QUARK_ENVELOPE_PAYLOAD 5
 
 /**
- * Text: the correlation id, which links related messages; a response has that of its request.
+ * Text: the correlation id, which links related messages; a response has the same id as its request.
  */
 #define QUARK_ENVELOPE_CORRELATION_ID 6
 
@@ -310,7 +311,7 @@
 #define QUARK_ENVELOPE_DELIVERED 16
 
 /**
- * Number: how often the request was forwarded.
+ * Number: how many times the request was forwarded.
  */
 #define QUARK_ENVELOPE_HOP_COUNT 17
 
@@ -325,7 +326,7 @@
 #define QUARK_ENVELOPE_TRACEPARENT 19
 
 /**
- * Number: the version of the view by which the sender chose the target.
+ * Number: the version of the view that the sender used to choose the target.
  */
 #define QUARK_ENVELOPE_VIEW_VERSION 20
 
@@ -357,7 +358,7 @@ typedef struct quark_call_t quark_call_t;
 typedef struct quark_client_t quark_client_t;
 
 /**
- * Settings of a silo, client, membership or transport, made before its start. Owned by the program until
+ * Settings for starting a silo, client, membership or transport. Owned by the program until
  * `quark_config_free`; not thread-safe. Several objects may be started from one config: they share its
  * callbacks and their `user_data`, whose finalizer runs when the config and all of them have been freed.
  *
@@ -384,7 +385,7 @@ typedef struct quark_envelope_t quark_envelope_t;
 typedef struct quark_error_t quark_error_t;
 
 /**
- * The owner of an actor by one view, and the silos that would take over. Immutable; free it with
+ * The owner of an actor according to one view, and the silos that would take over. Immutable; free it with
  * `quark_explanation_free`.
  */
 typedef struct quark_explanation_t quark_explanation_t;
@@ -401,7 +402,7 @@ typedef struct quark_hash_ranges_t quark_hash_ranges_t;
 typedef struct quark_loop_t quark_loop_t;
 
 /**
- * Membership of a cluster without a silo. Lets a program with its own transport take part, or only observes.
+ * Membership of a cluster without a silo. Lets a program with its own transport join or observe the cluster.
  * Thread-safe until `quark_membership_free`.
  */
 typedef struct quark_membership_t quark_membership_t;
@@ -433,7 +434,8 @@ typedef struct quark_ring_moves_t quark_ring_moves_t;
 typedef struct quark_ring_t quark_ring_t;
 
 /**
- * Description of a silo in a view. Immutable. Owned by a list or by the caller of a callback.
+ * Description of a silo in a view. Immutable. Borrowed from a list or an explanation, or for the duration of
+ * a callback.
  */
 typedef struct quark_silo_info_t quark_silo_info_t;
 
@@ -450,9 +452,10 @@ typedef struct quark_silo_list_t quark_silo_list_t;
 typedef struct quark_silo_t quark_silo_t;
 
 /**
- * A network between silos and clients of this process, for tests. Those with the membership `memory://NAME` that start
- * later use it. It can be cut and delayed, and its clock can be moved. `quark_silo_free` without a stop kills a silo.
- * Thread-safe until `quark_test_network_free`.
+ * A network between silos and clients of this process, for tests. Silos and clients use it if they have the
+ * membership `memory://NAME` and start after it was created. Tests can partition it, delay messages and
+ * advance its clock. `quark_silo_free` without a stop kills a silo. Thread-safe until
+ * `quark_test_network_free`.
  */
 typedef struct quark_test_network_t quark_test_network_t;
 
@@ -464,9 +467,9 @@ typedef struct quark_transport_t quark_transport_t;
 
 /**
  * A turn of an actor, or its start or end. Its owner must end it exactly once, with `quark_turn_reply`,
- * `quark_turn_activated`, `quark_turn_refuse`, `quark_turn_fail` or `quark_turn_free`, and must not use it
- * afterwards. It may be passed to another thread, but only one thread may use it at a time. Everything obtained
- * from it is valid until it has ended.
+ * `quark_turn_activated`, `quark_turn_refuse`, `quark_turn_reject`, `quark_turn_fail` or `quark_turn_free`,
+ * and must not use it afterwards. It may be passed to another thread, but only one thread may use it at a
+ * time. Everything obtained from it is valid until it has ended.
  */
 typedef struct quark_turn_t quark_turn_t;
 
@@ -477,7 +480,7 @@ typedef int32_t quark_status_t;
 
 /**
  * Borrowed bytes. As an argument, they are copied before the function returns. As a result, they are valid
- * for as long as documented at the function. `data` may be NULL if `len` is 0.
+ * for as long as the function's documentation says. `data` may be NULL if `len` is 0.
  */
 typedef struct {
     /**
@@ -503,8 +506,16 @@ typedef void (*quark_log_fn)(void *user_data, int32_t level, const char *target,
 typedef void (*quark_finalizer_fn)(void *user_data);
 
 /**
+ * Provides credentials for Redis. Writes a user name and a password, each NUL-terminated, into buffers of
+ * `QUARK_CREDENTIAL_BYTES` bytes. Both are empty initially; an empty user means the default user. Returns
+ * false if there are no credentials; the connection is then retried later.
+ */
+typedef bool (*quark_credentials_fn)(void *user_data, char *user, char *password);
+
+/**
  * Starts an actor whose first request has arrived: creates its data, from `quark_turn_state` if a state was
- * stored, and ends the turn with `quark_turn_activated`. `user_data` is that of the type.
+ * stored, and ends the turn with `quark_turn_activated`. `user_data` is the pointer given to
+ * `quark_config_set_actor`.
  */
 typedef void (*quark_activate_fn)(void *user_data, quark_turn_t *turn);
 
@@ -516,17 +527,18 @@ typedef void (*quark_activate_fn)(void *user_data, quark_turn_t *turn);
 typedef void (*quark_turn_fn)(void *actor, quark_turn_t *turn);
 
 /**
- * Deactivates an actor after its last turn; `reason` is a `QUARK_END_...` constant. May set a last state. Ends the
- * turn with `quark_turn_reply`. The next request of the actor is handled afterwards, here or on another silo.
+ * Deactivates an actor after its last turn; `reason` is a `QUARK_END_...` constant. May set a final state.
+ * Ends the turn with `quark_turn_reply`. The next request of the actor is handled afterwards, here or on
+ * another silo.
  */
 typedef void (*quark_deactivate_fn)(void *actor, quark_turn_t *turn, int32_t reason);
 
 /**
  * The functions of an actor type. All but `request` may be NULL.
  *
- * An actor has one turn at a time: the next begins when the last has ended and its state is stored. Turns of
- * different actors run at the same time, on different threads, unless the config has a loop. So functions need
- * no lock for the data of their actor, but one for what actors share.
+ * An actor has one turn at a time: each begins when the previous turn has ended and its state is stored.
+ * Turns of different actors run at the same time, on different threads, unless the config has a loop. An
+ * actor's own data therefore needs no lock; data shared between actors does.
  */
 typedef struct {
     /**
@@ -543,7 +555,7 @@ typedef struct {
     quark_deactivate_fn deactivate;
     /**
      * Frees the data of an actor. Called once, when no function uses it any more. The next activation of the
-     * actor may have begun; what that one needs is released in `deactivate`.
+     * actor may have begun by then, so release any resources that it needs in `deactivate`.
      */
     quark_finalizer_fn free;
 } quark_actor_functions_t;
@@ -580,16 +592,10 @@ typedef struct {
 
 /**
  * Receives the outcomes of 1 to `QUARK_MAX_BATCH` asynchronous calls, in order of completion. `user_data` is
- * the one given to `quark_config_set_ending_batch_callback`. The array is valid until the callback returns.
+ * the pointer given to `quark_config_set_ending_batch_callback`. The array is valid until the callback
+ * returns.
  */
 typedef void (*quark_ending_batch_fn)(void *user_data, const quark_ending_t *endings, size_t count);
-
-/**
- * Provides credentials for Redis. Writes a user name and a password, each NUL-terminated, into buffers of
- * `QUARK_CREDENTIAL_BYTES` bytes. Both are empty initially; an empty user means the default user. Returns
- * false if there are no credentials; the connection is then retried later.
- */
-typedef bool (*quark_credentials_fn)(void *user_data, char *user, char *password);
 
 /**
  * Called when a silo joined, left or changed; `kind` is a `QUARK_SILO_...` constant such as
@@ -608,11 +614,11 @@ typedef struct {
      */
     uint64_t view_version;
     /**
-     * Positions owned at the last callback and not owned at some time since.
+     * Positions owned at the last callback and lost since, even if regained.
      */
     const quark_hash_ranges_t *lost;
     /**
-     * Positions owned now and not owned at the last callback or at some time since.
+     * Positions owned now that were gained, or lost and regained, since the last callback.
      */
     const quark_hash_ranges_t *gained;
     /**
@@ -658,7 +664,7 @@ typedef struct {
 
 /**
  * Receives the outcome of an asynchronous call: either `reply` or `error`; the other is NULL. The callback
- * owns both and must free them.
+ * must free whichever it gets.
  */
 typedef void (*quark_reply_fn)(void *user_data, quark_bytes_t *reply, quark_error_t *error);
 
@@ -810,7 +816,7 @@ typedef struct {
 #define QUARK_ACTIVATION_FAILED 22
 
 /**
- * Another object of the actor stored its state first; nothing of this turn is stored.
+ * Another activation of the actor stored its state first; nothing of this turn is stored.
  */
 #define QUARK_CONFLICT 23
 
@@ -850,19 +856,20 @@ const char *quark_error_message(const quark_error_t *error);
 int32_t quark_error_delivered(const quark_error_t *error);
 
 /**
- * Returns whether the call may be retried without the risk of running it twice and with a chance to succeed;
+ * Returns whether the call may be retried without the risk of running it twice and with a chance of success;
  * false for NULL.
  */
 bool quark_error_retryable(const quark_error_t *error);
 
 /**
- * Returns, for `QUARK_NOT_OWNER`, the version of the view by which the refusing silo is not the owner. It
- * counts that silo's own views, and only grows. 0 for other errors and for NULL.
+ * Returns, for `QUARK_NOT_OWNER`, the version of the refusing silo's view. Each silo numbers its own views,
+ * in increasing order. 0 for other errors and for NULL.
  */
 uint64_t quark_error_view_version(const quark_error_t *error);
 
 /**
- * Returns the data that an actor added for programs; usually empty. Valid until `quark_error_free`.
+ * Returns the machine-readable data that an actor attached to the error; usually empty. Valid until
+ * `quark_error_free`.
  */
 quark_bytes_view_t quark_error_data(const quark_error_t *error);
 
@@ -921,8 +928,8 @@ int32_t quark_loop_descriptor(const quark_loop_t *event_loop);
 
 /**
  * Runs callbacks that are due, at most `at_most` (0: all that are due now), on this thread and returns their
- * number. Never blocks. Only one thread may call it at a time. Does nothing inside a callback that it runs
- * and in a forked child. Returns 0 for NULL.
+ * number. Never blocks. Only one thread may call it at a time. Does nothing if called from a callback of a
+ * loop or in a forked child. Returns 0 for NULL.
  */
 size_t quark_loop_run(quark_loop_t *event_loop, size_t at_most);
 
@@ -933,7 +940,8 @@ size_t quark_loop_run(quark_loop_t *event_loop, size_t at_most);
  * The previous callback first gets the messages logged before this call, then its finalizer runs, then this
  * function returns. Called inside the log callback, it does not wait for that. At most 4,096 messages are
  * queued; further ones are dropped and their number is logged. Without a callback logging costs nothing. A
- * child that is forked while nothing runs keeps the callback and calls it with its copy of `user_data`.
+ * child that is forked while Quark is not running keeps the callback and calls it with its copy of
+ * `user_data`.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`; `QUARK_NOT_RUNNING` in a child that was forked while Quark ran;
  * `QUARK_OVERLOADED` if no thread can be created; `QUARK_INTERNAL` in a Rust program with its own `tracing`
@@ -945,116 +953,6 @@ quark_status_t quark_set_log_callback(quark_log_fn callback,
                                       int32_t max_level);
 
 /**
- * Adds an actor type. Once per type. The silo owns its part of the type's actors, and other silos that have the
- * type, in any language, own the rest. `functions` is copied. `finalizer` is called with `user_data` after the
- * last function of the type has returned.
- */
-quark_status_t quark_config_set_actor(quark_config_t *config,
-                                      const char *actor_type,
-                                      const quark_actor_functions_t *functions,
-                                      void *user_data,
-                                      quark_finalizer_fn finalizer);
-
-/**
- * Sets the idle timeout of actors, in milliseconds. Timer ticks do not reset it. Default 15 minutes.
- */
-quark_status_t quark_config_set_actor_idle_ms(quark_config_t *config,
-                                              const char *actor_type,
-                                              uint64_t idle_ms);
-
-/**
- * Sets how long a turn may take, in milliseconds. Default 5 minutes. If calls wait for the actor, a turn is given up some
- * seconds after that, as it is when its silo leaves: the next request starts the actor again, and what the turn does later is
- * neither stored nor answered.
- */
-quark_status_t quark_config_set_actor_turn_timeout_ms(quark_config_t *config,
-                                                      const char *actor_type,
-                                                      uint64_t timeout_ms);
-
-/**
- * Defers saves: replies are sent at once, and the state is stored after this time, in milliseconds, or on deactivation. A
- * crash loses unsaved changes. 0, the default, stores before each reply.
- */
-quark_status_t quark_config_set_actor_save_every_ms(quark_config_t *config,
-                                                    const char *actor_type,
-                                                    uint64_t interval_ms);
-
-/**
- * Sets how many requests may wait for one actor. Further ones get `QUARK_OVERLOADED`. Default 1,024.
- */
-quark_status_t quark_config_set_actor_mailbox(quark_config_t *config,
-                                              const char *actor_type,
-                                              size_t requests);
-
-/**
- * Sets the consequence of failed turns, a `QUARK_ON_FAILURE_...` constant. Default `QUARK_ON_FAILURE_RESUME`.
- */
-quark_status_t quark_config_set_actor_on_failure(quark_config_t *config,
-                                                 const char *actor_type,
-                                                 int32_t on_failure);
-
-/**
- * Sets the name of the encoding of arguments, results and states, and the version of the state's structure. Both
- * are stored with each state. Requests that name another encoding are refused. Defaults `raw` and 1. Actors that
- * programs in other languages call or run too have `json`: the arguments are then an array such as `["apple", 3]`.
- */
-quark_status_t quark_config_set_actor_encoding(quark_config_t *config,
-                                               const char *actor_type,
-                                               const char *encoding,
-                                               uint32_t schema);
-
-/**
- * Sets the encoded state of an actor that has none yet. It is stored with the actor's first reminder, if that turn sets no
- * state. Default empty. The bytes are copied.
- */
-quark_status_t quark_config_set_actor_default_state(quark_config_t *config,
-                                                    const char *actor_type,
-                                                    quark_bytes_view_t state);
-
-/**
- * Describes a method, for `quark actors` and other tools. `signature` is free text such as `(item, quantity)`.
- *
- * With `interleaved`, requests for the method neither take nor wait for a turn: the request function runs beside
- * others of the same actor, which then have to lock what they share. It sees the state as last stored, and
- * cannot set it.
- */
-quark_status_t quark_config_set_actor_method(quark_config_t *config,
-                                             const char *actor_type,
-                                             const char *method_name,
-                                             const char *signature,
-                                             bool interleaved);
-
-/**
- * Names the actor that is told of failed turns, by one-way calls of its method `on_child_failure` with the
- * arguments `["Type/id", "message"]`. Without `supervisor_id`, it has the id of the actor that failed.
- */
-quark_status_t quark_config_set_actor_supervisor(quark_config_t *config,
-                                                 const char *actor_type,
-                                                 const char *supervisor_type,
-                                                 const char *supervisor_id);
-
-/**
- * Sets how many functions of the type may run at once: 1 to 1,024, default 32. Turns that have returned and end
- * later do not count. No effect with a loop.
- */
-quark_status_t quark_config_set_actor_threads(quark_config_t *config,
-                                              const char *actor_type,
-                                              uint32_t threads);
-
-/**
- * Sets the store for the states and reminders of actors: `sqlite:PATH`, `redis://HOST` in all forms that
- * `quark_config_set_membership` takes, or `memory://NAME` for tests. Without one, states live in memory and move
- * with their actors. All silos of a cluster need the same store. See docs/STATE.md.
- */
-quark_status_t quark_config_set_storage(quark_config_t *config,
-                                        const char *url);
-
-/**
- * Sets the maximum size of an actor's state, in bytes. Default 1 MiB.
- */
-quark_status_t quark_config_set_max_state(quark_config_t *config, size_t bytes);
-
-/**
  * Creates a config with default settings. `silo_id` is 1 to 255 bytes of UTF-8 without control characters,
  * checked at the start. It may be NULL for clients and for memberships that only observe.
  */
@@ -1064,6 +962,13 @@ quark_config_t *quark_config_new(const char *silo_id);
  * Frees a config. Objects started from it keep running. NULL is allowed.
  */
 void quark_config_free(quark_config_t *config);
+
+/**
+ * Changes the settings whose environment variables are set, such as `QUARK_MEMBERSHIP`;
+ * docs/CONFIGURATION.md lists them. `QUARK_SILO_ID` applies only if the config has no id. Setters that are
+ * called later take precedence.
+ */
+quark_status_t quark_config_from_env(quark_config_t *config);
 
 /**
  * Sets how silos find each other. Required for everything but a transport. One of:
@@ -1081,30 +986,6 @@ quark_status_t quark_config_set_membership(quark_config_t *config,
                                            const char *url);
 
 /**
- * Sets the endpoint to listen on, `host:port`, with IPv6 hosts in brackets. Port 0 lets the system choose.
- * Default `127.0.0.1:0`. NULL, for transports only, disables listening.
- */
-quark_status_t quark_config_set_listen(quark_config_t *config, const char *endpoint);
-
-/**
- * Sets the endpoint that others dial, `host:port`, if it differs from the one listened on. Port 0 stands for
- * the port listened on.
- */
-quark_status_t quark_config_set_advertise(quark_config_t *config, const char *endpoint);
-
-/**
- * Sets the endpoint of an HTTP server for probes, metrics and the page about the cluster, for example
- * `127.0.0.1:9464`. It has no TLS. Default none. See docs/MONITORING.md.
- */
-quark_status_t quark_config_set_http(quark_config_t *config, const char *endpoint);
-
-/**
- * Changes the settings whose environment variables are set, such as `QUARK_MEMBERSHIP`; docs/CONFIGURATION.md lists
- * them. `QUARK_SILO_ID` counts only if the config has no id. Setters that are called later take precedence.
- */
-quark_status_t quark_config_from_env(quark_config_t *config);
-
-/**
  * Sets the cluster's name: 1 to 64 of the characters `A-Z a-z 0-9 ._-`. Default `quark`.
  */
 quark_status_t quark_config_set_cluster(quark_config_t *config, const char *name);
@@ -1117,29 +998,18 @@ quark_status_t quark_config_set_virtual_nodes(quark_config_t *config, uint32_t v
 /**
  * Sets how many silos, including itself, the silo must have seen before it owns and serves anything: 1 to
  * 100,000, default 1. The start does not wait for them; until then the silo is `QUARK_HEALTH_DEGRADED` and
- * reports their number.
+ * reports how many it has seen.
  */
 quark_status_t quark_config_set_min_silos(quark_config_t *config, uint32_t min_silos);
 
 /**
- * Sets the timeout of calls that specify none, in milliseconds. Default 30,000.
- */
-quark_status_t quark_config_set_default_timeout_ms(quark_config_t *config, uint64_t timeout_ms);
-
-/**
- * Sets the maximum payload of requests and replies, in bytes, up to 1 GiB. Default 4 MiB.
- */
-quark_status_t quark_config_set_max_payload(quark_config_t *config, size_t bytes);
-
-/**
- * Sets the time without a heartbeat after which the silo's row in Redis expires, in milliseconds. Default
- * 30,000.
+ * Sets how long the silo's row in Redis lasts without a heartbeat, in milliseconds. Default 30,000.
  */
 quark_status_t quark_config_set_ttl_ms(quark_config_t *config, uint64_t ttl_ms);
 
 /**
- * Sets the interval at which the row is rewritten, in milliseconds. Must be less than the TTL. Default
- * 10,000.
+ * Sets the interval at which the silo's row in Redis is rewritten, in milliseconds. Must be less than the
+ * TTL. Default 10,000.
  */
 quark_status_t quark_config_set_heartbeat_ms(quark_config_t *config, uint64_t heartbeat_ms);
 
@@ -1160,6 +1030,16 @@ quark_status_t quark_config_set_zone(quark_config_t *config, const char *zone);
 quark_status_t quark_config_set_label(quark_config_t *config, const char *key, const char *value);
 
 /**
+ * Sets the timeout of calls that specify none, in milliseconds. Default 30,000.
+ */
+quark_status_t quark_config_set_default_timeout_ms(quark_config_t *config, uint64_t timeout_ms);
+
+/**
+ * Sets the maximum payload of requests and replies, in bytes, up to 1 GiB. Default 4 MiB.
+ */
+quark_status_t quark_config_set_max_payload(quark_config_t *config, size_t bytes);
+
+/**
  * Sets the maximum number of requests per handler, queued and running. Further requests get
  * `QUARK_OVERLOADED`. Default 65,536.
  */
@@ -1167,7 +1047,7 @@ quark_status_t quark_config_set_inbox_capacity(quark_config_t *config, size_t re
 
 /**
  * Sets the maximum total payload size of the requests of one handler, in bytes. Further requests get
- * `QUARK_OVERLOADED`; a single request is always accepted. Default 256 MiB.
+ * `QUARK_OVERLOADED`; a handler without requests accepts one of any size. Default 256 MiB.
  */
 quark_status_t quark_config_set_inbox_bytes(quark_config_t *config, size_t bytes);
 
@@ -1185,34 +1065,224 @@ quark_status_t quark_config_set_outbox_capacity(quark_config_t *config, uint32_t
 quark_status_t quark_config_set_max_pending(quark_config_t *config, size_t calls);
 
 /**
- * Sets how many bytes of answers may be queued for one peer. While there are more, its requests get
- * `QUARK_OVERLOADED`. Default 64 MiB.
+ * Sets how many bytes of answers may be queued for one peer. While the limit is exceeded, that peer's
+ * requests get `QUARK_OVERLOADED`. Default 64 MiB.
  */
 quark_status_t quark_config_set_answer_capacity(quark_config_t *config, size_t bytes);
 
 /**
- * Sets how many requests of one handler may run at once, and how many replies and events: 1 to 1,024,
- * default 1.
- *
- * With 1, the requests of a handler run one after the other, in order, and so do replies and events.
- * Exception: while a callback waits in a blocking call of Quark, the next one runs on another thread, so
- * state kept across such a call needs a lock. With more threads, callbacks start in order and may overlap.
- * Handlers of different actor types always run independently: one that never returns blocks only its own
- * requests.
+ * Sets the endpoint to listen on, `host:port`, with IPv6 hosts in brackets. Port 0 lets the system choose.
+ * Default `127.0.0.1:0`. NULL, for transports only, disables listening.
  */
-quark_status_t quark_config_set_callback_threads(quark_config_t *config, uint32_t threads);
+quark_status_t quark_config_set_listen(quark_config_t *config, const char *endpoint);
 
 /**
- * Runs all callbacks, and the finalizers of objects started from now on, in `quark_loop_run` of this loop
- * instead of on threads of Quark: one at a time and in order. `quark_config_set_callback_threads` then has
- * no effect. NULL reverts this. The program still owns the loop. Log callbacks have a thread of their own.
- *
- * On the loop's thread, use the `_async` functions: a blocking call delays callbacks, and one to the silo itself times out. The
- * `_stop` and `_free` functions run callbacks that are due while they wait; call them on the loop's thread. To stop without
- * waiting, call `quark_silo_stop` in a callback, and go on until `quark_silo_is_running` is false.
+ * Sets the endpoint that others dial, `host:port`, if it differs from the listen endpoint. Port 0 stands for
+ * the listen port.
  */
-quark_status_t quark_config_set_loop(quark_config_t *config,
-                                     const quark_loop_t *event_loop);
+quark_status_t quark_config_set_advertise(quark_config_t *config, const char *endpoint);
+
+/**
+ * Sets the endpoint of an HTTP server for probes, metrics and the cluster's status page, for example
+ * `127.0.0.1:9464`. It has no TLS. Default none. See docs/MONITORING.md.
+ */
+quark_status_t quark_config_set_http(quark_config_t *config, const char *endpoint);
+
+/**
+ * Sets the protocols for listening and dialling: "http2" (the default), "http3" or "http2+http3". HTTP/3
+ * requires `quark_config_set_tls` and listens on the UDP port with the same number as the TCP port. Two
+ * silos use HTTP/3 if both support it, else HTTP/2; see docs/TRANSPORT.md.
+ */
+quark_status_t quark_config_set_transport(quark_config_t *config, const char *transport);
+
+/**
+ * Enables TLS 1.3 and disables plaintext. All arguments are paths of PEM files: `authority` has the trusted
+ * CA certificates, `certificate` this process's certificate followed by any intermediates, and `key` its
+ * private key.
+ *
+ * A silo's certificate identifies it by the URI `quark://<cluster>/silo/<id>`; see SECURITY.md.
+ * `certificate` and `key` may both be NULL for a client of a cluster that allows anonymous clients. Changed
+ * files are loaded when a link is made, at most once a second; existing links are kept.
+ */
+quark_status_t quark_config_set_tls(quark_config_t *config,
+                                    const char *authority,
+                                    const char *certificate,
+                                    const char *key);
+
+/**
+ * Sets whether clients without a certificate may connect if TLS is enabled. They may make calls, and their ids
+ * are not verified. Silos always need a certificate. Default false.
+ */
+quark_status_t quark_config_set_anonymous_clients(quark_config_t *config,
+                                                  bool let_in);
+
+/**
+ * Sets whether to allow plaintext beyond this machine: for listening, dialling and gossip. Default false.
+ */
+quark_status_t quark_config_set_allow_plaintext(quark_config_t *config, bool allow);
+
+/**
+ * Sets the maximum size of the header list of a request or response, in bytes as counted by HTTP/2 (names,
+ * values, and 32 for each header): 4 KiB to 1 MiB. Default 16 KiB.
+ */
+quark_status_t quark_config_set_max_metadata(quark_config_t *config, uint32_t bytes);
+
+/**
+ * Sets how many streams one connection to this silo may have open at once: 1 to 65,536. More are refused. A
+ * connection between silos uses one stream. Default 32.
+ */
+quark_status_t quark_config_set_max_streams(quark_config_t *config, uint32_t streams);
+
+/**
+ * Sets the flow-control window of a connection to this silo, in bytes: 1 MiB to 2 GiB minus one byte. Each
+ * stream gets a sixteenth of it. Default 64 MiB.
+ */
+quark_status_t quark_config_set_connection_window(quark_config_t *config, uint32_t bytes);
+
+/**
+ * Sets how many links each peer may have to this silo at once: 2 to 65,536. More are refused with
+ * `QUARK_UNREACHABLE`. Two are normal while both silos dial or one reconnects. Default 8.
+ */
+quark_status_t quark_config_set_max_links_per_peer(quark_config_t *config, size_t links);
+
+/**
+ * Sets how many connections this silo accepts at once: 1 to 1,048,576. More are closed immediately. Default
+ * 10,000.
+ */
+quark_status_t quark_config_set_max_connections(quark_config_t *config, size_t connections);
+
+/**
+ * Sets how many connections this silo accepts at once from one IPv4 address or one IPv6 /64 network: 1 to
+ * 1,048,576. More are closed immediately. Default 1,000.
+ */
+quark_status_t quark_config_set_max_connections_per_address(quark_config_t *config, size_t connections);
+
+/**
+ * Sets how long an accepted connection may take to send its first request before it is closed, in
+ * milliseconds. Default 5,000.
+ */
+quark_status_t quark_config_set_handshake_timeout_ms(quark_config_t *config, uint64_t timeout_ms);
+
+/**
+ * Sets the callback that provides the user and password before each connection to Redis, if the URL has no
+ * credentials. The callback never runs concurrently with itself. It may block, because its thread runs
+ * neither handlers nor the runtime; after 3 s without an answer the connection attempt fails.
+ */
+quark_status_t quark_config_set_redis_credentials(quark_config_t *config,
+                                                  quark_credentials_fn callback,
+                                                  void *user_data,
+                                                  quark_finalizer_fn finalizer);
+
+/**
+ * Adds an actor type. Once per type. The silo owns its part of the type's actors, and other silos that have the
+ * type, in any language, own the rest. `functions` is copied. `finalizer` is called with `user_data` after the
+ * last function of the type has returned.
+ */
+quark_status_t quark_config_set_actor(quark_config_t *config,
+                                      const char *actor_type,
+                                      const quark_actor_functions_t *functions,
+                                      void *user_data,
+                                      quark_finalizer_fn finalizer);
+
+/**
+ * Sets the idle timeout of actors, in milliseconds. Timer ticks do not reset it. Default 15 minutes.
+ */
+quark_status_t quark_config_set_actor_idle_ms(quark_config_t *config,
+                                              const char *actor_type,
+                                              uint64_t idle_ms);
+
+/**
+ * Sets how long a turn may take, in milliseconds. Default 5 minutes. If calls wait for the actor, the turn
+ * is abandoned a few seconds after the timeout. It is also abandoned when its silo leaves. The next request
+ * then starts the actor again; later changes and the reply of the abandoned turn are discarded.
+ */
+quark_status_t quark_config_set_actor_turn_timeout_ms(quark_config_t *config,
+                                                      const char *actor_type,
+                                                      uint64_t timeout_ms);
+
+/**
+ * Defers saves: replies are sent at once, and the state is stored after `interval_ms` milliseconds or on
+ * deactivation. A crash loses unsaved changes. 0, the default, stores before each reply.
+ */
+quark_status_t quark_config_set_actor_save_every_ms(quark_config_t *config,
+                                                    const char *actor_type,
+                                                    uint64_t interval_ms);
+
+/**
+ * Sets how many requests may wait for one actor. Further ones get `QUARK_OVERLOADED`. Default 1,024.
+ */
+quark_status_t quark_config_set_actor_mailbox(quark_config_t *config,
+                                              const char *actor_type,
+                                              size_t requests);
+
+/**
+ * Sets the policy for failed turns, a `QUARK_ON_FAILURE_...` constant. Default `QUARK_ON_FAILURE_RESUME`.
+ */
+quark_status_t quark_config_set_actor_on_failure(quark_config_t *config,
+                                                 const char *actor_type,
+                                                 int32_t on_failure);
+
+/**
+ * Sets the name of the encoding of arguments, results and states, and the schema version of the state. Both
+ * are stored with each state. Requests that name another encoding are refused. Defaults `raw` and 1. Use
+ * `json` for actors that other languages also call or host: the arguments are then an array such as
+ * `["apple", 3]`.
+ */
+quark_status_t quark_config_set_actor_encoding(quark_config_t *config,
+                                               const char *actor_type,
+                                               const char *encoding,
+                                               uint32_t schema);
+
+/**
+ * Sets the encoded state of an actor that has none yet. It is stored with the actor's first reminder, if that turn sets no
+ * state. Default empty. The bytes are copied.
+ */
+quark_status_t quark_config_set_actor_default_state(quark_config_t *config,
+                                                    const char *actor_type,
+                                                    quark_bytes_view_t state);
+
+/**
+ * Describes a method, for `quark actors` and other tools. `signature` is free text such as `(item, quantity)`.
+ *
+ * With `interleaved`, requests for the method neither take nor wait for a turn: the request function runs
+ * concurrently with other functions of the same actor, so shared data needs a lock. The method sees the last
+ * stored state and cannot set it.
+ */
+quark_status_t quark_config_set_actor_method(quark_config_t *config,
+                                             const char *actor_type,
+                                             const char *method_name,
+                                             const char *signature,
+                                             bool interleaved);
+
+/**
+ * Sets the supervisor: the actor that is notified of failed turns, by one-way calls of its method
+ * `on_child_failure` with the arguments `["Type/id", "message"]`. Without `supervisor_id`, the supervisor
+ * has the id of the actor that failed.
+ */
+quark_status_t quark_config_set_actor_supervisor(quark_config_t *config,
+                                                 const char *actor_type,
+                                                 const char *supervisor_type,
+                                                 const char *supervisor_id);
+
+/**
+ * Sets how many functions of the type may run at once: 1 to 1,024, default 32. An open turn whose function
+ * has returned does not count. No effect with a loop.
+ */
+quark_status_t quark_config_set_actor_threads(quark_config_t *config,
+                                              const char *actor_type,
+                                              uint32_t threads);
+
+/**
+ * Sets the store for the states and reminders of actors: `sqlite:PATH`, `redis://HOST` (or any other Redis
+ * URL that `quark_config_set_membership` accepts), or `memory://NAME` for tests. Without a store, states
+ * live in memory and move with their actors. All silos of a cluster need the same store. See docs/STATE.md.
+ */
+quark_status_t quark_config_set_storage(quark_config_t *config, const char *url);
+
+/**
+ * Sets the maximum size of an actor's state, in bytes. Default 1 MiB.
+ */
+quark_status_t quark_config_set_max_state(quark_config_t *config, size_t bytes);
 
 /**
  * Sets the handler for all actor types without a handler of their own. Once per config.
@@ -1254,23 +1324,37 @@ quark_status_t quark_config_set_ending_batch_callback(quark_config_t *config,
                                                       quark_finalizer_fn finalizer);
 
 /**
- * Sets the callback that provides the user and password before each connection to a Redis whose URL has
- * none. The callback runs on one thread at a time, which runs neither handlers nor the runtime, and may
- * block; after 3 s without an answer the connection attempt fails.
- */
-quark_status_t quark_config_set_redis_credentials(quark_config_t *config,
-                                                  quark_credentials_fn callback,
-                                                  void *user_data,
-                                                  quark_finalizer_fn finalizer);
-
-/**
- * Sets the callback for silos that join, leave or change, in order, beginning with those of the first view.
- * Runs on the same threads as replies. Once per config.
+ * Sets the callback for silos that join, leave or change. It gets the events in order, beginning with a join
+ * for each silo in the first view. Runs on the same threads as replies. Once per config.
  */
 quark_status_t quark_config_set_membership_callback(quark_config_t *config,
                                                     quark_membership_fn callback,
                                                     void *user_data,
                                                     quark_finalizer_fn finalizer);
+
+/**
+ * Sets how many requests of one handler may run at once: 1 to 1,024, default 1. The same limit applies to
+ * the callbacks for replies and events.
+ *
+ * With 1, the requests of a handler run one after the other, in order, and so do replies and events.
+ * Exception: while a callback waits in a blocking call of Quark, the next one runs on another thread, so
+ * state kept across such a call needs a lock. With more threads, callbacks start in order and may overlap.
+ * Handlers of different actor types always run independently: one that never returns blocks only its own
+ * requests.
+ */
+quark_status_t quark_config_set_callback_threads(quark_config_t *config, uint32_t threads);
+
+/**
+ * Runs all callbacks, and the finalizers of objects started from now on, in `quark_loop_run` of this loop
+ * instead of on threads of Quark: one at a time and in order. `quark_config_set_callback_threads` then has
+ * no effect. NULL reverts this. The program still owns the loop. Log callbacks have a thread of their own.
+ *
+ * On the loop's thread, use the `_async` functions: a blocking call delays callbacks, and times out if it
+ * targets the calling silo. The `_stop` and `_free` functions run callbacks that are due while they wait;
+ * call them on the loop's thread. To stop without waiting, call `quark_silo_stop` in a callback, and keep
+ * running the loop until `quark_silo_is_running` is false.
+ */
+quark_status_t quark_config_set_loop(quark_config_t *config, const quark_loop_t *event_loop);
 
 /**
  * Sets the callback for the ranges of an actor type's ring that the silo gains and loses. Once per actor
@@ -1282,11 +1366,12 @@ quark_status_t quark_config_set_membership_callback(quark_config_t *config,
  * merged.
  *
  * The silo stops accepting requests for lost positions before it reports them, and begins to accept requests
- * for gained positions before it reports these: such requests may arrive before the callback.
+ * for gained positions before it reports them, so such requests may arrive before the callback.
  * `quark_silo_stop` waits, for at most `drain_ms`, for the callback that reports the loss of everything.
  *
  * A NULL `actor_type` stands for the only type the silo serves or, if it has a handler for all types, for
- * those that no silo declares. The start fails if this is ambiguous, or if the silo does not serve the type.
+ * the types that no silo declares. The start fails if this is ambiguous, or if the silo does not serve the
+ * type.
  */
 quark_status_t quark_config_set_ownership_callback(quark_config_t *config,
                                                    const char *actor_type,
@@ -1295,8 +1380,9 @@ quark_status_t quark_config_set_ownership_callback(quark_config_t *config,
                                                    quark_finalizer_fn finalizer);
 
 /**
- * Returns whether this silo owns an actor by its current view and serves it. False while the silo is cut
- * off, evicted or unsure of its membership, while it leaves, and after it stopped. Never blocks.
+ * Returns whether this silo owns an actor, according to its current view, and serves it. False while the
+ * silo is cut off, evicted or unsure of its membership, while it is leaving, and after it has stopped. Never
+ * blocks.
  */
 quark_status_t quark_silo_owns(const quark_silo_t *silo,
                                const char *actor_type,
@@ -1313,8 +1399,8 @@ quark_status_t quark_config_set_placement(quark_config_t *config,
                                           const char *placement);
 
 /**
- * Sets a callback that chooses the silo for each call to actors of a type. Of this function and
- * `quark_config_set_placement`, the later call for a type counts.
+ * Sets a callback that chooses the silo for each call to actors of a type. If `quark_config_set_placement`
+ * is also called for the type, the later call wins.
  *
  * The callback runs inside the call, on the calling thread, so several threads may run it at once. If the
  * chosen silo leaves before the request was sent, the callback runs once more, on a callback thread. It
@@ -1419,7 +1505,7 @@ quark_bytes_view_t quark_request_payload(const quark_request_t *request);
 uint64_t quark_request_deadline_ms_left(const quark_request_t *request);
 
 /**
- * Returns the version of the view by which the sender chose this silo. Each silo has its own numbering.
+ * Returns the version of the view that the sender used to choose this silo. Each silo has its own numbering.
  */
 uint64_t quark_request_view_version(const quark_request_t *request);
 
@@ -1431,7 +1517,7 @@ uint64_t quark_request_view_version(const quark_request_t *request);
 bool quark_request_is_abandoned(const quark_request_t *request);
 
 /**
- * Returns whether the request is one-way. A reply to such a request is discarded, which is no error.
+ * Returns whether the request is one-way. A reply to such a request is discarded, without an error.
  */
 bool quark_request_is_one_way(const quark_request_t *request);
 
@@ -1489,44 +1575,41 @@ const char *quark_turn_reminder(const quark_turn_t *turn,
                                 uint64_t *missed);
 
 /**
- * Returns whether the actor has a state. `state` gets it, as this turn has set it or as it was stored last, and
- * `schema` the version of its structure. Both may be NULL. The view is valid until the turn sets another state.
+ * Returns whether the actor has a state. `state` receives the state set by this turn, or else the last
+ * stored state; `schema` receives its schema version. Both may be NULL. The view is valid until the turn
+ * sets another state.
  */
-bool quark_turn_state(const quark_turn_t *turn,
-                      quark_bytes_view_t *state,
-                      uint32_t *schema);
+bool quark_turn_state(const quark_turn_t *turn, quark_bytes_view_t *state, uint32_t *schema);
 
 /**
- * Sets the state, which is stored before the reply leaves. It is copied. If the turn fails, the state is as before.
+ * Sets the state, which is stored before the reply is sent. It is copied. If the turn fails, the previous
+ * state is kept.
  *
- * Errors: `QUARK_INVALID_ARGUMENT`, also in an interleaved method and in the start of an actor.
+ * Errors: `QUARK_INVALID_ARGUMENT`, for example in an interleaved method or an activation.
  */
-quark_status_t quark_turn_set_state(quark_turn_t *turn,
-                                    quark_bytes_view_t state,
-                                    quark_error_t **error);
+quark_status_t quark_turn_set_state(quark_turn_t *turn, quark_bytes_view_t state, quark_error_t **error);
 
 /**
- * Stores the state and the reminders that the turn has set, now. The turn goes on; if it fails later, the actor
- * returns to this state. If the state cannot be stored, the turn goes on with the one before. Blocks.
+ * Immediately stores the state and the reminders that the turn has set. The turn continues; if it fails
+ * later, the actor returns to this state. If the state cannot be stored, the turn continues with the
+ * previous state. Blocks.
  *
- * Errors: `QUARK_CONFLICT`, `QUARK_STORAGE_UNAVAILABLE`, `QUARK_PAYLOAD_TOO_LARGE`, `QUARK_HANDLER_FAILED` (the turn
- * was given up), and `QUARK_INVALID_ARGUMENT` outside of turns.
+ * Errors: `QUARK_CONFLICT`, `QUARK_STORAGE_UNAVAILABLE`, `QUARK_PAYLOAD_TOO_LARGE`, `QUARK_HANDLER_FAILED`
+ * (the turn was abandoned), and `QUARK_INVALID_ARGUMENT` in an activation, a deactivation or an interleaved
+ * method.
  */
-quark_status_t quark_turn_save(quark_turn_t *turn,
-                               quark_error_t **error);
+quark_status_t quark_turn_save(quark_turn_t *turn, quark_error_t **error);
 
 /**
- * The same as `quark_turn_save`, without waiting. `callback` gets the outcome, as that of a call with an empty reply.
- * Until then, the turn must neither end nor be used.
+ * The same as `quark_turn_save`, without waiting. `callback` gets an empty reply or the error. Until then,
+ * the turn must neither end nor be used.
  */
-quark_status_t quark_turn_save_async(quark_turn_t *turn,
-                                     quark_reply_fn callback,
-                                     void *user_data);
+quark_status_t quark_turn_save_async(quark_turn_t *turn, quark_reply_fn callback, void *user_data);
 
 /**
- * Calls a method of the actor every `every_us` microseconds, as a turn, from the end of this turn until the actor
- * ends. Replaces the method's timer. While one call waits for its turn, further ones are left out. Only with
- * `keep_alive` does a timer keep the actor from being idle.
+ * Calls a method of the actor every `every_us` microseconds, as a turn, from the end of this turn until the
+ * actor ends. Replaces the method's timer. Ticks are skipped while an earlier tick is queued. A timer
+ * prevents the idle timeout only with `keep_alive`.
  */
 quark_status_t quark_turn_set_timer(quark_turn_t *turn,
                                     const char *method_name,
@@ -1540,11 +1623,11 @@ quark_status_t quark_turn_set_timer(quark_turn_t *turn,
 quark_status_t quark_turn_cancel_timer(quark_turn_t *turn, const char *method_name, quark_error_t **error);
 
 /**
- * Calls a method of the actor after `after_ms`, and then every `every_ms` if that is not 0. The reminder is stored with
- * the turn and calls the actor even if that has ended or moved, or its silo was killed. It replaces the one with the
- * same `name`, which is the method's if it is NULL. `arguments` are copied.
+ * Calls a method of the actor after `after_ms`, and then every `every_ms` if that is not 0. The reminder is
+ * stored with the turn and fires even if the actor was deactivated or moved, or its silo was killed. It
+ * replaces any reminder with the same `name`; NULL stands for the method's name. `arguments` are copied.
  *
- * Errors: `QUARK_INVALID_ARGUMENT`, also without `quark_config_set_storage`.
+ * Errors: `QUARK_INVALID_ARGUMENT`, for example if no store was set with `quark_config_set_storage`.
  */
 quark_status_t quark_turn_remind(quark_turn_t *turn,
                                  const char *method_name,
@@ -1572,7 +1655,7 @@ quark_status_t quark_turn_delete(quark_turn_t *turn);
 /**
  * Completes an activation. `actor` is passed to the type's functions, and may be NULL. Any thread; never blocks.
  *
- * Errors: `QUARK_INVALID_ARGUMENT` if the turn is no start; it then fails, and `actor` stays yours.
+ * Errors: `QUARK_INVALID_ARGUMENT` if the turn is not an activation; it then fails, and `actor` stays yours.
  */
 quark_status_t quark_turn_activated(quark_turn_t *turn,
                                     void *actor);
@@ -1587,24 +1670,22 @@ quark_status_t quark_turn_reply(quark_turn_t *turn,
                                 quark_bytes_view_t payload);
 
 /**
- * Ends a turn with a refusal, not a failure: nothing that it set is stored, and the actor goes on with its data,
- * which must be as before the turn. The caller gets `QUARK_HANDLER_FAILED` with this message and `data`, for programs.
- * Both are copied. Any thread; never blocks.
+ * Ends a turn with a refusal, not a failure: nothing that it set is stored, and the actor keeps its data,
+ * which the turn must have left unchanged. The caller gets `QUARK_HANDLER_FAILED` with this message and the
+ * machine-readable `data`. Both are copied. Any thread; never blocks.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, in which case the turn fails.
  */
-quark_status_t quark_turn_refuse(quark_turn_t *turn,
-                                 const char *message,
-                                 quark_bytes_view_t data);
+quark_status_t quark_turn_refuse(quark_turn_t *turn, const char *message, quark_bytes_view_t data);
 
 /**
- * Ends a turn whose method does not exist or does not take these arguments, before it changed anything. The caller gets
- * `QUARK_INVALID_ARGUMENT` with this message, which is copied. Any thread; never blocks.
+ * Ends a turn because the method does not exist or its arguments are wrong. The turn must not have changed
+ * the actor's data. The caller gets `QUARK_INVALID_ARGUMENT` with this message, which is copied. Any thread;
+ * never blocks.
  *
  * Errors: as `quark_turn_refuse`.
  */
-quark_status_t quark_turn_reject(quark_turn_t *turn,
-                                 const char *message);
+quark_status_t quark_turn_reject(quark_turn_t *turn, const char *message);
 
 /**
  * Ends a turn that failed. Nothing that it set is stored, and the actor ends; its next activation begins with the
@@ -1621,14 +1702,15 @@ quark_status_t quark_turn_fail(quark_turn_t *turn,
 void quark_turn_free(quark_turn_t *turn);
 
 /**
- * Captures the context of the callback that runs on this thread; NULL outside of one and in a batch handler. Free it
- * with `quark_context_free`.
+ * Captures the context of the callback that runs on this thread; NULL outside of callbacks and in a batch
+ * handler. Free it with `quark_context_free`.
  */
 quark_context_t *quark_context_current(void);
 
 /**
- * Copies a context and replaces its trace with that of one of the program's spans. `context` may be NULL. `traceparent` and
- * `tracestate` are the W3C Trace Context headers; the latter may be empty.
+ * Copies a context and replaces its trace, so that calls made in the copy are children of the given span.
+ * `context` may be NULL. `traceparent` and `tracestate` are the W3C Trace Context headers; the latter may be
+ * empty.
  */
 quark_status_t quark_context_with_trace(const quark_context_t *context,
                                         const char *traceparent,
@@ -1645,81 +1727,6 @@ quark_status_t quark_context_run(const quark_context_t *context, quark_work_fn w
  * Frees a context. NULL is allowed.
  */
 void quark_context_free(quark_context_t *context);
-
-/**
- * Sets the protocols for listening and dialling: "http2" (the default), "http3" or "http2+http3". HTTP/3
- * requires `quark_config_set_tls` and listens on the UDP port with the same number as the TCP port. Two
- * silos use HTTP/3 if both support it, else HTTP/2; see docs/TRANSPORT.md.
- */
-quark_status_t quark_config_set_transport(quark_config_t *config, const char *transport);
-
-/**
- * Enables TLS 1.3 and disables plaintext. All arguments are paths of PEM files: `authority` has the trusted
- * CA certificates, `certificate` the own certificate followed by intermediate ones, if any, and `key` its
- * private key.
- *
- * A silo's certificate identifies it by the URI `quark://<cluster>/silo/<id>`; see SECURITY.md.
- * `certificate` and `key` may both be NULL for a client of a cluster that allows anonymous clients. Changed
- * files are loaded when a link is made, at most once a second; existing links are kept.
- */
-quark_status_t quark_config_set_tls(quark_config_t *config,
-                                    const char *authority,
-                                    const char *certificate,
-                                    const char *key);
-
-/**
- * Sets whether clients without a certificate may connect if TLS is enabled. They may make calls, and their ids
- * are not verified. Silos always need a certificate. Default false.
- */
-quark_status_t quark_config_set_anonymous_clients(quark_config_t *config,
-                                                  bool let_in);
-
-/**
- * Sets whether to allow plaintext beyond this machine: for listening, dialling and gossip. Default false.
- */
-quark_status_t quark_config_set_allow_plaintext(quark_config_t *config, bool allow);
-
-/**
- * Sets the maximum size of the header list of a request or response, in bytes as counted by HTTP/2 (names,
- * values, and 32 for each header): 4 KiB to 1 MiB. Default 16 KiB.
- */
-quark_status_t quark_config_set_max_metadata(quark_config_t *config, uint32_t bytes);
-
-/**
- * Sets how many streams one connection to this silo may have open at once: 1 to 65,536. More are refused.
- * Silos use one. Default 32.
- */
-quark_status_t quark_config_set_max_streams(quark_config_t *config, uint32_t streams);
-
-/**
- * Sets the flow-control window of a connection to this silo, in bytes: 1 MiB to 2 GiB less one. Each stream
- * gets a sixteenth of it. Default 64 MiB.
- */
-quark_status_t quark_config_set_connection_window(quark_config_t *config, uint32_t bytes);
-
-/**
- * Sets how many links one silo may have to this one at once: 2 to 65,536. More are refused with
- * `QUARK_UNREACHABLE`. Two are normal while both silos dial or one reconnects. Default 8.
- */
-quark_status_t quark_config_set_max_links_per_peer(quark_config_t *config, size_t links);
-
-/**
- * Sets how many connections this silo accepts at once: 1 to 1,048,576. More are closed immediately. Default
- * 10,000.
- */
-quark_status_t quark_config_set_max_connections(quark_config_t *config, size_t connections);
-
-/**
- * Sets how many connections this silo accepts at once from one IPv4 address or one IPv6 /64 network: 1 to
- * 1,048,576. More are closed immediately. Default 1,000.
- */
-quark_status_t quark_config_set_max_connections_per_address(quark_config_t *config, size_t connections);
-
-/**
- * Sets the time from accepting a connection to its first request, in milliseconds, after which it is closed.
- * Default 5,000.
- */
-quark_status_t quark_config_set_handshake_timeout_ms(quark_config_t *config, uint64_t timeout_ms);
 
 /**
  * Starts a silo. When this returns, the silo listens, has joined the cluster and is in its own view. Blocks,
@@ -1771,8 +1778,8 @@ quark_status_t quark_silo_call(const quark_silo_t *silo,
  * callback thread of the silo, even if an argument is invalid. If it is NULL, the outcome goes to the
  * callback set with `quark_config_set_ending_batch_callback`, together with `user_data`.
  *
- * `call` may be NULL. Else it receives a handle that can cancel the call and must be freed, or NULL if an
- * argument is invalid. The callback may run before it is written.
+ * `call` may be NULL. Otherwise it receives a handle that can cancel the call and must be freed, or NULL if
+ * an argument is invalid. The callback may run before `call` is written.
  *
  * Errors, after which no callback is called: `QUARK_INVALID_ARGUMENT` if `silo` is NULL or there is no
  * callback; `QUARK_NOT_RUNNING` in a forked child.
@@ -1803,8 +1810,8 @@ quark_status_t quark_silo_notify(const quark_silo_t *silo,
 /**
  * Sends a request envelope and waits for the response envelope, which you own. Use it to set a correlation
  * id, message id or trace yourself. The request is copied. An error from the handler is returned as a
- * response (`QUARK_ENVELOPE_IS_ERROR`). A one-way envelope is sent as by `quark_silo_notify` and gives NULL.
- * Blocks for at most `timeout_ms` (0: the default timeout).
+ * response (`QUARK_ENVELOPE_IS_ERROR`). A one-way envelope is sent as with `quark_silo_notify`, and
+ * `response` is set to NULL. Blocks for at most `timeout_ms` (0: the default timeout).
  */
 quark_status_t quark_silo_send(const quark_silo_t *silo,
                                const quark_envelope_t *envelope,
@@ -1835,14 +1842,7 @@ quark_status_t quark_silo_silos(const quark_silo_t *silo, quark_silo_list_t **si
 uint64_t quark_silo_view_version(const quark_silo_t *silo);
 
 /**
- * Gets the health of the silo. `health` is set to `QUARK_HEALTH_HEALTHY`, `QUARK_HEALTH_DEGRADED` or
- * `QUARK_HEALTH_ISOLATED`; `since_ms` to the start of that state in Unix milliseconds, 0 if healthy;
- * `reason` to a description, to be freed with `quark_string_free`. The last two may be NULL. Never blocks.
- */
-quark_status_t quark_silo_health(const quark_silo_t *silo, int32_t *health, int64_t *since_ms, char **reason);
-
-/**
- * Gets the metrics of the silo in the text format of Prometheus, to be freed with `quark_bytes_free`. Never
+ * Gets the metrics of the silo in the Prometheus text format, to be freed with `quark_bytes_free`. Never
  * blocks. See docs/MONITORING.md.
  */
 quark_status_t quark_silo_metrics(const quark_silo_t *silo, quark_bytes_t **text, quark_error_t **error);
@@ -1854,8 +1854,8 @@ quark_status_t quark_silo_metrics(const quark_silo_t *silo, quark_bytes_t **text
 const char *quark_silo_http_endpoint(const quark_silo_t *silo);
 
 /**
- * Waits until the silo sees another one that serves requests, for at most `timeout_ms` (0: the default timeout). Use it
- * where a program or test has to know that a new silo gets its part of the actors.
+ * Waits until the silo `silo_id` is active in this silo's view, for at most `timeout_ms` (0: 30 s). Use it
+ * to make sure that calls are routed to a new silo.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_TIMEOUT`, `QUARK_NOT_RUNNING`.
  */
@@ -1925,7 +1925,7 @@ uint64_t quark_silo_info_incarnation(const quark_silo_info_t *silo);
 uint32_t quark_silo_info_virtual_nodes(const quark_silo_info_t *silo);
 
 /**
- * Returns whether the silo drains, that is, keeps what it owns and gets nothing new. False for NULL.
+ * Returns whether the silo is draining, that is, keeps what it owns and gets nothing new. False for NULL.
  */
 bool quark_silo_info_is_draining(const quark_silo_info_t *silo);
 
@@ -1955,7 +1955,7 @@ const char *quark_silo_info_label(const quark_silo_info_t *silo, const char *key
  * `quark_silo_call_async` with this timeout and callback, but cannot be cancelled. Calls to one actor keep
  * their order. Never blocks.
  *
- * The outcome of each call is reported separately, also if its message is invalid.
+ * The outcome of each call is reported separately, even if its message is invalid.
  *
  * Errors, after which no call was made: `QUARK_INVALID_ARGUMENT` if `silo` is NULL, `messages` is NULL and
  * `count` is not 0, `count` is impossibly large, or there is no callback; `QUARK_NOT_RUNNING` in a forked
@@ -1968,7 +1968,7 @@ quark_status_t quark_silo_call_many(const quark_silo_t *silo,
                                     quark_reply_fn callback);
 
 /**
- * As `quark_silo_call_many`; the callback runs on a callback thread of the client.
+ * As `quark_silo_call_many`; the callback runs on one of the client's callback threads.
  */
 quark_status_t quark_client_call_many(const quark_client_t *client,
                                       const quark_message_t *messages,
@@ -1999,7 +1999,7 @@ quark_status_t quark_client_start(const quark_config_t *config,
                                   quark_error_t **error);
 
 /**
- * Waits at most `drain_ms` (0: not at all) for calls in progress, then stops as described at
+ * Waits at most `drain_ms` (0: not at all) for calls in progress, then stops as described for
  * `quark_silo_stop`.
  */
 quark_status_t quark_client_stop(quark_client_t *client, uint64_t drain_ms, quark_error_t **error);
@@ -2022,7 +2022,7 @@ quark_status_t quark_client_call(const quark_client_t *client,
                                  quark_error_t **error);
 
 /**
- * As `quark_silo_call_async`; the callback runs on a callback thread of the client.
+ * As `quark_silo_call_async`; the callback runs on one of the client's callback threads.
  */
 quark_status_t quark_client_call_async(const quark_client_t *client,
                                        const char *actor_type,
@@ -2089,14 +2089,6 @@ quark_status_t quark_client_metrics(const quark_client_t *client,
 const char *quark_client_http_endpoint(const quark_client_t *client);
 
 /**
- * As `quark_silo_health`.
- */
-quark_status_t quark_client_health(const quark_client_t *client,
-                                   int32_t *health,
-                                   int64_t *since_ms,
-                                   char **reason);
-
-/**
  * Waits until the client sees a silo, as `quark_silo_wait_for`.
  */
 quark_status_t quark_client_wait_for(const quark_client_t *client,
@@ -2115,9 +2107,24 @@ bool quark_client_is_running(const quark_client_t *client);
 const char *quark_client_id(const quark_client_t *client);
 
 /**
- * Gets the silos that would own an actor if its owner left, then if that one left too, and so on: at most
- * `most`, in ring order and regardless of zones. Draining silos come last, except those that keep this
- * actor. Free the list, which has this order, with `quark_silo_list_free`. Never blocks.
+ * Gets the health of the silo. `health` is set to `QUARK_HEALTH_HEALTHY`, `QUARK_HEALTH_DEGRADED` or
+ * `QUARK_HEALTH_ISOLATED`; `since_ms` to the start of that state in Unix milliseconds, 0 if healthy;
+ * `reason` to a description, to be freed with `quark_string_free`. The last two may be NULL. Never blocks.
+ */
+quark_status_t quark_silo_health(const quark_silo_t *silo, int32_t *health, int64_t *since_ms, char **reason);
+
+/**
+ * As `quark_silo_health`.
+ */
+quark_status_t quark_client_health(const quark_client_t *client,
+                                   int32_t *health,
+                                   int64_t *since_ms,
+                                   char **reason);
+
+/**
+ * Gets the silos that would own an actor if its owners left one after another: at most `most`, in ring order
+ * and regardless of zones. Draining silos come last, except those that keep this actor. The list is in this
+ * order; free it with `quark_silo_list_free`. Never blocks.
  */
 quark_status_t quark_silo_next_owners(const quark_silo_t *silo,
                                       const char *actor_type,
@@ -2130,8 +2137,8 @@ quark_status_t quark_silo_next_owners(const quark_silo_t *silo,
  * Gets the silos for replicas of an actor's state: its owner, then its successors on the ring, at most
  * `most`, spread over zones. Silos from zones that are not represented yet come first (silos without a zone
  * count as one zone), then the others, both in ring order. Of the draining silos only the owner is included.
- * For the silos that take over from the owner, see `quark_silo_next_owners`. Free the list, which has this
- * order, with `quark_silo_list_free`. Never blocks.
+ * For the silos that take over from the owner, see `quark_silo_next_owners`. The list is in this order; free
+ * it with `quark_silo_list_free`. Never blocks.
  */
 quark_status_t quark_silo_successors(const quark_silo_t *silo,
                                      const char *actor_type,
@@ -2161,8 +2168,20 @@ quark_status_t quark_client_successors(const quark_client_t *client,
                                        quark_error_t **error);
 
 /**
- * Calls an actor whose handler answers in parts, with `quark_request_send_part`. Never blocks. `timeout_ms` is the time
- * until the first part (0: the default timeout). Errors that are not known at once come with the first part.
+ * Gets the silos that would own a key such as `"Counter:42"` if its owners left one after another. Writes
+ * `count` pointers to `owners`, with NULL after the last silo. Each id is valid until its silo is removed or
+ * the ring is freed.
+ */
+quark_status_t quark_ring_next_owners(const quark_ring_t *ring,
+                                      const char *key,
+                                      const char **owners,
+                                      size_t count,
+                                      quark_error_t **error);
+
+/**
+ * Calls an actor whose handler answers in parts, with `quark_request_send_part`. Never blocks. `timeout_ms`
+ * limits the wait for the first part (0: the default timeout). Errors that occur later are reported when the
+ * first part is read.
  */
 quark_status_t quark_silo_call_parts(const quark_silo_t *silo,
                                      const char *actor_type,
@@ -2188,17 +2207,15 @@ quark_status_t quark_client_call_parts(const quark_client_t *client,
 /**
  * Waits for the next part, which you own; NULL after the last one. Blocks.
  *
- * Errors: any status code. After the first part, the message tells how many came.
+ * Errors: any status code. After the first part, the message includes the number of parts received.
  */
 quark_status_t quark_parts_next(const quark_parts_t *parts, quark_bytes_t **part, quark_error_t **error);
 
 /**
- * Asks for the next part without waiting. `callback` gets it on a callback thread, or an error; after the last part, both
- * are NULL. Ask again after that.
+ * Asks for the next part without waiting. `callback` gets the part or an error, on a callback thread; after
+ * the last part, both are NULL. Wait for the callback before asking for another part.
  */
-quark_status_t quark_parts_next_async(const quark_parts_t *parts,
-                                      quark_reply_fn callback,
-                                      void *user_data);
+quark_status_t quark_parts_next_async(const quark_parts_t *parts, quark_reply_fn callback, void *user_data);
 
 /**
  * Frees parts. If the answer has not ended, the stream is cancelled, and a callback that waits for the next part
@@ -2207,19 +2224,19 @@ quark_status_t quark_parts_next_async(const quark_parts_t *parts,
 void quark_parts_free(quark_parts_t *parts);
 
 /**
- * Sends a part of the answer, before the reply, which ends it. The part is copied. Blocks while the caller reads more
- * slowly. Works for the request of a turn, too.
+ * Sends one part of a streamed answer; the reply ends the stream. The part is copied. Blocks if the caller
+ * falls behind. Works for the request of a turn, too.
  *
- * Errors: `QUARK_CANCELLED` if the caller reads no more; `QUARK_INVALID_ARGUMENT`, also if it waits for a single reply;
- * `QUARK_PAYLOAD_TOO_LARGE`.
+ * Errors: `QUARK_CANCELLED` if the caller has stopped reading; `QUARK_INVALID_ARGUMENT`, for example if the
+ * caller expects a single reply; `QUARK_PAYLOAD_TOO_LARGE`.
  */
 quark_status_t quark_request_send_part(const quark_request_t *request,
                                        quark_bytes_view_t payload,
                                        quark_error_t **error);
 
 /**
- * The same as `quark_request_send_part`, without blocking. `callback` gets an empty reply when there is room for the next
- * part, or the error. `silo` is the one that got the request; it runs the callback.
+ * The same as `quark_request_send_part`, without blocking. `callback` gets an empty reply when there is room
+ * for the next part, or the error. `silo` must be the silo that received the request; it runs the callback.
  */
 quark_status_t quark_request_send_part_async(const quark_request_t *request,
                                              quark_bytes_view_t payload,
@@ -2241,8 +2258,8 @@ quark_status_t quark_silo_set_virtual_nodes(quark_silo_t *silo,
 
 /**
  * Drains the silo: it keeps the hash ranges that it owns now and gets no new ones, until `quark_silo_resume`
- * or its stop. Ranges that it would take over from leaving silos go to the next silo on the ring that does
- * not drain; a joining silo takes its part as usual. Other placement policies do not choose a draining silo
+ * or its stop. Ranges that it would take over from leaving silos go to the next silo on the ring that is not
+ * draining; a joining silo takes its part as usual. Other placement policies do not choose a draining silo
  * as long as there are others; placement callbacks see it (`quark_silo_info_is_draining`) and decide.
  *
  * Draining twice has no effect. When this returns, the change is stored, and the silo's own view and calls
@@ -2254,22 +2271,12 @@ quark_status_t quark_silo_set_virtual_nodes(quark_silo_t *silo,
 quark_status_t quark_silo_drain(quark_silo_t *silo, quark_error_t **error);
 
 /**
- * Ends `quark_silo_drain`: the silo gets its full part of the ring again. No effect if it does not drain.
+ * Ends `quark_silo_drain`: the silo gets its full part of the ring again. No effect if it is not draining.
  * Blocks as `quark_silo_drain` does.
  *
  * Errors: `QUARK_MEMBERSHIP_UNAVAILABLE`, `QUARK_NOT_RUNNING`.
  */
 quark_status_t quark_silo_resume(quark_silo_t *silo, quark_error_t **error);
-
-/**
- * Returns an independent copy of a ring, to be freed with `quark_ring_free`; NULL for NULL.
- */
-quark_ring_t *quark_ring_copy(const quark_ring_t *ring);
-
-/**
- * Returns a silo's weight, that is, its number of points; 0 if it is not on the ring.
- */
-uint32_t quark_ring_virtual_nodes(const quark_ring_t *ring, const char *silo_id);
 
 /**
  * Returns the fraction of all keys that a silo owns, 0 to 1. The sum over all silos is exactly 1. 0 if the
@@ -2285,17 +2292,6 @@ quark_status_t quark_ring_ranges(const quark_ring_t *ring,
                                  const char *silo_id,
                                  quark_hash_ranges_t **ranges,
                                  quark_error_t **error);
-
-/**
- * Gets the silos that would own a key such as `"Counter:42"` if its owner left, then if that one left too,
- * and so on. Writes `count` pointers to `owners`, with NULL after the last silo. They are valid as long as
- * those of `quark_ring_owner`.
- */
-quark_status_t quark_ring_next_owners(const quark_ring_t *ring,
-                                      const char *key,
-                                      const char **owners,
-                                      size_t count,
-                                      quark_error_t **error);
 
 /**
  * Gets the parts of the ring that move between silos when `before` is replaced by `after`, for example
@@ -2350,8 +2346,8 @@ void quark_envelope_free(quark_envelope_t *envelope);
 quark_status_t quark_envelope_set_text(quark_envelope_t *envelope, int32_t field, const char *value);
 
 /**
- * Returns a text field, valid until the field is set or the envelope is freed; NULL if `field` is not a
- * text.
+ * Returns a text field, valid until the field is set or the envelope is freed; NULL if `field` is not a text
+ * field.
  */
 const char *quark_envelope_text(const quark_envelope_t *envelope, int32_t field);
 
@@ -2391,7 +2387,7 @@ quark_status_t quark_envelope_decode(quark_bytes_view_t bytes,
                                      quark_error_t **error);
 
 /**
- * Explains which silo owns an actor by the current view, and which silos would take over. Free the
+ * Explains which silo owns an actor according to the current view, and which silos would take over. Free the
  * explanation with `quark_explanation_free`. Never blocks.
  */
 quark_status_t quark_silo_explain(const quark_silo_t *silo,
@@ -2425,8 +2421,8 @@ uint64_t quark_explanation_view_version(const quark_explanation_t *explanation);
 const quark_silo_info_t *quark_explanation_owner(const quark_explanation_t *explanation);
 
 /**
- * Returns the silo that would own the actor if its owner left (`index` 0), if that one left too (1), and so
- * on, three at most; NULL beyond the last. Valid as long as the explanation.
+ * Returns one of up to three silos that would take over the actor if its owners left one after another.
+ * `index` 0 is the first to take over; NULL beyond the last. Valid as long as the explanation.
  */
 const quark_silo_info_t *quark_explanation_next_owner(const quark_explanation_t *explanation, size_t index);
 
@@ -2452,35 +2448,10 @@ bool quark_explanation_is_placed_by_ring(const quark_explanation_t *explanation)
 void quark_explanation_free(quark_explanation_t *explanation);
 
 /**
- * Gets the ring of an actor type in the current view: the silos that own its actors, with their virtual
- * nodes. It is a copy that no longer changes; free it with `quark_ring_free`. Never blocks.
- */
-quark_status_t quark_silo_ring(const quark_silo_t *silo,
-                               const char *actor_type,
-                               quark_ring_t **ring,
-                               quark_error_t **error);
-
-/**
- * As `quark_silo_ring`.
- */
-quark_status_t quark_client_ring(const quark_client_t *client,
-                                 const char *actor_type,
-                                 quark_ring_t **ring,
-                                 quark_error_t **error);
-
-/**
- * As `quark_silo_ring`. After a stop, returns the ring of the last view.
- */
-quark_status_t quark_membership_ring(const quark_membership_t *membership,
-                                     const char *actor_type,
-                                     quark_ring_t **ring,
-                                     quark_error_t **error);
-
-/**
  * Creates a membership from the config's membership URL. If the config has an id, it takes part as that
- * silo, with the endpoint set as advertise or listen, and with the weight, zone, labels and handler types of
- * the config; else it only observes. The config's membership callback receives all changes. Does nothing
- * before `quark_membership_start`.
+ * silo, with the config's advertised endpoint (by default its listen endpoint), weight, zone, labels and
+ * handler types. Otherwise it only observes. The config's membership callback receives all changes. Does
+ * nothing before `quark_membership_start`.
  */
 quark_status_t quark_membership_new(const quark_config_t *config,
                                     quark_membership_t **membership,
@@ -2515,8 +2486,8 @@ quark_status_t quark_membership_silos(const quark_membership_t *membership,
                                       quark_error_t **error);
 
 /**
- * Gets the id of the silo that owns an actor by the current view, to be freed with `quark_string_free`; NULL
- * if no silo serves the type. Never blocks.
+ * Gets the id of the silo that owns an actor according to the current view, to be freed with
+ * `quark_string_free`; NULL if no silo serves the type. Never blocks.
  */
 quark_status_t quark_membership_owner(const quark_membership_t *membership,
                                       const char *actor_type,
@@ -2536,7 +2507,7 @@ uint64_t quark_membership_view_version(const quark_membership_t *membership);
 uint32_t quark_hash(const char *text);
 
 /**
- * Returns the position of an actor on the ring, which is that of `"{actor_type}:{actor_id}"`. 0 if an
+ * Returns the position of an actor on the ring, which is the hash of `"{actor_type}:{actor_id}"`. 0 if an
  * argument is NULL or not UTF-8.
  */
 uint32_t quark_hash_actor(const char *actor_type, const char *actor_id);
@@ -2547,13 +2518,18 @@ uint32_t quark_hash_actor(const char *actor_type, const char *actor_id);
 quark_ring_t *quark_ring_new(void);
 
 /**
+ * Returns an independent copy of a ring, to be freed with `quark_ring_free`; NULL for NULL.
+ */
+quark_ring_t *quark_ring_copy(const quark_ring_t *ring);
+
+/**
  * Frees a ring. NULL is allowed.
  */
 void quark_ring_free(quark_ring_t *ring);
 
 /**
  * Adds a silo with this number of points (0: the default of 150; at most 100,000). No effect if it is
- * already on the ring. `added` may be NULL; else it receives whether the silo was added.
+ * already on the ring. `added` may be NULL; otherwise it receives whether the silo was added.
  */
 quark_status_t quark_ring_add(quark_ring_t *ring,
                               const char *silo_id,
@@ -2562,8 +2538,13 @@ quark_status_t quark_ring_add(quark_ring_t *ring,
                               quark_error_t **error);
 
 /**
- * Changes the number of points of a silo (1 to 100,000). A draining silo keeps draining and gains nothing by
- * it. `found` may be NULL; else it receives whether the silo is on the ring.
+ * Returns a silo's weight, that is, its number of points; 0 if it is not on the ring.
+ */
+uint32_t quark_ring_virtual_nodes(const quark_ring_t *ring, const char *silo_id);
+
+/**
+ * Changes the number of points of a silo (1 to 100,000). A draining silo keeps draining and gains no ranges
+ * from a higher weight. `found` may be NULL; otherwise it receives whether the silo is on the ring.
  */
 quark_status_t quark_ring_set_virtual_nodes(quark_ring_t *ring,
                                             const char *silo_id,
@@ -2572,7 +2553,7 @@ quark_status_t quark_ring_set_virtual_nodes(quark_ring_t *ring,
                                             quark_error_t **error);
 
 /**
- * Removes a silo. `removed` may be NULL; else it receives whether the silo was on the ring.
+ * Removes a silo. `removed` may be NULL; otherwise it receives whether the silo was on the ring.
  */
 quark_status_t quark_ring_remove(quark_ring_t *ring,
                                  const char *silo_id,
@@ -2588,8 +2569,8 @@ quark_status_t quark_ring_owner(const quark_ring_t *ring,
                                 quark_error_t **error);
 
 /**
- * Gets the owners of `count` keys. `owners` has room for `count` pointers, which are in the order of the
- * keys.
+ * Gets the owners of `count` keys. `owners` must have room for `count` pointers, which are written in the
+ * order of the keys.
  */
 quark_status_t quark_ring_owners(const quark_ring_t *ring,
                                  const char *const *keys,
@@ -2608,8 +2589,33 @@ size_t quark_ring_len(const quark_ring_t *ring);
 const char *quark_ring_silo(const quark_ring_t *ring, size_t index);
 
 /**
- * Creates a transport with the config's id, cluster, listen address, handler, default timeout, TLS, networks
- * and limits; other settings are ignored. Does nothing before `quark_transport_start`.
+ * Gets the ring of an actor type in the current view: the silos that own its actors, with their virtual
+ * nodes. It is a copy that does not follow later views; free it with `quark_ring_free`. Never blocks.
+ */
+quark_status_t quark_silo_ring(const quark_silo_t *silo,
+                               const char *actor_type,
+                               quark_ring_t **ring,
+                               quark_error_t **error);
+
+/**
+ * As `quark_silo_ring`.
+ */
+quark_status_t quark_client_ring(const quark_client_t *client,
+                                 const char *actor_type,
+                                 quark_ring_t **ring,
+                                 quark_error_t **error);
+
+/**
+ * As `quark_silo_ring`. After a stop, returns the ring of the last view.
+ */
+quark_status_t quark_membership_ring(const quark_membership_t *membership,
+                                     const char *actor_type,
+                                     quark_ring_t **ring,
+                                     quark_error_t **error);
+
+/**
+ * Creates a transport with the config's id, cluster, listen address, handler, default timeout, TLS,
+ * protocols and limits; other settings are ignored. Does nothing before `quark_transport_start`.
  */
 quark_status_t quark_transport_new(const quark_config_t *config,
                                    quark_transport_t **transport,
@@ -2636,7 +2642,7 @@ void quark_transport_free(quark_transport_t *transport);
 
 /**
  * Registers a silo's endpoint (`host:port`) and links to it. The silo is assumed to support the same
- * networks as this transport. If linking fails, the silo stays registered and later sends try again. Blocks
+ * protocols as this transport. If linking fails, the silo stays registered and later sends try again. Blocks
  * for at most 3 seconds.
  *
  * Errors: `QUARK_UNREACHABLE`, `QUARK_INCOMPATIBLE`, `QUARK_NOT_RUNNING`.
@@ -2655,8 +2661,9 @@ quark_status_t quark_transport_disconnect(quark_transport_t *transport,
 
 /**
  * Sends a request envelope and waits for the response envelope, which you own. The request is copied. An
- * error from the handler is returned as a response (`QUARK_ENVELOPE_IS_ERROR`). A one-way envelope gives
- * NULL as soon as it is queued. Blocks for at most `timeout_ms` (0: the config's default timeout).
+ * error from the handler is returned as a response (`QUARK_ENVELOPE_IS_ERROR`). For a one-way envelope, sets
+ * `response` to NULL and returns as soon as the request is queued. Blocks for at most `timeout_ms` (0: the
+ * config's default timeout).
  */
 quark_status_t quark_transport_send(const quark_transport_t *transport,
                                     const char *target,
@@ -2677,7 +2684,8 @@ const char *quark_transport_local_silo_id(const quark_transport_t *transport);
 const char *quark_transport_local_endpoint(const quark_transport_t *transport);
 
 /**
- * Creates a network. `patience_ms` is the time after which a silo gives up on another that does not answer (0: 1,000).
+ * Creates a network. `patience_ms` is how long a silo waits for an unresponsive peer before giving up (0:
+ * 1,000).
  */
 quark_status_t quark_test_network_new(const char *name,
                                       uint64_t patience_ms,
@@ -2685,13 +2693,13 @@ quark_status_t quark_test_network_new(const char *name,
                                       quark_error_t **error);
 
 /**
- * Frees a network. Silos that use it go on. NULL is allowed.
+ * Frees a network. Silos that use it keep running. NULL is allowed.
  */
 void quark_test_network_free(quark_test_network_t *network);
 
 /**
- * Drops all messages from one silo or client to another. Both stay in the cluster. Cut both ways to separate them.
- * The id of a client is that of `quark_client_id`.
+ * Drops all messages from one silo or client to another. Both stay in the cluster. Cut both ways to separate
+ * them. Get a client's id with `quark_client_id`.
  */
 quark_status_t quark_test_network_cut(const quark_test_network_t *network,
                                       const char *silo_id,
@@ -2710,23 +2718,24 @@ quark_status_t quark_test_network_reset(const quark_test_network_t *network,
                                         const char *target);
 
 /**
- * Delays each message by `delay_ms` plus a random time of up to `jitter_ms`. Messages of one link keep their order.
+ * Delays each message by `delay_ms` plus a random duration of up to `jitter_ms`. Messages of one link keep
+ * their order.
  */
 quark_status_t quark_test_network_delay(const quark_test_network_t *network,
                                         uint64_t delay_ms,
                                         uint64_t jitter_ms);
 
 /**
- * Moves the clock of the network's actors, as if that time passed: timers, reminders, idle timeouts and deferred saves that
- * become due run at their time, one after the other. Returns when the last has ended. Timeouts of calls are not
- * affected. Call it on another thread than `quark_loop_run`.
+ * Advances the clock of the network's actors by `time_ms`: timers, reminders, idle timeouts and deferred
+ * saves that become due run at their scheduled times, one after the other. Returns when the last has ended.
+ * Timeouts of calls are not affected. Call it on a thread that does not run `quark_loop_run`.
  */
 quark_status_t quark_test_network_advance(const quark_test_network_t *network,
                                           uint64_t time_ms,
                                           quark_error_t **error);
 
 /**
- * Returns the time by the network's clock, in Unix milliseconds; 0 for NULL.
+ * Returns the current time on the network's clock, in Unix milliseconds; 0 for NULL.
  */
 int64_t quark_test_network_now_ms(const quark_test_network_t *network);
 
