@@ -1,4 +1,4 @@
-"""The example rooms, a game server in C++, with players on real sockets."""
+"""The example ``rooms``, a game server in C++, with players on real sockets."""
 
 import asyncio
 import contextlib
@@ -38,7 +38,7 @@ async def shows(stream, pattern):
         raise AssertionError(f"not within {LIMIT} s: {pattern}") from None
 
 
-@pytest.mark.timeout(180)  # Includes the compiler.
+@pytest.mark.timeout(180)  # Includes the time to compile the example.
 async def test_rooms_tick_while_they_have_players_and_end_when_idle(program):
     server = await asyncio.create_subprocess_exec(program, "0", "200", stdout=subprocess.PIPE)
     writers = []
@@ -65,7 +65,7 @@ async def test_rooms_tick_while_they_have_players_and_end_when_idle(program):
         await shows(server.stdout, "room lobby was idle")
         # The attic outlives its idle time, although its player is silent.
         await shows(eve_sees, "tick 30 3:0,0")
-        # The count begins again in a new actor.
+        # The lobby is a new actor now, so its tick count restarts.
         again, _ = await join("lobby")
         await shows(again, "tick 1 4:0,0")
 

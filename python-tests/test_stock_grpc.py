@@ -120,7 +120,7 @@ async def test_a_client_may_open_a_stream_for_each_call(silo):
 
 @pytest.mark.parametrize("size", [LIMIT, LIMIT + 2**17], ids=["at the limit", "over it"])
 async def test_a_payload_too_large_for_a_plain_server_fails_without_affecting_other_calls(cluster_name, size):
-    """grpcio accepts messages of at most 4 MiB, including the names."""
+    """grpcio accepts messages of at most 4 MiB, which includes the fields other than the payload."""
     go_on = threading.Event()
 
     def handler(message):

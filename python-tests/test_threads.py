@@ -51,7 +51,7 @@ def test_a_start_leaves_the_stack_size_of_the_program_alone():
 
 
 def test_a_request_is_refused_at_once_if_no_thread_can_be_created():
-    """There is no memory for a stack of the given size."""
+    """Thread creation fails because a stack of 128 TiB cannot be allocated."""
     ends_well(
         COMMON
         + """

@@ -104,7 +104,7 @@ BAD = [
     (quark.Tls("a"), quark.InvalidArgumentError, "tls.certificate"),
     ("ca.pem", TypeError, "tls='ca.pem': must be quark.Tls, not str"),
     (quark.Tls(7, "c", "k"), TypeError, "tls.authority=7: must be a path, not int"),
-    # Values that may be keys are not shown.
+    # Errors do not show values that may be private keys.
     (quark.Tls("a", "c", b"canary"), TypeError, "tls.key=…: must be a path, not bytes"),
     (("a", "c", "-----BEGIN PRIVATE KEY-----canary"), TypeError, "tls=…: must be quark.Tls, not tuple"),
     (quark.Tls("-----BEGIN CERTIFICATE-----\ncanary"), quark.InvalidArgumentError, "tls.certificate"),

@@ -1,6 +1,6 @@
 """A user's program with actors, checked by `mypy --strict` and pyright.
 
-Each `type: ignore` is on a call that must be an error. Both checkers report the comments that are not needed.
+Each `type: ignore` is on a line that must be a type error. Both checkers report one that suppresses nothing.
 """
 
 # pyright: reportUnnecessaryTypeIgnoreComment=true

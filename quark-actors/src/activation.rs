@@ -147,7 +147,7 @@ impl<H: Host> Activation<H> {
         }
     }
 
-    /// Advances the state machine. Returns the last job for the caller to run; earlier ones go to the host.
+    /// Advances the state machine. Interleaved jobs go to the host; any other job is returned for the caller to run.
     pub(crate) fn advance(self: &Arc<Self>) -> Option<Job<H>> {
         loop {
             let mut state = self.lock();

@@ -15,7 +15,7 @@ pub struct Clock(Option<Arc<TestClock>>);
 
 #[derive(Default)]
 struct TestClock {
-    /// How far this clock is ahead of the system clock.
+    /// The offset of this clock from the system clock.
     ahead: Mutex<Duration>,
     alarms: Mutex<Vec<Weak<Alarm>>>,
     readers: Mutex<Vec<Weak<dyn ReminderPoller>>>,
@@ -246,7 +246,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// Rings every `period`. Another task then records the time.
+    /// Sets an alarm for every `period`. Returns a list to which a separate task adds each due time, in seconds.
     fn rings(clock: &Clock, period: Duration) -> Arc<Mutex<Vec<u64>>> {
         let (alarm, began) = (Alarm::new(clock.clone()), clock.instant());
         alarm.set(began + period);

@@ -23,9 +23,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The turn duration after which deadlock detection starts.
 const DEADLOCK_CHECK_AFTER: Duration = Duration::from_millis(100);
 
-/// Grace period for the host to end a timed-out turn before its object is abandoned.
+/// Grace period for the host to end a timed-out turn before the watchdog aborts it.
 const GRACE: Duration = Duration::from_secs(5);
-/// Turns longer than this are reported in the silo's health.
+/// Turns longer than this are reported in the silo's health, if a request or a handover waits for them.
 const SLOW_TURN: Duration = Duration::from_secs(30);
 
 impl<H: Host> Activation<H> {

@@ -46,8 +46,8 @@ impl OwnTags {
         Tag(self.written.end - 1)
     }
 
-    /// Returns true if both are tags of this activation, and `tag` came first. A later tag belongs to a write with an unknown
-    /// outcome.
+    /// Returns true if both are tags of this activation, and `tag` came before `other`. A `tag` after `other` shows no
+    /// rollback: it belongs to a write whose outcome was unknown.
     fn precedes(&self, tag: Tag, other: Tag) -> bool {
         self.written.contains(&other.0)
             && (self.loaded == Some(tag) || (self.written.start..other.0).contains(&tag.0))
@@ -55,7 +55,7 @@ impl OwnTags {
 }
 
 impl<H: Host> Activation<H> {
-    /// Reads the record. If this silo claimed the actor's position after a crash or a network failure, the earlier owner may
+    /// Reads the record. If the actor's position was claimed after a crash or a network failure, the earlier owner may
     /// still run the actor. The record then gets a new tag, so that the store refuses the earlier owner's writes.
     pub(crate) async fn read(&self, store: &dyn Store) -> Result<Option<Record>> {
         loop {

@@ -101,7 +101,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl<H: Host> HandoverState<H> {
-    /// Gives access to the rights. `work` must take no other lock of this type.
+    /// Gives access to the rights. `work` must take no other lock of this actor type.
     fn with<T: Default>(&self, work: impl FnOnce(&mut Rights) -> T) -> T {
         locked(&self.rights).as_mut().map_or_else(T::default, work)
     }
@@ -111,7 +111,7 @@ impl<H: Host> HandoverState<H> {
         self.with(|rights| rights.may_start(ring_key))
     }
 
-    /// Returns true if this silo has claimed the actor's position after another silo had gone.
+    /// Returns true if this silo or an earlier holder claimed the actor's position after another silo had gone.
     pub(crate) fn was_claimed(&self, ring_key: &RingKey) -> bool {
         self.with(|rights| rights.was_claimed(ring_key))
     }
@@ -153,7 +153,7 @@ pub(crate) async fn run_handovers<H: Host>(of: Weak<Type<H>>, mut views: watch::
 }
 
 impl<H: Host> Type<H> {
-    /// Initializes the rights as empty. A silo without peers takes all of them at once.
+    /// Initializes the rights as empty. A silo without peers takes all positions at once.
     pub(crate) fn start_handovers(self: &Arc<Self>, caller: &Caller) {
         // Message numbers start from the current time, so that they exceed those of earlier incarnations.
         let millis = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
@@ -394,7 +394,7 @@ impl<H: Host> Type<H> {
         }
         if request.method_name() == CLAIM {
             let claimed = encoding::decode_ranges(request.payload())?;
-            // If the views differ, one of them is stale.
+            // Refuses the positions that the sender does not own in this silo's view. One of the two views is stale.
             let owned =
                 self.caller.get()?.view().ring(&self.name).ranges(from.as_str()).intersection(&claimed);
             let now = self.elapsed();
@@ -418,7 +418,7 @@ async fn send_to<H: Host>(of: Weak<Type<H>>, to: SiloId) {
     loop {
         let Some(this) = of.upgrade() else { return };
         let next = {
-            // The incarnations and the message belong to the same view.
+            // Read before the message, so that a message for an earlier incarnation is never addressed to a later one.
             let incarnations = locked(&this.handover.seen).incarnations(&to);
             this.handover.with(|rights| {
                 let message = rights.unanswered().find(|(silo, _)| **silo == to);

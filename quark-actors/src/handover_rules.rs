@@ -34,7 +34,7 @@ pub(crate) struct HandoverMessage {
     pub(crate) ranges: HashRanges,
     /// The part of `ranges` that was claimed after a silo had gone. That silo may still run actors there.
     pub(crate) claimed: HashRanges,
-    /// Actors in `ranges` that still run, each with its silo: the sender or another one.
+    /// Actors in `ranges` that will be sent later, each with the silo that still has it: the sender or another one.
     pub(crate) elsewhere: Vec<(RingKey, Holder)>,
     /// Deactivated actors whose positions were handed over by an earlier message.
     pub(crate) arrivals: Vec<Arrival>,
@@ -70,7 +70,7 @@ pub(crate) struct HandoverReply {
     pub(crate) not_here: Vec<u32>,
 }
 
-/// How long handed-over rights and granted claims are remembered. Longer than a message is in flight.
+/// The retention time of handed-over rights and granted claims. Longer than a message is in flight.
 const REMEMBERED_FOR: Duration = Duration::from_secs(1);
 /// A silo that still has an actor counts as gone once it has been missing from the view for this long. Longer than a new silo
 /// takes to appear in the view.
@@ -106,7 +106,8 @@ pub(crate) struct Rights {
     claim: Option<Claim>,
     /// Another silo has gone.
     has_lost_silos: bool,
-    /// Positions that this silo claimed after a peer had gone. That peer may believe that it still has them.
+    /// Positions that this silo or an earlier holder claimed after a peer had gone. That peer may believe that it still
+    /// has them.
     claimed: HashRanges,
     /// Positions granted to peers that claimed them.
     granted: BTreeMap<SiloId, (Duration, HashRanges)>,
@@ -162,7 +163,7 @@ impl Rights {
         self.held.contains(ring_key.0) && !self.elsewhere.contains_key(ring_key)
     }
 
-    /// Returns true if this silo has claimed the actor's position after another silo had gone.
+    /// Returns true if this silo or an earlier holder claimed the actor's position after another silo had gone.
     pub(crate) fn was_claimed(&self, ring_key: &RingKey) -> bool {
         self.claimed.contains(ring_key.0)
     }
@@ -209,7 +210,7 @@ impl Rights {
         self.held = self.held.difference(ranges);
     }
 
-    /// Hands withdrawn positions to another silo. `here` lists the actors at these positions that still run on this silo.
+    /// Hands withdrawn positions to another silo. `here` lists the actors at these positions that this silo still has.
     pub(crate) fn hand_over(&mut self, to: &SiloId, mut ranges: HashRanges, here: Vec<RingKey>) {
         let max_listed = self.max_listed;
         let mut listed = take_within(&mut self.elsewhere, &ranges);
@@ -320,7 +321,7 @@ impl Rights {
         }
     }
 
-    /// Reclaims the handovers that a silo has not accepted. Returns the actors that have to be sent elsewhere.
+    /// Takes back the handovers that a silo has not accepted. Returns the actors that have to be sent elsewhere.
     fn take_back(&mut self, from: &SiloId) -> Vec<RingKey> {
         let messages = self.outgoing.remove(from).unwrap_or_default();
         let mut again = Vec::new();

@@ -35,7 +35,8 @@ pub struct StoredState {
     pub schema: u32,
 }
 
-/// Opens the store of a starting silo. A Redis store uses the membership's credentials.
+/// Opens the store of a starting silo. A Redis store uses the Redis credentials of `config`, and removes them from
+/// `config` unless the membership uses Redis too.
 ///
 /// # Errors
 /// Those of [`storage::open_with`].

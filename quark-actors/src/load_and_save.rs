@@ -33,7 +33,7 @@ impl RecordChange {
 /// The actor's record in the store, as last read or written.
 #[derive(Default)]
 pub(crate) struct CachedRecord {
-    /// The state as last stored; `None` if there is none.
+    /// The state as last stored, or a newer one that awaits a deferred save; `None` if there is none.
     pub(crate) state: Option<StoredState>,
     /// The tag of the stored record; `None` if there is none. The next write succeeds only if the record still has it.
     pub(crate) tag: Option<Tag>,
@@ -140,7 +140,7 @@ impl<H: Host> Activation<H> {
         Record::new(self.actor_type().options.encoding.clone(), state.schema, silo, state.data)
     }
 
-    /// Returns what a turn has to store. Reminders are stored with a record, even if the state has not changed.
+    /// Returns the write for a turn, if any. Reminders are stored with a record, even if the state has not changed.
     pub(crate) fn change(
         &self,
         state: &ActivationState<H>,
@@ -304,7 +304,7 @@ impl<H: Host> Activation<H> {
 /// Waits for the end of a save.
 async fn ended(saving: Option<oneshot::Receiver<()>>) {
     if let Some(saving) = saving {
-        // Nothing is ever sent.
+        // Completes when the sender is dropped.
         let _ = saving.await;
     }
 }

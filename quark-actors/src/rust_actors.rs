@@ -347,7 +347,7 @@ async fn deactivate<A: Actor>(
 ) -> Option<RustJob<A>> {
     let mut turn = live.begin_turn(shared, &job)?;
     if reason == EndReason::Failed {
-        // The object has the changes of a turn that could not be stored.
+        // The object may have the changes of a turn that could not be stored.
         match shared.read(&live.actor, job.state()) {
             Ok(stored) => turn.state = stored,
             Err(_) => return job.ended(None),

@@ -27,7 +27,7 @@ impl<H: Host> Type<H> {
         }
         self.end_all_within(&HashRanges::all(), EndReason::Stopped);
         if !self.has_left(deadline).await {
-            // Callers still get an answer, and no turn overlaps with the activations on the new owners.
+            // Cancels the running turns. Those that cannot be cancelled keep running, but their changes are not stored.
             self.all(|_| true).iter().for_each(Activation::abort_current_step);
             self.has_left(Instant::now() + SHUTDOWN_GRACE).await;
         }

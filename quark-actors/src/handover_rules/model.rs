@@ -5,7 +5,8 @@
 //! - the owner can still obtain the exclusive right, without further joins, leaves or losses.
 //!
 //! Views get changes one by one, late, in any order; messages are reordered. As with Redis, a silo is announced before it
-//! reads the member list, and a claim begins with such a read. There is no clock: a delayed event may happen at any step.
+//! reads the member list. In the model, each claim also begins with such a read; a real silo claims with the view that
+//! it has. There is no clock: a delayed event may happen at any step.
 //!
 //! `QUARK_MODEL=large` also explores clusters of three and four silos.
 

@@ -57,7 +57,7 @@ impl<S: Send + 'static> Beside<S> {
     /// Waits for a turn and changes the state in it. Returns what `change` returns, after the new state is stored.
     ///
     /// # Errors
-    /// `ACTIVATION_FAILED` if the turn is denied.
+    /// `ACTIVATION_FAILED` if the turn is denied; the error of the save if the new state cannot be stored.
     pub async fn in_turn<T: Send + 'static>(
         &self,
         change: impl FnOnce(&mut Turn<S>) -> T + Send + 'static,
