@@ -128,7 +128,7 @@ static void call(const load_t *load) {
             times[prefix.slot] = now();
         }
         if (out.from < out.length) {
-            /* The socket may accept only a part of a large frame. Answers must be read until it accepts more. */
+            /* The socket may accept only a part of a large frame. Keep reading answers while the rest waits. */
             ssize_t count = send(fd, out.bytes + out.from, out.length - out.from, MSG_DONTWAIT);
             if (count > 0) out.from += (size_t)count;
         }

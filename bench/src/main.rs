@@ -2,7 +2,7 @@
 //! `cargo xtask bench` starts this program once for each side.
 //!
 //! `quark-bench serve SUBJECT NAME` prints `ready ADDRESS` and ends when its standard input is closed.
-//! `quark-bench call SUBJECT …` takes the arguments described in `load` and prints one line of JSON.
+//! `quark-bench call SUBJECT …` takes the arguments described in `load.rs` and prints one line of JSON.
 //! `quark-bench certificates FOLDER` creates the certificate authority for the subjects with TLS.
 //! `quark-bench memory …` is used by `cargo xtask bench --memory`.
 

@@ -45,7 +45,7 @@ fn roomy(config: &mut SiloConfig) {
     config.transport.answer_capacity = 1 << 30;
 }
 
-/// Defers all replies to `hold` until a `release` request arrives.
+/// Keeps `hold` requests unanswered until a `release` request arrives.
 #[derive(Default)]
 struct Holding(Mutex<Vec<Request>>);
 

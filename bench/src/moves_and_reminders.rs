@@ -33,7 +33,6 @@ impl Device {
 }
 
 async fn start(name: &str, options: Options, rung: Arc<Semaphore>) -> Silo {
-    // With Redis, the silos use real connections.
     let url = stores::url("redis").expect("a Redis").parse().expect("a URL");
     let silo = Silo::builder(name).membership(url).cluster(cluster());
     silo.actor_with(options, move |_| Device(rung.clone())).start().await.expect("a silo")

@@ -123,7 +123,6 @@ async fn measure(caller: Caller, load: Load, way: Way) {
     }
 }
 
-/// The caller, the payload and the actors.
 #[derive(Clone)]
 struct Calls {
     caller: Caller,

@@ -49,7 +49,7 @@ pub(crate) fn write_rows(load: Load, at_once: usize) {
         while began < end {
             let transaction = connection.transaction().expect("a transaction");
             for id in ids.by_ref().take(at_once) {
-                // SQLite skips the write of an unchanged row.
+                // Changes the data, because SQLite skips the write of an unchanged row.
                 data[0] = data[0].wrapping_add(1);
                 let write = "INSERT OR REPLACE INTO note (id, data) VALUES (?1, ?2)";
                 let mut write = transaction.prepare_cached(write).expect("a statement");

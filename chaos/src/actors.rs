@@ -1,8 +1,8 @@
 //! The Rust program of a run with actors, like `actors.py`.
 //!
 //! It is started as `quark-chaos actors STORAGE ACTORS LONG_TURN TIMEOUT silo|client …`, with the remaining arguments
-//! described in `program`. Each call appends its id to the state of an actor. After the line `read` on standard input,
-//! the program records the states of all actors, and prints `read`.
+//! described in `program.rs`. Each call appends its id to the state of an actor. After the line `read` on standard
+//! input, the program records the states of all actors, and prints `read`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -105,7 +105,7 @@ impl Settings {
 /// An actor whose state is a list of calls.
 struct Ledger {
     record: Arc<Record>,
-    /// `SILO LIFE`
+    /// The silo's id and life, written as `SILO LIFE` in the ledger.
     silo: String,
 }
 

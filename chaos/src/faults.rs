@@ -1,7 +1,7 @@
-//! `chaos`: runs a cluster for each kind of membership, injects faults, and checks its ledgers.
+//! `faults`: runs a cluster for each kind of membership, injects faults, and checks its ledgers.
 //!
-//! With actors, the first faults are planned leaves, during which no two silos may run the same actor. Without a
-//! store, all faults are leaves, because other faults lose state.
+//! With actors, the first faults are planned leaves, during which no two silos may run the same actor. If the
+//! actors have no store, all faults are leaves, because other faults lose state.
 
 use std::fs::{self, File};
 use std::io::BufReader;

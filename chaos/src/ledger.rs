@@ -101,7 +101,7 @@ pub(crate) struct State {
     pub(crate) calls: Vec<CallId>,
 }
 
-/// Whether the request was delivered, according to the call's result.
+/// The delivery status that a call's result reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Delivered {
     /// Not reported, because the call succeeded.

@@ -2,7 +2,7 @@
 //! the results.
 //!
 //! Most calls to handlers are small. Some are one-way, large, cancelled midway, failed by the handler, or handled
-//! slowly. `actors` plans the calls to actors.
+//! slowly. `actors.rs` plans the calls to actors.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -38,7 +38,7 @@ pub(crate) struct RunConfig {
     /// The URL of a Redis.
     pub(crate) redis: String,
     pub(crate) folder: PathBuf,
-    /// How long each cluster runs. Each completes at least one upgrade and rollback.
+    /// The minimum running time of each cluster. Each completes at least one upgrade and rollback.
     pub(crate) lasting: Duration,
     pub(crate) memberships: Vec<MembershipKind>,
     /// The network protocols to use, with TLS. `None` for HTTP/2 without TLS.

@@ -122,7 +122,7 @@ fn choose(random: &mut Rng, free: &[usize], has_redis: bool) -> Fault {
     }
 }
 
-/// A random duration in whole milliseconds, the precision of the output.
+/// A random duration between `least` and `most` seconds, in whole milliseconds.
 fn between(random: &mut Rng, least: f64, most: f64) -> Duration {
     Duration::from_millis(((least + random.f64() * (most - least)) * 1000.0) as u64)
 }

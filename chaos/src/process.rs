@@ -223,7 +223,7 @@ impl Process {
     pub(crate) async fn leave(&mut self) -> Result<()> {
         let name = self.name();
         let Some(Running { mut child, pipes }) = self.running.take() else { return Ok(()) };
-        // The process may still write to its output.
+        // Closing the input tells the process to leave. The output stays open, because it may still be written to.
         let _output = pipes.map(|pipes| pipes.output);
         let status = timeout(LEAVE_LIMIT, child.wait()).await;
         match status {

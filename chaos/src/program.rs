@@ -1,5 +1,5 @@
 //! The Rust program of a run: a silo or a client that writes a ledger and makes calls, like `silo.c` and
-//! `silo.py`. `actors` is the variant that uses actors instead of handlers.
+//! `silo.py`. `actors.rs` is the variant that uses actors instead of handlers.
 //!
 //! All of them are started as `PROGRAM silo|client ID LIFE MEMBERSHIP CLUSTER HOST LEDGER RATE` and print
 //! `ready ENDPOINT`. After the line `quiet` on standard input they make no more calls, and print

@@ -1,4 +1,4 @@
-//! Writes the ledger of a running process without buffering, so that SIGKILL loses no line. `ledger` describes the
+//! Writes the ledger of a running process without buffering, so that SIGKILL loses no line. `ledger.rs` describes the
 //! format.
 
 use std::fs::{File, OpenOptions};

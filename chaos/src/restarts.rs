@@ -25,7 +25,7 @@ const RATE: u32 = 40;
 /// The clients. The last one gets membership changes with a delay.
 const CLIENTS: [&str; 3] = ["rust-client", "python-client", "rust-late"];
 const LATE_BY: Duration = Duration::from_secs(2);
-/// A tmpfs for SQLite, because disk stalls would mask the pauses of actors.
+/// A tmpfs for SQLite, so that disk stalls do not count towards [`RunConfig::longest_pause`].
 const MEMORY: &str = "/dev/shm";
 /// At any time one silo is starting, one is leaving, and one is draining its calls.
 const LEAST_SILOS: usize = 3;

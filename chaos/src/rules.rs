@@ -1,8 +1,8 @@
 //! Checks the delivery rules against the ledgers of a run. No I/O or clocks.
 //!
-//! Each call must end once, in time, and with a result that the contract allows. The delivery status that it reports
+//! Each call must end once, in time, and with a result that docs/ERRORS.md allows. The delivery status that it reports
 //! must agree with the handlers' ledgers. Calls from one sender to one actor must start in the order in which
-//! they were made. `actors` checks further rules.
+//! they were made. `rules/actors.rs` checks further rules.
 
 pub(crate) mod actors;
 
@@ -11,7 +11,7 @@ use std::fmt;
 
 use crate::ledger::{Begin, CallId, Delivered, End, Ledger, Name};
 
-/// How long after its timeout a call may still end on a loaded machine, in milliseconds.
+/// The time by which a call may exceed its timeout on a loaded machine, in milliseconds.
 const SLACK: u64 = 3_000;
 
 /// The faults injected during a run. Processes are named `id:life`.
@@ -248,7 +248,7 @@ impl Checker<'_> {
     }
 }
 
-/// Returns `true` if the contract allows this result, and the calls of these programs can cause it.
+/// Returns `true` if docs/ERRORS.md allows this result, and the calls of these programs can cause it.
 fn is_allowed(outcome: &str, delivered: Delivered) -> bool {
     use Delivered::{No, Unknown, Unsaid, Yes};
     matches!(

@@ -105,7 +105,7 @@ async fn call(load: Load) {
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     };
-    // kameo would encode a `Vec<u8>` element by element.
+    // The payload is a string, because kameo would encode a `Vec<u8>` element by element.
     let text = "7".repeat(HEAD + load.payload);
     let call = move || {
         let (echo, text) = (echo.clone(), text.clone());

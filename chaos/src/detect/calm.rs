@@ -23,7 +23,7 @@ use crate::record::now;
 
 /// The interval between each program's calls, which keep the links busy.
 const EVERY: Duration = Duration::from_millis(100);
-/// How long evictions are still counted after the last delay.
+/// The period after the last delay in which evictions are still counted.
 const AFTERWARDS: Duration = Duration::from_secs(10);
 /// Delays that began at most this long before a departure are printed with it.
 const RELATED: Duration = Duration::from_secs(20);
@@ -153,7 +153,7 @@ async fn delay_until(cluster: &Cluster, end: Instant) -> Result<Vec<Spike>> {
     }
 }
 
-/// Keeps all cores busy from time to time. Returns how long they were kept busy in total.
+/// Keeps all cores busy from time to time. Returns the total busy time.
 async fn hog_until(end: Instant) -> Result<Duration> {
     let cores = std::thread::available_parallelism()?.get();
     let mut hogged = Duration::ZERO;

@@ -17,7 +17,7 @@ pub(crate) const NAME: &str = "detect";
 const ACTORS: usize = 60;
 /// The polling interval of [`until`].
 const STEP: Duration = Duration::from_millis(10);
-/// The heartbeat interval, the longest period of any membership timer.
+/// The default interval between a silo's heartbeats.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// The time limit for a cluster to converge before a fault.
 const CALM_LIMIT: Duration = Duration::from_secs(90);
@@ -133,7 +133,7 @@ impl Cluster {
         Ok(answers)
     }
 
-    /// Waits until all members see the same instances of all silos. Returns the timestamp of the last answer, or
+    /// Waits until all members see the same incarnations of all silos. Returns the timestamp of the last answer, or
     /// `None` after `limit`.
     pub(crate) async fn whole(&self, limit: Duration) -> Result<Option<u64>> {
         until(limit, async || {
@@ -234,7 +234,7 @@ impl Departure {
     }
 }
 
-/// Returns `true` if all members see the same instances of all silos.
+/// Returns `true` if all members see the same incarnations of all silos.
 fn is_whole(answers: &[Answer]) -> bool {
     let complete = |answer: &Answer| answer.found.split_whitespace().count() == SILOS;
     answers.iter().all(|answer| complete(answer) && answer.found == answers[0].found)

@@ -15,7 +15,7 @@ use crate::record::now;
 
 const FAULT: &str = "planned leave";
 const GOAL: Duration = Duration::from_secs(1);
-/// How long the load runs before the silo leaves, and again after it has left.
+/// The duration of the load before the silo leaves, and again after it has left.
 const AROUND: Duration = Duration::from_secs(1);
 
 pub(crate) async fn planned_leave(cluster: &mut Cluster) -> (Vec<Figure>, Result<()>) {

@@ -13,7 +13,7 @@ use crate::resp::{Connection, Reply};
 
 const FAULT: &str = "lost Redis row";
 const GOAL: Duration = Duration::from_secs(10);
-/// How long evictions are still counted after the row is restored.
+/// Evictions are counted until this long after the row is restored.
 const AFTERWARDS: Duration = Duration::from_secs(1);
 
 pub(crate) async fn lost_row(cluster: &mut Cluster) -> (Vec<Figure>, Result<()>) {

@@ -44,7 +44,7 @@ impl QueryChannel {
     /// Sends a query immediately; the answer can be awaited later.
     pub(crate) fn ask(&self, question: String) -> PendingQuery {
         let (sender, answer) = oneshot::channel();
-        // If the program has ended, `answer` returns the error.
+        // If the program has ended, `PendingQuery::answer` returns an error.
         let _ = self.0.send(Command::Query(question, sender));
         PendingQuery(answer)
     }

@@ -1,5 +1,5 @@
 //! Observes a silo through calls from the other members to its actors: measures the time until another silo
-//! answers them, and until the original silo answers them again.
+//! answers them, and until the observed silo answers them again.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub(crate) struct Watch {
     calls: Calls,
 }
 
-/// How long it took until all calling silos had a reply, and how long until the client had one.
+/// The time until all calling silos had a reply, and the time until the client had one.
 #[derive(Clone, Copy)]
 pub(crate) struct Answered {
     pub(crate) silos: Option<Duration>,
@@ -64,7 +64,7 @@ impl Watch {
         self.answered(since, |silo| silo != self.silo).await
     }
 
-    /// Waits until this silo answers calls made at `since` or later.
+    /// Waits until the observed silo answers calls made at `since` or later.
     pub(crate) async fn answered_by_it(&self, since: u64) -> Result<Answered> {
         self.answered(since, |silo| silo == self.silo).await
     }

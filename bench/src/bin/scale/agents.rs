@@ -33,7 +33,7 @@ impl Agent {
         let endpoint: Endpoint = listening.local_addr()?.into();
         let listener = tokio::spawn(async move {
             loop {
-                // A lack of file descriptors is temporary.
+                // `accept` fails while the process is out of file descriptors, so retry after a pause.
                 if listening.accept().await.is_err() {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }

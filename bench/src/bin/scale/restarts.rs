@@ -22,7 +22,6 @@ const DRAIN: Duration = Duration::from_secs(5);
 const LIMIT: Duration = Duration::from_secs(60);
 /// The interval between calls.
 const CALL_PAUSE: Duration = Duration::from_millis(2);
-/// The timeout of a call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn run(server: &str, count: usize, seconds: u64) -> Result<Figures> {

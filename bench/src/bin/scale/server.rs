@@ -75,7 +75,8 @@ impl Server {
         Ok(Usage::of(&self.ask(&["INFO", "all"])?))
     }
 
-    /// Returns the number of commands that took 5 ms or more since this method was last called.
+    /// Returns the number of commands that took 5 ms or more since this method was last called. Redis keeps at
+    /// most 128 of them.
     pub(crate) fn slow_commands(&mut self) -> Result<f64> {
         let slow = self.ask(&["SLOWLOG", "LEN"])?.parse()?;
         self.ask(&["SLOWLOG", "RESET"])?;
