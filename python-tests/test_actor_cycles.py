@@ -1,4 +1,4 @@
-"""Calls that come back to an actor which waits for them end at once, wherever the actor makes them."""
+"""Call cycles fail at once, also if they begin in a hook or in a turn of an interleaved method."""
 
 import contextlib
 import time
@@ -10,7 +10,7 @@ import quark
 from quark import blocking
 from support import LIMIT, until
 
-#: Seconds after which the calls of a cycle would end by themselves.
+#: Seconds after which the calls of an undetected cycle would time out.
 DEADLINE = 8.0
 
 

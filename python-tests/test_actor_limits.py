@@ -17,7 +17,7 @@ GRACE = 5.0
 
 
 class Slow(quark.Actor[int]):
-    """Takes for ever if its id says so."""
+    """Hangs in `on_activate` if its id is "start", and in `on_deactivate` if its id is "end"."""
 
     start_timeout = 0.5
     log: List[str] = []

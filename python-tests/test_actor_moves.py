@@ -15,7 +15,7 @@ CALLERS = 8
 
 
 class Load:
-    """Adds items to carts all the time, and counts those that were answered."""
+    """Keeps adding items to carts, and counts the answered calls for each cart."""
 
     def __init__(self, client: quark.Client) -> None:
         self._client, self._is_over = client, False

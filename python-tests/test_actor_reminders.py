@@ -1,4 +1,4 @@
-"""Reminders of actors: calls that outlive them, in a cluster whose clock is moved."""
+"""Reminders: scheduled calls that outlive an actor's activation. Most tests move the clock of the cluster."""
 
 import asyncio
 import logging
@@ -15,7 +15,7 @@ from support import run_child
 
 
 class Order(quark.Actor[List[str]]):
-    """Notes what its reminders say."""
+    """Appends the text of each reminder that fires to its state."""
 
     async def remind_me(self, text: str, after: Any = None, every: Any = None, name: Any = None) -> None:
         self.remind("_note", after, every, args=(text,), name=name)
@@ -151,7 +151,7 @@ async def test_a_reminder_that_fails_for_a_day_is_set_aside(quark_cluster: Clust
         await quark_cluster.advance(hours=25)
         calls = Failing.calls
         assert 1_400 < calls < 1_500
-        # Another thread passes on the messages of the library.
+        # Quark's log messages arrive asynchronously, from another thread.
         while not any("a reminder is set aside" in record.getMessage() for record in caplog.records):
             await asyncio.sleep(0.01)
         await quark_cluster.advance(hours=1)
@@ -204,7 +204,7 @@ def test_a_reminder_that_keeps_ending_its_process_is_set_aside(tmp_path: Path):
 )
 async def test_reminders_that_cannot_work_are_refused_at_once(quark_cluster: Cluster, arguments: Any, says: str):
     class Direct(Order):
-        """Calls itself with the arguments, which need not be encoded."""
+        """Passes `arguments` to `remind_in_vain` without a proxy, because some of them cannot be encoded."""
 
         async def try_it(self) -> None:
             await self.remind_in_vain(**{"method": "_note", "after": 1, "every": None, "args": ("x",), "name": None, **arguments})

@@ -1,4 +1,4 @@
-"""States of actors in a store: what is kept, who may write it, and how it changes with the program."""
+"""States of actors in a store: durability, write conflicts and schema changes."""
 
 import asyncio
 import dataclasses
@@ -15,7 +15,7 @@ from support import LIMIT
 
 
 class Log(quark.Actor[List[str]]):
-    """Its state grows by each call."""
+    """Appends texts to its state, in turns and in interleaved methods."""
 
     async def add(self, text: str, error: str = "") -> List[str]:
         self.state.append(text)
@@ -58,7 +58,7 @@ class Log(quark.Actor[List[str]]):
     async def save_badly(self, how: str) -> List[str]:
         self.state.append("first")
         saving = asyncio.ensure_future(self.save())
-        await asyncio.sleep(0)  # It has begun.
+        await asyncio.sleep(0)  # Lets the save begin.
         if how == "cancelled":
             saving.cancel()
         elif how == "undone":
@@ -192,7 +192,7 @@ async def test_an_interleaved_method_that_outlives_its_actor_sees_the_last_state
         ended.clear()
         assert await log.add_beside("y", "deactivate") == ["x", "y"]
         await asyncio.wait_for(ended.wait(), LIMIT)
-        await asyncio.sleep(0.05)  # The actor is gone soon after that.
+        await asyncio.sleep(0.05)  # The actor is removed shortly after `on_deactivate`.
         proceed.set()
         assert await asyncio.wait_for(reading, LIMIT) == ["x"], "as the method last saw it"
         assert await log.add_beside("z", "delete") == []

@@ -1,4 +1,4 @@
-"""Turns of actors: what they store or undo, and the interleaved methods beside them."""
+"""Turns of actors: storing and undoing their changes, and the interleaved methods that run beside them."""
 
 import asyncio
 import threading
@@ -189,7 +189,7 @@ async def test_an_interleaved_method_changes_the_state_in_turns_that_store_or_un
     assert await room.say_twice("one", error="undone") == [["one"], ["one"]]
     assert await room.say_twice("two") == [["one", "two"], ["replaced"]]
     assert await room.say_from_thread("three") == ["replaced", "three"]
-    # More than there are threads. Turns have their own.
+    # More interleaved calls than threads. They do not starve the turns, which have a separate pool.
     await asyncio.gather(*(call("x") for call in (room.say_from_thread, room.say_in_turn, room.say) for _ in range(40)))
     assert len(await room.read()) == 122
     mailbox = room._caller.mailbox("Room", "1")

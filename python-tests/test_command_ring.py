@@ -1,4 +1,4 @@
-"""`quark ring`. What it prints must match `quark.HashRing`."""
+"""`quark ring`. Its output must match `quark.HashRing`."""
 
 import json
 import pathlib

@@ -47,7 +47,7 @@ def test_status_fails_if_a_silo_does_not_answer() -> None:
     with silo("a") as a, silo("frozen", "--membership", a.gossip) as frozen:
         a.wait_for("frozen")
         frozen.process.send_signal(signal.SIGSTOP)
-        # It is soon evicted, and a client that joins meanwhile may not have heard of either state.
+        # Retries, because a client that joins around the eviction of `frozen` may see neither the silo nor its loss.
         deadline = time.monotonic() + 60
         while (ended := run("status", "--membership", a.gossip)).returncode == 0 and time.monotonic() < deadline:
             time.sleep(0.2)

@@ -1,4 +1,4 @@
-"""The files in deploy/: the service runs as systemd and Compose start it, and what they name exists."""
+"""The files in deploy/: they start the service with systemd and Compose, and name existing metrics and settings."""
 
 import io
 import json
@@ -37,7 +37,7 @@ class Cart(quark.Actor):
 
 
 def known_metrics() -> str:
-    """Returns the metrics of a silo that has done everything."""
+    """Returns the metrics text of a silo with a store and a peer, after successful and failed calls."""
     options: Any = {"membership": "memory://deploy", "storage": "memory://deploy", "actors": [Cart]}
     with quark.blocking.Silo("a", **options) as a, quark.blocking.Silo("b", **options):
         for number in range(20):

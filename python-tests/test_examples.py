@@ -1,4 +1,4 @@
-"""The examples carts, devices and redis_lock in real processes, some of which are killed."""
+"""The examples carts, chat, devices and redis_lock in real processes, some of which are killed."""
 
 import asyncio
 import contextlib
@@ -39,7 +39,7 @@ def free_ports(count: int, kind: socket.SocketKind) -> List[str]:
 
 
 class Program:
-    """A program with its children and its output. They are killed at the end of the block."""
+    """Runs a program and collects its output. Kills its process group at the end of the `async with` block."""
 
     def __init__(self, *command: str, folder: Path, variables: Mapping[str, str] = {}) -> None:
         self._command, self._folder, self._variables = command, folder, variables
@@ -65,7 +65,7 @@ class Program:
             self._grown.set()
 
     async def shows(self, pattern: str, times: int = 1) -> List[str]:
-        """Waits until the output contains a pattern so many times. Returns what its group matched."""
+        """Waits until the output has at least `times` matches of `pattern`. Returns them as `re.findall` does."""
 
         async def found() -> List[str]:
             while len(matches := re.findall(pattern, self.output)) < times:
@@ -155,7 +155,7 @@ async def test_carts_survive_the_kill_of_a_worker(tmp_path: Path) -> None:
         assert "Traceback" not in await service.ends()
 
 
-@pytest.mark.filterwarnings("ignore::DeprecationWarning")  # FastAPI's dependencies have some.
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")  # From FastAPI's dependencies.
 async def test_an_abandoned_cart_is_closed(quark_cluster: quark.testing.Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(str(EXAMPLES / "carts"))
     from app import Cart

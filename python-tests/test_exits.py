@@ -1,6 +1,6 @@
-"""Interpreters that exit while Quark is busy. The exit takes no longer than without Quark, keeps the exit code of the
-program and prints nothing. Each program runs many times, because bugs there show up only occasionally, and in its own
-process with a timeout. The row numbers are those of docs/FAILURES.md."""
+"""Interpreters that exit while Quark is busy. The exit does not hang, keeps the exit code of the program and prints
+nothing. Each program runs in its own process with a timeout. Most run many times, because bugs at exit show up only
+occasionally. The row numbers are those of docs/FAILURES.md."""
 
 import os
 import sys

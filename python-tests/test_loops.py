@@ -108,7 +108,7 @@ async def main():
 run(main())
 """
 
-if sys.version_info >= (3, 11):  # Earlier versions of asyncio have neither.
+if sys.version_info >= (3, 11):  # Earlier versions lack `asyncio.timeout` and `asyncio.TaskGroup`.
 
     @pytest.mark.parametrize("loops", LOOPS)
     def test_row_26_calls_work_with_the_timeouts_and_task_groups_of_asyncio(loops: str):

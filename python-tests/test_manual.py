@@ -140,7 +140,7 @@ def test_the_page_has_the_settings_of_actors_in_cpp() -> None:
 
 
 def with_exceptions(page: Set[str], *others: str) -> Set[str]:
-    """Applies the differences between Python and C that the page has in its text."""
+    """Adapts setting names to C and C++: drops `silo_id` and `labels`, and adds the `others` that the page mentions."""
     mentioned = code_in("".join(CONFIGURATION.values()))
     return page - {"silo_id", "labels"} | set(others).intersection(mentioned)
 
@@ -160,7 +160,7 @@ def rust_value(written: str) -> Any:
         "false": False,
         "DEFAULT_VIRTUAL_NODES": 150,
         "Endpoint::loopback()": "127.0.0.1:0",
-        "HashMap::new()": "consistent-hash",  # The placement of types that are not in it.
+        "HashMap::new()": "consistent-hash",  # The placement of types that are not in the map.
         "JSON.into()": "json",
         "OnFailure::default()": "resume",
         "Transports::HTTP2": "http2",
@@ -170,7 +170,7 @@ def rust_value(written: str) -> Any:
     return eval(number) if re.fullmatch(r"[\d_ */<()]+", number) else words.get(written)
 
 
-#: Numbers of bytes, and of units in a second.
+#: Units per second for times; bytes per unit for sizes.
 UNITS = {"secs": 1, "millis": 1000, "": 1, "B": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30}
 SILO = rust_fields("quark-core/src/silo_config.rs", "SiloConfig")
 TRANSPORT = rust_fields("quark-core/src/transport/config.rs", "TransportConfig")
@@ -182,7 +182,7 @@ def test_the_page_has_the_settings_of_rust() -> None:
     fields = {*SILO, *TRANSPORT, *MEMBERSHIP} - {"timing"}
     methods = re.findall(r"pub fn (\w+)", text_of("quark-core/src/silo/builder.rs") + text_of("quark-core/src/caller.rs"))
     of_actors = re.findall(r"fn (\w+)<A", text_of("quark-actors/src/rust_actors.rs"))
-    others = {*methods, *of_actors, *OPTIONS} - fields  # Exist too, but not all of them are settings.
+    others = {*methods, *of_actors, *OPTIONS} - fields  # The page may name these, but need not.
     compare("Rust", names("Rust") - others, fields)
     for section, struct in (("Network", TRANSPORT), ("Limits", TRANSPORT), ("Membership", MEMBERSHIP)):
         wrong = [setting.name for setting in settings(section) if setting.is_in("Rust") and setting.name not in struct]
@@ -219,8 +219,8 @@ def test_a_default_of_silos_is_that_of_the_code(setting: Setting) -> None:
 
 
 def refusal(name: str, given: Any) -> str:
-    """Returns why a silo with this setting does not start. The credentials are refused after all other settings were checked, and
-    before anything is opened.
+    """Returns the error message from the start of a silo with this setting. If the setting is valid, the error is about
+    `redis_credentials`, which is refused after all other checks and before anything is opened.
     """
     options = {"membership": "memory://manual", "redis_credentials": str, name: given}
     with pytest.raises(quark.InvalidArgumentError) as refused:
@@ -296,7 +296,7 @@ def test_an_actor_takes_the_values_of_a_range_and_nothing_else() -> None:
 
 
 def test_the_page_has_the_options_of_urls() -> None:
-    existing = {"replicas"}  # Of `storage`.
+    existing = {"replicas"}  # An option of `storage` URLs.
     for url in ("gossip://127.0.0.1:0", "rediss://127.0.0.1", "memory://manual"):
         with pytest.raises(quark.InvalidArgumentError) as refused:
             quark.Membership(f"{url}?nonsense=1")

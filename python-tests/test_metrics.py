@@ -58,9 +58,9 @@ def test_requests_and_calls_are_measured(silos: Any) -> None:
     served = points(a, "rpc.server.call.duration")
     assert sum(served["Cart/add", "quark"].counts) == 2 * owned
     assert served["Cart/add", "quark"].sum > 0
-    # Errors have their code. A method that never answered has no series of its own.
+    # Failures are labelled with their error code. A method that has never succeeded is counted as `_OTHER`.
     assert sum(served["HANDLER_FAILED", "_OTHER", "quark"].counts) == 1
-    # Only calls to the other silo are calls that left the process.
+    # The client metric counts only calls to other silos.
     called = points(b, "rpc.client.call.duration")
     assert sum(called["Cart/add", "quark"].counts) == owned
     assert sum(points(a, "quark.queue.duration")[("Cart",)].counts) == 2 * owned + 1
@@ -96,7 +96,7 @@ def test_a_silo_is_alive_and_ready_until_it_leaves() -> None:
         stopping.set()
         answered.wait(20)
 
-    # Waiting for other silos is no reason: Kubernetes starts them only when this one is ready.
+    # A silo that waits for `min_silos` is ready, because Kubernetes starts the next silo only after this one is ready.
     a = quark.blocking.Silo("a", membership="memory://probes", handler=wait, http="127.0.0.1:0")
     waiting = quark.blocking.Silo("b", membership="memory://probe", handler=wait, http="127.0.0.1:0", min_silos=2)
     with waiting:
@@ -127,7 +127,7 @@ def test_the_page_and_its_data_are_for_this_machine(silos: Any) -> None:
     actor = json.loads(get(a, "/status?actor=Cart%2Fcart-1")[2])
     assert (actor["owner"], actor["live"]["phase"]) == (a.owner("Cart", "cart-1"), "idle")
     assert get(a, "/status?actor=Cart")[::2] == (400, 'actor="Cart": must be TYPE/ID, as in Cart/ann\n')
-    # A web page of another name that its owner points at 127.0.0.1 gets nothing.
+    # Guards against DNS rebinding: a foreign host name is refused even if it resolves to 127.0.0.1.
     for path in ("/", "/status"):
         assert get(a, path, Host="evil.example:80")[0] == 403
     assert get(a, "/nothing")[0] == 404
@@ -162,7 +162,7 @@ def test_settings_come_from_the_environment(monkeypatch: pytest.MonkeyPatch) -> 
         with quark.blocking.Client.from_env() as client:
             assert client.call("Echo", "ann", "echo", b"hello") == b"hello"
             assert client.http_endpoint is None
-    # Storage without actors is an error of the program, but not of the environment.
+    # Without actors, a `storage` argument is an error, but QUARK_STORAGE is ignored.
     monkeypatch.setenv("QUARK_STORAGE", "memory://environment")
     with pytest.raises(quark.InvalidArgumentError, match="storage"):
         quark.blocking.Silo.from_env("web-2", handler=lambda request: b"", storage="memory://given")

@@ -135,7 +135,7 @@ async def test_metrics_reach_the_readers_of_the_program() -> None:
     ]
     assert (point.count, sum(point.bucket_counts), point.sum > 0) == (1, 1, True)
     assert metrics["quark.actor.count"].data.data_points[0].value == 1
-    # The names are those of the silo's own text.
+    # The collector uses the same metric names as `metrics_text()`.
     for line in expected.splitlines():
         if line.startswith("# TYPE"):
             assert line in text or line.replace("_total counter", " counter") in text, line

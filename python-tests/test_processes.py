@@ -161,7 +161,7 @@ with blocking.Silo("host", membership="memory://a", handlers={{"T": forking}}) a
 
 
 def test_row_25_a_running_child_does_not_keep_ports_and_links_of_its_parent_open():
-    """The child has copies of all descriptors, yet the parent's port becomes free and its links are closed."""
+    """The child inherits all descriptors, yet the parent's port is free again after its silo has stopped."""
     ends_well(
         START
         + """

@@ -1,6 +1,7 @@
-"""A real Prometheus with the files in deploy/: they name a slow silo, a busy actor and a silo that hangs.
+"""A real Prometheus with the files in deploy/. The dashboard and the alerts must identify a slow silo, a busy actor and
+a frozen silo.
 
-The program runs the silo that hangs: ``test_prometheus.py MEMBERSHIP CLUSTER STORAGE``.
+Run as a program, this file is the silo that gets frozen: ``test_prometheus.py MEMBERSHIP CLUSTER STORAGE``.
 """
 
 import json
@@ -59,7 +60,7 @@ class Prometheus:
         config = yaml.safe_load((DEPLOY / "prometheus.yaml").read_text())
         config["global"] = {"scrape_interval": "1s", "evaluation_interval": "1s"}
         config["rule_files"] = [str(DEPLOY / "alerts.yaml")]
-        # What Kubernetes would tell about the pods.
+        # The labels that Kubernetes service discovery would give to the pods.
         of_pod = {"__meta_kubernetes_pod_label_app": "quark", "__meta_kubernetes_pod_container_port_name": "http"}
         [silos] = config["scrape_configs"]
         del silos["kubernetes_sd_configs"]
@@ -82,7 +83,7 @@ class Prometheus:
                 break
         else:
             raise AssertionError(said)
-        # It must not wait for a reader of its log.
+        # Drains the log, so that Prometheus does not block on a full pipe.
         self._reading = threading.Thread(target=self.process.stderr.read)
         self._reading.start()
 
@@ -114,7 +115,7 @@ def repeat(calls: List[Tuple[str, str, str, bytes]], caller: quark.blocking.Silo
 
 @pytest.fixture(scope="module")
 def prometheus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Prometheus]:
-    """Watches four silos, which are `well`, `slow`, `busy` with one actor, and `frozen`."""
+    """A Prometheus that scrapes four silos: `well`, `slow`, `busy` (with one overloaded actor) and `frozen`."""
     folder = tmp_path_factory.mktemp("prometheus")
     storage = f"sqlite:{folder}/states.db"
     with ExitStack() as cleanup:

@@ -1,4 +1,5 @@
-"""The programs in ``released/`` list interfaces as facts. A breaking change removes a fact, an addition does not."""
+"""The programs in ``released/`` print a public interface as lines, called facts. A breaking change removes a fact;
+an addition does not."""
 
 import sys
 from pathlib import Path
