@@ -70,7 +70,7 @@ impl Timers {
         self.0.iter_mut().find(|running| running.method == method)
     }
 
-    /// Marks a queued tick as started. Returns false if its timer is gone.
+    /// Marks a queued tick as started. Returns false if its timer was cancelled or reset since.
     pub(crate) fn begin(&mut self, method: &str) -> bool {
         self.find(method).is_some_and(|running| std::mem::take(&mut running.waits))
     }

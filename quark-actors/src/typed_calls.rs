@@ -57,8 +57,8 @@ impl ActorRef {
     /// Calls a method that answers in parts; see [`Beside::send`](crate::Beside::send).
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` if the arguments cannot be encoded, and immediate errors of the call. Later errors come with the
-    /// first part.
+    /// `HANDLER_FAILED` if the arguments cannot be encoded, and immediate errors of the call. Later errors come with
+    /// the first part.
     pub fn parts<T: DeserializeOwned>(&self, method: &str, arguments: impl Serialize) -> Result<Parts<T>> {
         let actor = (self.actor_type.clone(), self.id.clone());
         let mut call = self.caller.call(actor, method, encode_arguments(&arguments)?).encoding(JSON);
@@ -79,7 +79,7 @@ impl ActorRef {
     }
 }
 
-/// The parts of an answer, in order. Dropping it ends the method at its next part.
+/// The parts of an answer, in order. Dropping this value cancels the method that sends them.
 pub struct Parts<T> {
     stream: PartStream,
     method: String,
@@ -118,7 +118,7 @@ pub(crate) fn encode_arguments(arguments: &impl Serialize) -> Result<Bytes> {
 /// Encodes a value as JSON. `what` names the value in the error.
 #[doc(hidden)]
 pub fn encode(what: &str, value: &impl Serialize) -> Result<Bytes> {
-    // A copy without spare capacity, which a state would keep for the life of its actor.
+    // Copied to shed the vector's spare capacity, which a state would otherwise hold for the life of its actor.
     let encoded = serde_json::to_vec(value).map(|encoded| Bytes::copy_from_slice(&encoded));
     encoded
         .map_err(|error| Error::new(ErrorKind::HandlerFailed, format!("{what} cannot be encoded: {error}")))

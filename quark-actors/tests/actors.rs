@@ -290,7 +290,7 @@ async fn a_call_without_arguments_has_no_payload() {
 
 struct Greeter;
 
-/// Its state comes from the start, not from a turn.
+/// Its state is set by `on_activate`, not by a turn.
 #[actor(state = String)]
 impl Greeter {
     async fn on_activate(&self, greeting: &mut Turn<String>) -> Result<()> {

@@ -1,5 +1,6 @@
-//! Actors move between silos that join, leave, restart, drain and change their weights, on a simulated network and clock: no call fails, no two silos run an
-//! actor at once, each turn begins with the state that the last one left, and nobody waits for long without a turn that runs.
+//! Actors move between silos that join, leave, restart, drain and change their weights, on a simulated network and
+//! clock. No call may fail, no two silos may run an actor at once, each turn must begin with the state that the last
+//! one left, and no request may wait long while its actor runs no turn.
 //!
 //! `QUARK_SIM_SEEDS=from..to` selects the seeds (`cargo xtask simulate` sets it); the default is a small range for CI.
 
@@ -16,7 +17,7 @@ const ACTORS: usize = 60;
 /// The longest time that a request may wait while its actor has no turn.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The truth about an actor, whatever silos think.
+/// The test's own record of an actor's turns, independent of the silos.
 #[derive(Default)]
 struct Truth {
     turns: u64,
@@ -108,7 +109,7 @@ async fn a_turn_that_outlasts_the_drain_costs_only_itself() {
 #[tokio::test(start_paused = true)]
 async fn the_last_silo_hands_over_to_one_that_joined_a_moment_ago() {
     let (network, ledger) = (LoopbackNetwork::new(), Arc::new(Ledger::new()));
-    // Without the refresh, a would learn of b long after its leave.
+    // Views lag so much that `a` learns of `b` in time only because a stopping silo refreshes its view.
     let a = start("a", "last?lag_ms=100000000", &network, &ledger).await;
     assert_eq!(Counter::at(&a, "ann").add(0, Duration::ZERO).await.unwrap(), 1);
     let b = start("b", "last?lag_ms=100000000", &network, &ledger).await;
@@ -123,7 +124,7 @@ async fn the_last_silo_hands_over_to_one_that_joined_a_moment_ago() {
 async fn a_caller_that_does_not_know_of_a_leave_does_not_wait_for_the_last_turn() {
     let (network, ledger) = (LoopbackNetwork::new(), Arc::new(Ledger::new()));
     let (a, b) = (start("a", "late", &network, &ledger).await, start("b", "late", &network, &ledger).await);
-    // Sees the silos, and then nothing for a long time.
+    // The client gets the current view, but no updates during the test.
     let client = Client::builder().membership("memory://late?lag_ms=100000000".parse().unwrap());
     let client = client.network(&network).start().await.unwrap();
     let at_b = |id: &u32| client.owner("Counter", &id.to_string()).unwrap().unwrap() == *b.id();
@@ -247,6 +248,6 @@ fn nobody_notices_a_move() {
 
 #[test]
 fn a_silo_that_starts_again_before_others_see_its_leave_loses_no_state() {
-    // With this seed, it happens while actors move.
+    // With this seed, such a restart happens while actors move.
     simulate(68, 100);
 }

@@ -82,7 +82,7 @@ async fn race(seed: u64) {
         let alarm = Alarm::at(&client, random.usize(..ACTORS).to_string());
         let (change, seconds, passes) = (random.u8(..8), random.u64(1..4), random.u64(..3));
         let changed = async {
-            // A silo that dies may take the call with it.
+            // The call may fail, because silos are killed.
             let _ = match change {
                 0 => alarm.clear().await,
                 1 | 2 => alarm.cancel().await,

@@ -151,7 +151,7 @@ async fn a_reminder_outlives_a_killed_silo_and_missed_times_come_once() {
         "at once, or when the end of the silo was noticed"
     );
     drop(b);
-    // Nobody is there.
+    // No silo is running.
     world.clock.advance(30 * SECOND).await;
     assert_eq!(world.calls(), []);
     let _c = world.silo("c").await;
@@ -244,7 +244,7 @@ async fn a_reminder_is_called_neither_after_its_cancellation_nor_before_its_new_
     for round in 0..200_u64 {
         let id = (round % 10).to_string();
         let diary = Diary::at(&silos[round as usize % 2], id.as_str());
-        // Changes and the time of the reminder meet at any point.
+        // The clock advances concurrently with the change, so that the change races with the due reminder.
         let moved = async {
             if round % 3 == 0 {
                 world.clock.advance(SECOND).await;

@@ -1,4 +1,4 @@
-//! The times at which states are stored: at the end of a turn, within it, or later; and their conversion.
+//! Saving states at the end of a turn, within it, or later; and reading the states of other program versions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -44,7 +44,7 @@ impl Log {
     }
 }
 
-/// Counts writes, and fails while it is away.
+/// A store that counts writes, and fails them while `is_away` is set.
 #[derive(Default)]
 struct Watched {
     store: Arc<MemoryStore>,
@@ -156,7 +156,7 @@ async fn a_late_save_is_repeated_until_the_store_is_back() {
 #[tokio::test]
 async fn a_late_save_over_the_state_of_another_silo_is_refused() {
     let (store, clock) = (Arc::<Watched>::default(), Clock::for_tests());
-    // They do not see each other, as in a partition.
+    // The silos do not see each other, as in a network partition.
     let a = start("a", "one", late(&store, &clock)).await;
     let b = start("b", "other", Options { store: Some(store.clone()), ..Options::default() }).await;
     Log::at(&a, "1").add("lost".to_owned()).await.unwrap();

@@ -59,7 +59,7 @@ impl Counter {
     }
 }
 
-/// Notices the end of a turn, also of one that is cancelled.
+/// Clears `has_turn` when a turn ends or is cancelled.
 struct TurnGuard<'a>(&'a AtomicBool);
 
 impl Drop for TurnGuard<'_> {

@@ -81,7 +81,7 @@ impl ReminderStore for Elsewhere {
     }
 }
 
-/// The seconds between an order and its call.
+/// The seconds between the setting of each reminder and its call. `_work` adds its duration instead.
 type Waits = Arc<Mutex<Vec<u64>>>;
 
 struct Patient(Waits, Instant);

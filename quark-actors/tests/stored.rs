@@ -1,4 +1,4 @@
-//! Actors with a store: what was answered survives crashes and partitions, and of two activations only one can store.
+//! Actors with a store: answered turns survive crashes and partitions, and of two activations only one can store.
 //!
 //! `QUARK_SIM_SEEDS=from..to` selects the seeds of the simulation (`cargo xtask simulate` sets it); the default is a small range
 //! for CI.
@@ -80,7 +80,7 @@ async fn a_state_that_was_mended_in_the_store_is_read_again() {
 #[tokio::test]
 async fn of_two_activations_only_one_can_store() {
     let (store, network) = (open(&"memory://two".parse().unwrap(), "quark").unwrap(), LoopbackNetwork::new());
-    // They do not see each other, as in a partition.
+    // The silos do not see each other, as in a network partition.
     let (a, b) = (start("a", "one", &store, &network).await, start("b", "other", &store, &network).await);
     let (at_a, at_b) = (Log::at(&a, "ann"), Log::at(&b, "ann"));
     assert_eq!(at_a.append(1).await.unwrap(), 1);
@@ -92,7 +92,7 @@ async fn of_two_activations_only_one_can_store() {
     assert_eq!(at_a.append(3).await.unwrap(), 3);
 }
 
-/// Stores a state as another activation on this silo would.
+/// Stores a state as another activation on `silo` would.
 async fn write_as(silo: &str, store: &Arc<dyn Store>, id: &str, state: &'static str) {
     let actor = ActorKey::new("Log", id);
     let over = store.load(actor.clone()).await.unwrap().map(|record| record.tag);
@@ -159,7 +159,7 @@ async fn a_store_that_was_set_back_gets_the_state_again_and_the_health_says_so()
         assert!(silo.health().to_string().contains("the store was set back"), "{}", silo.health());
         sleep(Duration::from_secs(30)).await;
         assert_eq!(silo.health().to_string(), "healthy");
-        // Another process with the same id is no rollback.
+        // A write by another process with the same silo id does not count as a rollback.
         write_as("a", &store, "ann", "[7]").await;
         let _ = Log::at(&silo, "ann").append(4).await;
         sleep(Duration::from_secs(1)).await;
@@ -191,7 +191,6 @@ async fn a_state_with_another_schema_is_left_alone() {
     let silo = silo.actor_with(Options { schema: 2, ..with(&store) }, |_| Log).start().await.unwrap();
     let refused = Log::at(&silo, "ann").all().await.unwrap_err();
     assert!(refused.message().contains("has the schema 1, the type has 2"), "{refused}");
-    // The silo took the actor from nobody, and wrote its record again.
     assert_eq!(store.load(ActorKey::new("Log", "ann")).await.unwrap().unwrap().schema, 1);
 }
 

@@ -331,8 +331,8 @@ impl Call {
         CallHandle { caller: self.caller, progress }
     }
 
-    /// Reads the answer in parts. The call is sent with the first [`next`](PartStream::next), and its timeout applies
-    /// to the first part.
+    /// Reads the answer in parts. The call is sent by [`begin`](PartStream::begin) or with the first
+    /// [`next`](PartStream::next), and its timeout applies to the first part.
     pub fn parts(self) -> PartStream {
         PartStream::new(self)
     }

@@ -48,8 +48,8 @@ impl UnknownFields {
     }
 }
 
-/// Returns true if reading the `stored` state ignores a field. The test duplicates the field: serde rejects a duplicate of a
-/// known field, even an aliased or never serialized one.
+/// Returns true if decoding `stored` ignores the field `name`. Finds out by duplicating the field: serde rejects a
+/// duplicate of a known field, even an aliased or never serialized one.
 fn is_unknown<S: DeserializeOwned>(stored: &[u8], name: &str, value: &RawValue) -> bool {
     let Some(end) = stored.iter().rposition(|byte| *byte == b'}') else { return false };
     let again = format!(",{}:{value}}}", serde_json::Value::from(name));

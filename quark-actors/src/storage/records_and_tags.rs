@@ -1,4 +1,4 @@
-//! What a store keeps for each actor: its key, and a record with a tag and a timestamp.
+//! The data that a store keeps for each actor: a key, and a record with a tag and a timestamp.
 
 use std::time::{Duration, SystemTime};
 
@@ -33,7 +33,8 @@ impl ActorKey {
 
 /// Identifies one write of a record: a number other than 0, new with each write.
 ///
-/// Each activation begins at a random number. A counter in the record could repeat a number that another silo still holds.
+/// Each activation counts its tags from a random number. A counter in the record would restart after a deletion, and
+/// could repeat a tag that another silo still holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Tag(pub u64);
 

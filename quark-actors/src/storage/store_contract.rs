@@ -27,7 +27,8 @@ type Checked<T = ()> = Result<T, String>;
 
 /// Checks a store against the contract of [`Store`]. Use it to test a custom store.
 ///
-/// The store may contain other records. Those of the test have types that begin with `check-`, and are deleted at the end.
+/// The store may contain other records. Those of the test have types that begin with `check-`. They are deleted again,
+/// unless the check fails.
 ///
 /// ```
 /// use quark_actors::storage::{MemoryStore, check_store};
@@ -133,7 +134,8 @@ impl Check<'_> {
         self.delete(&actor, &second).await
     }
 
-    /// A silo that takes over an actor writes its record back under a new tag. This stops the writes of the former owner.
+    /// Fencing relies on this rule: a silo that takes over an actor after a crash writes the same data back under a new
+    /// tag, so that the former owner's writes are refused.
     async fn late_writes_are_refused(&self) -> Checked {
         let actor = self.key("", "late");
         let first = self.write(&actor, None, "same").await?;

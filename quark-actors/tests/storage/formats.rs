@@ -1,5 +1,5 @@
-//! The formats of stored data. Every release must read the files in `testdata`, and write the newest format exactly as they have
-//! it. These files never change; a new format adds others.
+//! The formats of stored data. Every release must read the files in `testdata`, and its own writes must match the files
+//! of the newest format exactly. These files never change; a new format adds others.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -110,7 +110,7 @@ async fn sqlite_files_are_written_in_format_1() {
         .await;
     let written = Connection::open(&path).unwrap();
     written.execute("UPDATE quark_store SET id = ?1", [STORE_ID]).unwrap();
-    // SQLite creates files beside one that it opens.
+    // Opens a copy, because SQLite would create its WAL files in `testdata`.
     let copy = folder.path().join("expected.db");
     std::fs::copy(testdata("format-1.db"), &copy).unwrap();
     assert_eq!(tables(&written), tables(&Connection::open(copy).unwrap()));

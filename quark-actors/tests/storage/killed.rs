@@ -18,7 +18,7 @@ const ROUNDS: usize = 15;
 /// Processes that write at the same time.
 const WRITERS: usize = 2;
 
-/// Each write appends a unique line to the state of an actor, so that the state shows all of them.
+/// Each write appends a unique line to the state of an actor, so that the state shows all writes.
 #[test]
 fn a_killed_process_loses_no_acknowledged_write() {
     let folder = Folder::new();
@@ -78,7 +78,7 @@ fn key(actor: usize) -> ActorKey {
     ActorKey::new("List", actor.to_string())
 }
 
-/// The code of the process. Does nothing in a regular test run.
+/// The child process that the test above kills. Does nothing in a regular test run.
 #[test]
 fn the_writer() {
     let (Ok(url), Ok(name)) = (std::env::var(URL), std::env::var(NAME)) else { return };

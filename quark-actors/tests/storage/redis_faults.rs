@@ -1,4 +1,4 @@
-//! Redis servers that are away, slow or full, or that lose states.
+//! Redis servers that are down, slow or full, or that lose states.
 
 use std::time::{Duration, Instant};
 
@@ -75,7 +75,7 @@ async fn a_write_without_an_answer_is_repeated_and_applied_once() {
     }
 }
 
-/// Only one of them waits for a new connection.
+/// Only one operation tries to reconnect; the others share its failure.
 #[tokio::test]
 async fn many_operations_fail_together_while_redis_is_silent() {
     let server = Server::start(&[]).await;
@@ -87,7 +87,7 @@ async fn many_operations_fail_together_while_redis_is_silent() {
     for result in results {
         unavailable(&result.unwrap_err());
     }
-    // The limits for an answer and for a connection, on a busy machine.
+    // Allows for one answer timeout and one connection timeout, plus a margin for a busy machine.
     assert!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());
     server.signal("CONT");
     eventually("the store is back", || async { store.load(ann()).await.ok() }).await;

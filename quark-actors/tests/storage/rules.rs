@@ -1,4 +1,4 @@
-//! The rules of all stores, and a test of their test.
+//! Runs the contract tests on all stores, and checks that they detect broken stores.
 
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
@@ -30,7 +30,6 @@ async fn redis_keeps_all_rules() {
     check_store(&*store(&redis_url())).await.unwrap();
 }
 
-/// States of another cluster, and a state over the limit.
 #[tokio::test]
 async fn every_store_separates_clusters_and_limits_states() {
     let folder = Folder::new();

@@ -11,7 +11,7 @@ use rusqlite::Connection;
 use crate::servers::Folder;
 use crate::{ann, left_out, record, refusal, sqlite_url, store, unavailable};
 
-/// The variable that tells this program to run the test in a mount namespace.
+/// The environment variable that passes the folder of the small disk to `on_a_small_disk`.
 const SMALL_DISK: &str = "QUARK_TEST_SMALL_DISK";
 
 #[tokio::test]
@@ -122,7 +122,7 @@ fn a_full_or_read_only_disk_is_named() {
     assert!(ended.status.success(), "{}", String::from_utf8_lossy(&said));
 }
 
-/// Does nothing in a regular test run.
+/// Run by the test above, in a mount namespace. Does nothing in a regular test run.
 #[tokio::test]
 async fn on_a_small_disk() {
     let Some(folder) = std::env::var_os(SMALL_DISK) else { return };

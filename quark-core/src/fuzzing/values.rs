@@ -94,11 +94,11 @@ pub(super) fn membership_url(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     let lines: Vec<_> = text.split('\n').collect();
     let [scheme, before, after] = lines[..] else { return plain_url(text) };
-    // Skips inputs that contain the password themselves, or a question mark that would make it part of an option.
+    // Skips inputs that contain the password themselves, or a question mark that would put the password in an option.
     if text.contains(PASSWORD) || scheme.contains('?') || before.contains('?') {
         return;
     }
-    // In these URLs the text is not a password, but part of the name of a silo or of a store.
+    // `static://` and `memory://` URLs have no passwords: there, `PASSWORD` is part of the name of a silo or a store.
     let knows_passwords =
         |url: &String| !["static://", "memory://"].iter().any(|known| url.starts_with(known));
     let urls = [

@@ -153,7 +153,7 @@ impl<T: Send + 'static> LoopWait<T> {
         if only_polls {
             return driver.try_acquire();
         }
-        // The driving thread may stop at any moment and then wakes the loop through the descriptor.
+        // The driving thread may stop at any moment and then wakes the loop through the mailbox's descriptor.
         self.mailbox.use_descriptor();
         driver.acquire(Arc::new(WakeLoop(self.mailbox.clone())))
     }

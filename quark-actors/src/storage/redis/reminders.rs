@@ -17,7 +17,8 @@ use crate::storage::{
 /// The maximum number of commands in one pipeline: one for each reminder or partition that is read.
 const MAX_COMMANDS: usize = 64;
 
-/// Returns the key of a reminder in its partition. With an empty `name`, it is the prefix of all the actor's keys.
+/// Returns the entry that names a reminder in the sorted sets and the hash of its partition. With an empty `name`,
+/// returns the prefix of all the actor's entries.
 pub(super) fn entry(actor: &ActorKey, name: &str) -> String {
     format!("{}:{}:{name}", escape(&actor.actor_type, ':'), escape(&actor.actor_id, ':'))
 }

@@ -28,7 +28,7 @@ pub(super) struct Write {
 pub(super) enum Operation {
     /// Writes a record in place of the one with this tag, and changes reminders.
     Save(Option<Tag>, Record, Vec<ReminderChange>),
-    /// Deletes the record with this tag and all reminders.
+    /// Deletes the record with this tag, and all the actor's reminders.
     Delete(Tag),
     /// Replaces the stored reminder if it has the same due time.
     Update(Reminder),
