@@ -1,8 +1,8 @@
 /// @file
 /// The C++17 interface of Quark: a header-only RAII wrapper around quark.h. Maintained by hand.
 ///
-/// Objects own what they refer to and are move-only, except that rings and ranges can be copied. Views and infos
-/// are borrowed and valid as long as their owner. For threads and callbacks, see quark.h.
+/// Objects that wrap a handle of quark.h own it and are move-only; rings, ranges and contexts can also be copied. Views
+/// and infos are borrowed and valid as long as their owner. For threads and callbacks, see quark.h.
 ///
 /// Functions whose names begin with `try_` return a Result, which has a value or an Error. Those without `try_`
 /// return the value and throw the Error; they do not exist with -fno-exceptions. Setters of a Config never fail:
@@ -339,7 +339,7 @@ struct IsResult : std::false_type {};
 template <class T>
 struct IsResult<Result<T>> : std::true_type {};
 
-/// Functions for callables that are passed to C as user_data.
+/// The finalizer of a callable that was passed to C as user_data.
 template <class F>
 void destroy(void *user_data) { delete static_cast<F *>(user_data); }
 
@@ -426,8 +426,8 @@ struct SpanStart {
     /// True for a received request, from its arrival until its answer; false for a call, from its start until its result.
     bool is_request;
     std::string_view actor_type, method;
-    /// The parent in W3C Trace Context format, or empty. For a call, this is the span of its handler or Context, and
-    /// applies if the thread has no current span.
+    /// The parent in W3C Trace Context format, or empty. For a call, this is the span of the handler or Context that
+    /// makes the call; a current span of the thread takes precedence.
     std::string_view traceparent, tracestate;
 };
 
@@ -505,8 +505,8 @@ private:
 
 }  // namespace detail
 
-/// Records spans of all calls and requests of this program from now on, except for batches. Call it before the first silo
-/// or client starts.
+/// Records spans of this program's calls and requests from now on, except for batches, send() and call_parts(). Call it
+/// before the first silo or client starts.
 inline void trace_with(std::shared_ptr<Tracer> tracer) { detail::tracer() = std::move(tracer); }
 
 // ---- Requests -------------------------------------------------------------------------------------------------------
@@ -1123,7 +1123,7 @@ public:
     }
 
     /// Sets a callable `void(const OwnershipChange &)` for the ranges of an actor type's ring that the silo gains and
-    /// loses. If no type is given, it follows from the handlers; see quark_config_set_ownership_callback.
+    /// loses. The default type follows from the silo's handlers; see quark_config_set_ownership_callback.
     template <class F>
     Config &on_ownership(F function) {
         return set(quark_config_set_ownership_callback, nullptr, owned<F>, kept(std::move(function)), detail::destroy<F>);
@@ -1495,8 +1495,8 @@ public:
         return made;
     }
 
-    /// Calls an actor whose handler answers in parts. The timeout applies to the first part. Errors that are not
-    /// immediate are returned in place of that part.
+    /// Calls an actor whose handler answers in parts. The timeout applies to the first part. Errors that occur
+    /// after this function has returned are reported by Parts::try_next().
     Result<Parts> try_call_parts(std::string_view actor_type, std::string_view actor_id, std::string_view method,
                                  BytesView payload = {}, Timeout timeout = {}) const {
         const Message message(actor_type, actor_id, method, timeout);
@@ -1663,7 +1663,7 @@ public:
                                            [](quark_bytes_t *text) { return Bytes(text); });
     }
 
-    /// Answers received requests and waits for running ones, for at most `drain`, then leaves. 0 does not wait.
+    /// Leaves the cluster. Answers received requests and waits for running callbacks, for at most `drain` (0: no wait).
     Result<void> try_stop(std::chrono::milliseconds drain = std::chrono::seconds(10)) {
         if (drain.count() < 0) {
             return detail::invalid("drain", std::to_string(drain.count()) + "ms", "must not be less than 0");
@@ -1799,7 +1799,6 @@ private:
             });
     }
 
-    /// Sends a call; see call_then().
     template <class F>
     Call send_then(const Message &message, BytesView payload, F function) const {
         auto kept = std::make_unique<F>(std::move(function));
@@ -1910,7 +1909,7 @@ public:
     Result<void> try_set_virtual_nodes(std::uint32_t count) {
         return detail::checked([&](auto **error) { return quark_silo_set_virtual_nodes(get(), count, error); });
     }
-    /// Lets the silo keep its part of the ring but get nothing new, until try_resume(); see quark_silo_drain.
+    /// Drains the silo: until try_resume(), it keeps its ranges of the ring and gets no new ones; see quark_silo_drain.
     Result<void> try_drain() {
         return detail::checked([&](auto **error) { return quark_silo_drain(get(), error); });
     }

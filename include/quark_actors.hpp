@@ -2,8 +2,8 @@
 /// Actors in C++17: classes whose methods can be called remotely. Maintained by hand.
 ///
 /// An actor is an object of a class derived from quark::Actor. It exists on the silo that owns its id, from its first
-/// call until it has been idle for a while. It takes one call at a time, so that its methods need no lock, and its
-/// state outlives it. quark_json.hpp provides the encoding shared with actors in Python and Rust; a program can also
+/// call until it has been idle for a while. It takes one call at a time, so its methods need no lock. Its state
+/// outlives the object. quark_json.hpp provides the encoding shared with actors in Python and Rust; a program can also
 /// supply its own.
 ///
 /// Different actors run at the same time, on threads of Quark. With Config::loop(), all run in Loop::run() instead, and
@@ -159,7 +159,7 @@ namespace detail {
 template <class A>
 struct ActorFunctions;
 
-/// A turn of an actor, which fails unless it is ended.
+/// Owns a turn. Destroying it before the turn has ended fails the turn.
 using Turn = Handle<quark_turn_t, quark_turn_free>;
 
 template <class T>
@@ -206,7 +206,6 @@ struct SignatureOf<R (*)(State, PartSender<T>, P...)> : Signature<R, true, P...>
     using Part = T;
 };
 
-/// Encodes a result.
 template <class Encoding, class T>
 Result<std::string> encode(const T &value) { return Encoding::encode(value); }
 
@@ -316,7 +315,7 @@ protected:
     /// The running turn, for functions of quark.h; nullptr outside of methods.
     quark_turn_t *turn() const noexcept { return turn_; }
 
-    /// Makes a change, and keeps the first error for the end of the method.
+    /// Calls a C function that changes the turn. The first error is kept, and fails the method when it ends.
     template <class F>
     void change(F &&function) {
         if (Result<void> changed = checked(function); !changed && !problem_) problem_ = changed.error();
@@ -641,8 +640,8 @@ struct ActorFunctions {
     static void destroy(void *actor) noexcept { delete &of(actor); }
 
 private:
-    /// Returns whether the state differs from the stored or default state, so that actors which only read store
-    /// nothing.
+    /// Returns whether the state differs from the stored state or, without one, from the default. Keeps actors that
+    /// never change their state from storing it.
     static bool differs(Actor<State, Encoding> &base, quark_turn_t *turn) {
         quark_bytes_view_t stored;
         Result<std::string> now = Encoding::encode_state(base.state_, base.rest_);
@@ -861,7 +860,7 @@ public:
     }
 
     /// Calls a method and passes its result to a callable `void(Result<T>)`, which must not throw. Never blocks. The callable
-    /// runs on the same thread as for Caller::call_then(), and may outlive this object.
+    /// runs where that of Caller::call_then() would, and may outlive this object.
     template <class F, class M, class... Given>
     void then(F function, M method, Given &&...arguments) const {
         using Value = typename detail::SignatureOf<M>::Value;

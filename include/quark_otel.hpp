@@ -83,7 +83,7 @@ private:
     opentelemetry::nostd::shared_ptr<trace::Tracer> tracer_;
 };
 
-/// Records spans of all calls and requests with the program's tracer provider.
+/// Records spans of calls and requests with the program's tracer provider; see quark::trace_with().
 inline void instrument() {
     trace_with(std::make_shared<Tracer>(trace::Provider::GetTracerProvider()->GetTracer("quark", quark_version())));
 }

@@ -1,6 +1,6 @@
 """Silos with carts in processes of their own: ``cart_silos.py ID MEMBERSHIP CLUSTER [STORAGE]`` runs one until its standard input
-is closed. It prints ``ready`` with its endpoint, and for each cart that ends its id with the reason. With ``CART_VERSION=2`` in
-the environment, it stores another form of the state.
+is closed. It prints ``ready ENDPOINT``, then ``ID REASON`` for each cart that is deactivated. With ``CART_VERSION=2``
+in the environment, it runs `NextCart`, whose state has another schema.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ from typing import Any, Dict, List, Optional
 
 import quark
 
-#: Seconds for a start or an end. They share two busy cores with other tests.
+#: Seconds for a silo to start or leave. Generous, because other tests keep the cores busy.
 PATIENCE = 30.0
 
 
@@ -61,7 +61,7 @@ class Process:
         self.silo_id = silo_id
         self._arguments = [silo_id, membership, cluster, *([storage] if storage else [])]
         self.endpoint: "asyncio.Future[str]" = asyncio.get_running_loop().create_future()
-        #: The lines about carts.
+        #: The line ``ID REASON`` of each cart that was deactivated.
         self.ends: List[str] = []
 
     async def start(self) -> "Process":

@@ -27,7 +27,7 @@ class Request:
 class Job:
     """Stands in for the native job."""
 
-    #: There are no timers and reminders.
+    #: The fake silos have no timers or reminders.
     timer = None
 
     def has_reminders(self) -> bool:
@@ -45,7 +45,7 @@ class Job:
 
     def finish(self, object: Any = None, reply: Any = None, state: Any = None, end: Any = None) -> Optional["Job"]:
         mailbox = self.mailbox
-        if object is not None:  # A start hands over nothing else.
+        if object is not None:  # An activation returns only the object.
             assert state is None and end is None
             mailbox.object = object
         if state is not None and self.reason != "deleted":
@@ -77,7 +77,7 @@ class Job:
             self.mailbox.run(job)
 
     def fail(self, message: str, data: Any = None, changed: bool = False, refusal: bool = False) -> Optional["Job"]:
-        message.encode()  # Other text would not reach the native side.
+        message.encode()  # Like the native job, rejects text that cannot be encoded as UTF-8.
         self.mailbox.failed.append((message, changed, refusal))
         error = quark.HandlerFailedError(message) if data is None else _actor_errors.received(message, data)
         self.reply.set_exception(error)
@@ -231,7 +231,7 @@ class Cart(Actor[Basket]):
 
 
 class Shelf(Actor[Basket]):
-    """The same without an event loop."""
+    """A cart with `def` methods, which needs no event loop."""
 
     def add(self, item: str, quantity: int = 1) -> int:
         self.state.items[item] = self.state.items.get(item, 0) + quantity

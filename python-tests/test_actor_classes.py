@@ -156,7 +156,7 @@ def test_a_silo_with_actors_can_be_collected():
     silo.actor(Shelf, "ann").add("apple")
     kept, reference = (silo.native, silo.mailbox("Shelf", "ann").object), weakref.ref(silo)
     del silo
-    while reference() is not None:  # The thread that ran the turn may still end it.
+    while reference() is not None:  # The thread that ran the turn may still refer to the silo.
         gc.collect()
         time.sleep(0.01)
     assert kept[1].silo is None

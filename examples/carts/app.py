@@ -27,7 +27,7 @@ class CartClosed(quark.ActorError):
 
 
 class Cart(quark.Actor[Basket]):
-    """One purchase. Each method may run twice with the same result, so clients can repeat requests whose reply was lost."""
+    """One purchase. Each method is idempotent, so clients can repeat requests whose reply was lost."""
 
     async def put(self, item: str, quantity: int) -> Basket:
         self._touch()
@@ -50,7 +50,7 @@ class Cart(quark.Actor[Basket]):
         return self.state
 
     def _touch(self) -> None:
-        """Refuses to change a closed cart, and keeps an open one from being abandoned."""
+        """Raises if the cart is closed. Otherwise restarts the time after which it counts as abandoned."""
         if self.state.status != "open":
             raise CartClosed(self.state.status)
         self.remind("_abandon", after=PATIENCE)  # Replaces the earlier reminder.

@@ -1,4 +1,4 @@
-"""A process that looks after devices: python devices.py NUMBER"""
+"""A silo with an actor for each device: python devices.py NUMBER"""
 
 import asyncio
 import dataclasses

@@ -31,7 +31,7 @@ class Stock(quark.Actor[Shelf]):
         return self.state.left
 
     async def reserve(self, order: str, quantity: int) -> int:
-        if order not in self.state.orders:  # Otherwise the client repeats a request whose reply was lost.
+        if order not in self.state.orders:  # A known order is a retry after a lost reply.
             if quantity > self.state.left:
                 raise SoldOut(self.state.left)
             self.state.left -= quantity

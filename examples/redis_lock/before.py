@@ -23,7 +23,7 @@ async def left(request: Request, item: str) -> int:
 async def reserve(request: Request, item: str, order: str, quantity: Annotated[int, Query(ge=1)]) -> int:
     async with redis.lock(f"lock:{item}", timeout=10):
         stock = await load(request, item)
-        if order not in stock["orders"]:  # Otherwise the client repeats a request whose reply was lost.
+        if order not in stock["orders"]:  # A known order is a retry after a lost reply.
             if quantity > stock["left"]:
                 raise HTTPException(409, f"only {stock['left']} left")
             stock["left"] -= quantity

@@ -67,7 +67,7 @@ private:
     }
 
     const Players &players_;
-    // Positions are members, not state(), because they mean nothing without the connections.
+    // Positions are not kept in state(), because they mean nothing without the connections.
     std::map<Id, std::pair<int, int>> positions_;
     std::uint64_t ticks_ = 0;
 };

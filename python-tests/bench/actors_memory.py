@@ -45,7 +45,7 @@ async def main(count: int) -> None:
     of_objects = used() - before
     del plain
     async with quark.Silo("a", membership="memory://memory", actors=[Cart]) as silo:
-        await add_to_all(silo, 0, 10_000)  # Allocates what does not depend on the number of actors.
+        await add_to_all(silo, 0, 10_000)  # Keeps one-time allocations out of the measurement.
         before = used()
         for _ in range(2):
             await add_to_all(silo, 10_000, count)

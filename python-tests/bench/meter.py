@@ -10,7 +10,7 @@ from typing import Any, Awaitable, Callable, List, NamedTuple
 
 
 class Load(NamedTuple):
-    """The arguments of a caller."""
+    """The command-line arguments of the calling process."""
 
     #: ``NAME@ADDRESS,…``, or ``-`` if there is no server.
     targets: str
@@ -61,9 +61,9 @@ def peak_kib(pids: List[str]) -> int:
 
 
 class Meter:
-    """Records durations, each of ``at_once`` messages.
+    """Records durations. Each covers ``at_once`` messages.
 
-    Stores every duration, because a histogram would have to find its bucket, which takes longer than some calls.
+    Stores every duration, because finding the bucket of a histogram takes longer than some calls.
     """
 
     def __init__(self, load: Load, at_once: int = 1) -> None:

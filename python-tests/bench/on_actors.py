@@ -1,4 +1,4 @@
-"""Actors of Quark, through its public API. Their only argument and the result are texts.
+"""Actors of Quark, through its public API. Each method takes one string and returns it.
 
 The variants of the server are the kinds of methods: ``async`` and ``def``. Those of the caller are ``echo``; ``count``,
 which also changes the state; and ``first``, calls to actors that nobody has called before.
@@ -11,7 +11,7 @@ from typing import Any, Iterator, Type
 import quark
 from meter import Load, measure, until_dismissed
 
-#: The bytes that JSON adds to the only argument of a call, a text.
+#: The bytes that JSON adds around the string argument of a call.
 JSON = len('[""]')
 
 
@@ -63,7 +63,7 @@ async def call(method: str, load: Load) -> None:
 
 
 async def start_all(client: Any, load: Load) -> None:
-    """Calls each actor once, so that the measurement has only live ones."""
+    """Calls each actor once, so that the measurement includes no activations."""
     ids = iter(load.ids)
 
     async def lane() -> None:

@@ -2,7 +2,7 @@
 
 The server is the head of a Ray cluster, whose processes listen on all network interfaces. Therefore `cargo xtask bench`
 runs it in a network namespace that has only a loopback interface. In place of an address, the server prints the path of
-the folder with its files, from which clients read the access token.
+Ray's temporary folder, from which clients read the access token.
 """
 
 import logging

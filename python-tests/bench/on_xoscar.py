@@ -5,7 +5,7 @@ import itertools
 import xoscar
 from meter import Load, measure, until_dismissed
 
-#: The server does not know the number of actors that its caller will need.
+#: Fixed, because the server does not know how many actors its caller will need.
 ACTORS = 1000
 
 

@@ -17,7 +17,7 @@ typedef struct cart {
 
 static quark_silo_t *silo;
 
-/* Returns the place of an item, which may be new; NULL if the cart is full. */
+/* Returns a pointer to an item's quantity, and adds the item if it is new. NULL if the cart is full. */
 static long *find(cart_t *cart, const char *item) {
     for (int i = 0; i < MOST; ++i) {
         if (cart->items[i].name[0] == '\0') snprintf(cart->items[i].name, sizeof cart->items[i].name, "%s", item);

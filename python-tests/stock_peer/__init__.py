@@ -1,4 +1,4 @@
-"""A *plain* peer, which knows only gRPC and the ten message fields of the original Quark.
+"""A *plain* peer, which knows only gRPC and the ten message fields of Quark's .NET predecessor.
 
 It sends no metadata. Tests use it to check that silos work with such peers. It is based on grpcio and protobuf alone,
 and imports nothing from Quark.

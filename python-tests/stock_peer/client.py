@@ -17,8 +17,8 @@ class StockClient:
     """Connects to `host:port` and opens one stream, shared by all calls and threads. Has the default limits of grpcio,
     unless `options` override them.
 
-    Use it as a context manager, or call `close()`. If the stream ends with a `grpc.RpcError`, pending calls raise that,
-    otherwise `ConnectionError`.
+    Use it as a context manager, or call `close()`. When the stream ends, pending calls raise its `grpc.RpcError`, or
+    `ConnectionError` if it has none.
     """
 
     def __init__(self, address: str, *, options: dict[str, Any] | None = None) -> None:

@@ -23,7 +23,7 @@ pub(crate) fn check(ledger: &Ledger, interference: &Interference) -> Vec<Broken>
     checker.broken
 }
 
-/// Returns the calls that failed, for runs without unplanned faults.
+/// Reports each failed call as a broken rule. Only for runs without unplanned faults.
 pub(crate) fn failures(ledger: &Ledger) -> Vec<Broken> {
     let failed = ledger.ends.iter().filter(|end| ledger.names.text(end.outcome) != "ok");
     failed.map(|end| Broken::new(Rule::Failed, ledger, end.call, described(ledger, end))).collect()

@@ -71,7 +71,7 @@ fn a_wrongly_reported_delivery_is_noticed() {
     assert_eq!(broken(elsewhere), [Rule::RanForAnotherActor]);
 }
 
-/// A killed process could not record the end of its calls.
+/// A killed process is exempt, because it cannot record the end of its calls.
 #[test]
 fn each_call_of_a_process_that_lived_on_ends_once() {
     let unended = "begin c:0:a:1 call 1000 9 0 1";

@@ -78,12 +78,10 @@ impl SiloProcess {
         self.child.id()
     }
 
-    /// Takes the lines that the program prints.
     pub(crate) fn take_lines(&mut self) -> Option<UnboundedReceiver<String>> {
         self.lines.take()
     }
 
-    /// Returns true if the process has ended.
     pub(crate) fn has_ended(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(Some(_)) | Err(_))
     }

@@ -23,7 +23,7 @@ pub(crate) enum Caller {
 struct Observed {
     /// The counts seen for each state, keyed by the state's creation time.
     states: HashMap<u64, HashSet<u64>>,
-    /// The last state and count that each caller got.
+    /// The state's creation time and the count in each caller's last reply.
     last: HashMap<Caller, (u64, u64)>,
     /// The number of failed calls that may have run.
     unknown: u64,
@@ -41,7 +41,7 @@ pub(crate) struct Rules {
 }
 
 impl Rules {
-    /// Records a reply.
+    /// Records a reply, and checks that its count is new and does not go back for this caller.
     pub(crate) fn replied(&mut self, caller: Caller, counter: usize, counted: &Counted) {
         *self.replies.entry(caller).or_default() += 1;
         let Counted { silo, since, count } = counted;
