@@ -1,7 +1,7 @@
 //! Decides when one worker of a pool handles the whole queue. No clock, locks or I/O.
 //!
-//! Waking a thread costs more than a short callback. So a worker whose callbacks were short takes the lead, and the other
-//! workers stay asleep. It loses the lead if a callback blocks.
+//! Waking a thread costs more than a short callback. So a worker whose callbacks were short takes the lead, and the
+//! other workers stay asleep. It loses the lead if a callback blocks.
 
 /// Callbacks count as short if this many fit into the time limit of a batch.
 pub(super) const SHORT_PER_BATCH: u32 = 4;
@@ -17,7 +17,7 @@ pub(super) struct Lead {
     last_batch: u64,
     /// The first batch that may have a lead worker again.
     suspended_until: u64,
-    /// The value of `batch` at the last check.
+    /// The value of `batch` at the watchdog's last check.
     checked: Option<u64>,
     /// The callbacks of the last batch were short.
     are_callbacks_short: bool,

@@ -1,7 +1,7 @@
 //! Operations on received requests that only hosts need: queueing, starting, forwarding and refusing them.
 
-/// Sets the number of the actor's turn that handles a request. Calls made by the handler carry the turn in their chain until
-/// the request is answered.
+/// Sets the number of the actor's turn that handles a request. Calls made by the handler carry the turn in their call
+/// chain until the request is answered.
 pub fn set_turn(request: &mut crate::Request, number: u64) {
     request.set_turn(number);
 }
@@ -22,7 +22,8 @@ pub fn can_forward(request: &crate::Request) -> bool {
     request.envelope().hop_count == 0 && request.parts().is_err()
 }
 
-/// Forwards a request for which [`can_forward`] holds. Returns it to its caller if `silo` is not in the view.
+/// Forwards a request for which [`can_forward`] holds. If `silo` is not in the view, the request is sent back to its
+/// sender instead.
 pub fn forward(caller: &crate::Caller, request: crate::Request, silo: &str) {
     caller.0.forward_admitted(request, silo);
 }

@@ -21,20 +21,21 @@ impl RequestScope {
         inherited_context::current().map(Self)
     }
 
-    /// The context of an actor's start or end, of a timer's turn, or of a turn that an interleaved method
-    /// takes. If `request` waits for the start, calls inherit its context too.
+    /// The context of an actor's start or end, of a timer's turn, or of a turn that an interleaved method takes.
+    /// `request` is a request that waits for the actor to start: calls inherit its context too, but not its deadline.
     #[must_use]
     pub fn of_hook(request: Option<&crate::Request>, turn: Turn) -> Self {
         Self(RequestContext::of_hook(request, turn))
     }
 
-    /// Returns the context of `request`, whose interleaved method took this turn.
+    /// Returns the context of `request` with the turn of `self`. For a turn that the request's interleaved method
+    /// takes.
     #[must_use]
     pub fn within(&self, request: &crate::Request) -> Self {
         Self(self.0.within(request))
     }
 
-    /// Returns this context, or an empty one, with another trace.
+    /// Returns the context `this` with another trace. `None` stands for an empty context.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` naming `traceparent` or `tracestate`.

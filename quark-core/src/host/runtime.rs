@@ -98,7 +98,7 @@ pub enum Polled<T, F> {
     Pending(Pin<Box<F>>),
 }
 
-/// Polls a future once on this thread. If it completes, this saves two switches between threads.
+/// Polls a future once on the calling thread, which saves two thread switches if the future completes at once.
 ///
 /// # Errors
 /// `NOT_RUNNING` in a forked child.

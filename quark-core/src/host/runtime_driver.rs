@@ -1,10 +1,10 @@
 //! Decides which thread drives the runtime, that is, runs its tasks. One thread does so at a time; threads take turns.
 //!
-//! Passing a message from the thread that read it to another core is the largest part of its cost. So an idle worker
-//! drives the runtime itself, stops driving to run the callbacks for received messages, and then drives again. Foreign
-//! code never runs inside the runtime. The I/O thread, `quark-io`, takes over if no worker may drive, if a callback
-//! blocks in a call into Quark, or if the [watchdog](crate::wakeups) finds in two consecutive checks that no thread
-//! drives.
+//! The largest part of a message's cost is its hand-over from the thread that read it to another core. So an idle
+//! worker drives the runtime itself, stops driving to run the callbacks for received messages, and then drives again.
+//! The program's code never runs inside the runtime. The I/O thread, `quark-io`, takes over if no worker may drive, if
+//! a callback blocks in a call into Quark, or if the [watchdog](crate::wakeups) finds in two consecutive checks that no
+//! thread drives.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -106,7 +106,7 @@ impl Driver {
         drop(state);
         candidates.into_iter().for_each(|candidate| candidate.wake());
         if !wakeups::alert_watchdog() {
-            // Without the watchdog, nothing would notice that the runtime is idle.
+            // Without the watchdog, nothing would notice that no thread drives the runtime.
             self.request_io_thread();
         }
     }

@@ -137,7 +137,7 @@ pub(super) struct Rate {
     pub(super) p99_ms: f64,
 }
 
-/// Statistics of the requests between two reports. Sums may cover intervals of different length.
+/// Statistics of the requests between two reports. Statistics of intervals of different length can be added.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RequestStats {
     answered: Vec<u64>,
@@ -204,7 +204,7 @@ impl RequestStats {
     pub(super) fn rate(&self) -> Rate {
         Rate {
             rate: self.rate,
-            // An empty sum is -0.0.
+            // Adding 0.0 turns the -0.0 of an empty sum into 0.0.
             failed: self.failures.values().sum::<f64>() + 0.0,
             mean_ms: self.mean_ms(),
             p99_ms: 1000.0 * self.quantile(0.99),

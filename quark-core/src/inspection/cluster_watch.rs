@@ -25,7 +25,7 @@ use crate::types::names::SiloId;
 
 /// The timeout of a status request.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a report is cached.
+/// Lifetime of the cached cluster report.
 const REPORT_TTL: Duration = Duration::from_millis(900);
 /// The maximum number of concurrent status requests.
 const MAX_CONCURRENT_REQUESTS: usize = 64;
@@ -64,8 +64,8 @@ impl ClusterWatch {
         self.router.upgrade().map(Caller).ok_or_else(not_running)
     }
 
-    /// Polls all silos. Returns their reports as JSON, with the rates since the last poll. The result is cached for about a
-    /// second.
+    /// Polls all silos. Returns a report on the cluster as JSON, with the rates since the last poll. The result is
+    /// cached for about a second.
     ///
     /// # Errors
     /// `NOT_RUNNING` once the silo or client is gone.
@@ -140,7 +140,7 @@ impl ClusterWatch {
     /// Returns the location and state of an actor as JSON.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` naming the type or the id.
+    /// `INVALID_ARGUMENT` naming the type or the id; `NOT_RUNNING` once the silo or client is gone.
     pub async fn actor(&self, actor_type: &str, actor_id: &str) -> Result<String> {
         let report: ActorReport = actor_report::find(&self.caller()?, actor_type, actor_id).await?;
         Ok(to_json(&report))
@@ -254,7 +254,7 @@ fn add_actors_and_events(report: &mut ClusterReport, silo: &str, answer: &SiloRe
         busy: 0.0,
         waiting: 0,
     };
-    // Requests of plain handlers overlap, so utilization per id is meaningless.
+    // A handler without actors runs requests concurrently, so its utilization per id is meaningless.
     let is_actor_type =
         |name: &str| answer.types.iter().any(|kind| kind.name == name && kind.actors.is_some());
     let mut actors: Vec<_> = answer

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::cluster_report::{ActorSummary, ClusterProblem, EventSummary, RequestStats, SiloSummary};
 
-/// How long the disappearance of a silo is reported, in seconds.
+/// Time for which the disappearance of a silo is reported, in seconds.
 const LOST_SILO_RETENTION_SECS: f64 = 600.0;
 /// The queue length at which an actor counts as overloaded. The limit for a silo is ten times as high.
 const OVERLOAD_QUEUE_LENGTH: usize = 20;
@@ -50,8 +50,8 @@ pub(super) fn find(
     problems
 }
 
-/// Returns the silos that disappeared recently. Excludes silos that announced their leave, because the reporting peer
-/// may have missed the announcement.
+/// Returns the silos that disappeared recently. Excludes silos that announced their leave: a peer that missed the
+/// announcement reports such a silo as lost.
 pub(super) fn lost_silos(events: &[EventSummary], time: f64) -> BTreeSet<String> {
     let is_lost =
         |event: &&EventSummary| event.kind == "lost" && time - event.time < LOST_SILO_RETENTION_SECS;

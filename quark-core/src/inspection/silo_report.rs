@@ -53,7 +53,7 @@ pub(super) struct TypeReport {
     /// The number of requests started so far, and their total queueing time in seconds.
     pub(super) started: u64,
     pub(super) waited: f64,
-    /// Live actors; `None` if the type is served by a plain handler.
+    /// Live actors; `None` if the type is served by a handler without actors.
     pub(super) actors: Option<usize>,
     /// The actor with the longest queue, and the number of requests in it.
     pub(super) longest_queue: Option<(String, usize)>,

@@ -16,7 +16,8 @@ pub struct MembershipConfig {
     pub ttl: Duration,
     /// Interval between heartbeats, which rewrite the row. Default 10 s.
     pub heartbeat: Duration,
-    /// How long the row of an unresponsive silo must be missing before the silo is evicted. Default 15 s.
+    /// Time for which the row of an unresponsive silo must be missing before the silo is evicted. Gossip uses half of
+    /// this time. Default 15 s.
     pub missing_row_grace: Duration,
     /// Time after which a start fails with `MEMBERSHIP_UNAVAILABLE`. Default 10 s.
     pub start_timeout: Duration,

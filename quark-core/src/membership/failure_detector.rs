@@ -5,7 +5,7 @@
 //! and carries out the resulting [`Action`]s. An empty, unavailable or slow Redis is no evidence against a
 //! silo: only the silo's own announcement or failed probes remove it.
 //!
-//! *Original* silos run the original Quark. They neither vote nor write to the index of silos in Redis. All
+//! *Original* silos run Quark's .NET predecessor. They neither vote nor write to the index of silos in Redis. All
 //! others are *native*.
 
 mod member;

@@ -39,7 +39,8 @@ impl Isolation {
         self.answers.get(silo).is_some_and(|answered| now < *answered + ANSWER_VALIDITY)
     }
 
-    /// Returns true if the outage has lasted long enough. A cheap check before the list of ids is built.
+    /// Returns true if an outage has lasted for [`MIN_STORE_OUTAGE`]. Lets the caller skip building the list of ids for
+    /// [`is_isolated`](Self::is_isolated).
     pub(super) fn may_be_isolated(&self, now: Duration) -> bool {
         self.store_unavailable_since.is_some_and(|since| now >= since + MIN_STORE_OUTAGE)
     }

@@ -200,8 +200,8 @@ impl Monitor {
     pub(super) fn start_probe_round(&mut self, store_available: bool) {
         self.detector.probe_successors(PROBED_SUCCESSORS);
         self.detector.recheck_suspects(self.now());
-        // In large clusters a round can take longer than the interval, so the next one waits until most probes have
-        // finished.
+        // In large clusters, probing all members can take longer than the interval, so it is skipped while many probes
+        // are pending.
         if !store_available && self.probes.len() < MAX_CONCURRENT_PROBES {
             let others: Vec<_> =
                 self.detector.silos().filter(|silo| silo.silo_id != self.local_id).cloned().collect();

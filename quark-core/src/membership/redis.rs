@@ -122,7 +122,7 @@ impl<V: StoreBackend> Provider for RedisMembership<V> {
 
     fn stop(&self) -> ProviderFuture<'_> {
         Box::pin(async move {
-            // Removed first, so that the tasks end even if the announcement fails.
+            // The session is removed first, so that the tasks end even if the announcement fails.
             let Some(session) = self.session.lock().expect("no panic while locked").take() else {
                 return Ok(());
             };

@@ -127,7 +127,7 @@ impl FailureDetector {
                 departed.returning = Some(info.clone());
                 self.actions.push(Action::Probe(info));
             }
-            // The silo is probably dead, and calls to it would reach the local silo.
+            // The row names the local silo's endpoint. Its silo is probably dead, and calls would reach the local one.
             _ if is_own_endpoint => {
                 let (id, incarnation) = (info.silo_id.clone(), info.incarnation);
                 self.departed.insert(id, Departed { incarnation, at: now, returning: Some(info.clone()) });
@@ -149,7 +149,7 @@ impl FailureDetector {
             departed.returning = None;
         }
         let Some(member) = self.members.get_mut(id) else { return };
-        // Original silos have no incarnation counter, so their message and the missing row must suffice.
+        // Original silos have no incarnation counter, so their `leave:` message and the missing row must suffice.
         let has_left = member.info.is_original() && member.leave_announced;
         if has_left || counter > member.info.incarnation {
             return self.remove(now, id);

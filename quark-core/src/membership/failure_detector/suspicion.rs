@@ -21,8 +21,8 @@ const MAX_CONFIRMING_SILOS: usize = 16;
 /// Number of consecutive timeouts that count as a failed probe, because a single one may be a short delay. One refused
 /// connection is enough.
 const TIMEOUTS_TO_FAIL: u32 = 2;
-/// How soon a silo that refuses connections must write to Redis to remain a member. Applies only if no peer is left to
-/// confirm the failure.
+/// Time within which a silo that refuses connections must write to Redis to remain a member. Applies only if no peer is
+/// left to confirm the failure.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl FailureDetector {
@@ -53,7 +53,7 @@ impl FailureDetector {
 
     /// Handles a suspicion: a link to the silo broke, or a peer suspects it.
     pub(in crate::membership) fn suspect(&mut self, id: &SiloId, incarnation: u64) {
-        // Silos with failed probes are probed again in the next round. Without this check the local silo would react to
+        // Skips silos with failed probes, which the next round probes anyway. Otherwise the local silo would react to
         // its own suspicions, which it also receives.
         let is_new_suspicion =
             |member: &Member| member.info.incarnation == incarnation && member.failure.is_none();
@@ -136,7 +136,8 @@ impl FailureDetector {
         let (can_vote, cluster_of_two) = (self.can_vote(), self.silos().count() == 2);
         let is_alone = self.alone_since(now).is_some();
         let Some(member) = self.members.get_mut(id) else { return };
-        // A refused probe suffices if no other silo is left to confirm the failure.
+        // A refused probe suffices in a cluster of two, or if no peer is left to confirm the failure and the silo's row
+        // is missing.
         let refusal_suffices =
             can_vote && (cluster_of_two || is_alone && member.absent_for(LIVENESS_TIMEOUT / 2));
         if member.absent_for(self.missing_row_grace) || refusal_suffices && probe == Probe::Refused {
@@ -187,7 +188,7 @@ impl FailureDetector {
         }
         let is_dead = |(id, member): &(&SiloId, &Member)| match member.failure {
             Some(ProbeFailure { refused: true, .. }) => now >= since + LIVENESS_TIMEOUT,
-            // Silos of the .NET predecessor do not appear in `ages`.
+            // Original silos do not write to the index themselves, so `ages` says nothing about them.
             Some(_) if !member.info.is_original() => ages
                 .get(*id)
                 .zip(max_write_interval)

@@ -16,7 +16,8 @@ pub(super) const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_millis(1_500);
 pub(super) const CONTACT_INTERVAL: Duration = Duration::from_millis(50);
 
 impl GossipMembership {
-    /// Contacts the seeds of a starting silo. If none answers, the silo starts alone, and the current time is returned.
+    /// Contacts the seeds of a starting silo. Returns the current time if the silo starts alone because none answers.
+    /// Returns `None` after a contact, or if there is no seed other than the local silo.
     ///
     /// # Errors
     /// `address_in_use`, if given and no seed answers: see [`bind_with_fallback`](Self::bind_with_fallback).

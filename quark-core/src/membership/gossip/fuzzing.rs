@@ -17,8 +17,8 @@ use crate::types::names::SiloId;
 
 const LOCALHOST: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0);
 
-/// Builds the reports and updates the failure detector with them, which must not panic. The input has one line for each peer
-/// with tab-separated fields: id, generation, `live` or not, and its three published values.
+/// Builds the reports and updates the failure detector with them, which must not panic. The input has one line for each
+/// peer with tab-separated fields: id, generation, `live` or not, and its three published values.
 pub(crate) fn gossip_values(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     let peers: Vec<_> = text.lines().filter_map(parse_peer).collect();

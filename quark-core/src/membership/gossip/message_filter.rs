@@ -10,7 +10,8 @@ pub(super) fn is_safe(message: &ChitchatMessage) -> bool {
     let (ChitchatMessage::SynAck { delta, .. } | ChitchatMessage::Ack { delta }) = message else {
         return true;
     };
-    // Node names are not quoted, but valid ones contain no control characters.
+    // Node names are not quoted, so one with a line break could imitate a field. Valid names contain no control
+    // characters.
     if format!("{delta:?}").contains(char::is_control) {
         return false;
     }

@@ -2,7 +2,7 @@
 //!
 //! The failure detector expects rows, as in Redis. Here a silo has a row as long as its heartbeats arrive. Each silo
 //! publishes the incarnations that it suspects and those that it has evicted. Suspicions count as votes, and evictions
-//! replace the incarnation counters in Redis.
+//! play the role of Redis's incarnation counters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -100,8 +100,8 @@ impl PeerReports {
     /// Rows for all known silos. The local silo's id has a row only if another process uses that id. Otherwise the row
     /// is reported as missing, and its counter shows whether the local incarnation has ended.
     ///
-    /// Without a quorum, silos whose heartbeat has stopped are left out and not reported as missing, because the local
-    /// silo may be the isolated one.
+    /// Without a quorum, silos whose heartbeat has stopped are left out instead of being reported as missing, because
+    /// the local silo may be the isolated one.
     pub(super) fn rows(&self, local: Option<&SiloInfo>, has_quorum: bool) -> BTreeMap<SiloId, SiloRow> {
         let mut rows = BTreeMap::new();
         for (id, (silo, live)) in &self.silos {

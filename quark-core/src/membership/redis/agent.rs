@@ -64,7 +64,7 @@ pub(super) struct RedisAgent<V: StoreBackend> {
     channel_events: Arc<ChannelBuffer>,
     views: ViewPublisher,
     connection: StoreConnection<V::Store>,
-    /// The version up to which all rows have been read. `None` if all must be read.
+    /// The version of the change log up to which all rows have been read. `None` if all must be read.
     synced_version: Option<i64>,
     /// A message said that rows have changed.
     has_unread_changes: bool,
@@ -74,7 +74,7 @@ pub(super) struct RedisAgent<V: StoreBackend> {
     next_events_at: Instant,
     /// The local silo's row has changed and not been announced.
     is_announcement_pending: bool,
-    /// The last silo whose row was verified.
+    /// Heartbeats reread all rows in rotation, a few at a time. The rotation continues after this silo.
     last_verified: Option<SiloId>,
     /// Position and time of the next step of the scan for original silos. `None` if no scan is running.
     scan: Option<(<V::Store as MembershipStore>::Cursor, Instant)>,
@@ -181,7 +181,7 @@ impl<V: StoreBackend> RedisAgent<V> {
                     }
                     Some(RedisAgentCommand::Suspect(id, incarnation)) => {
                         self.monitor.detector.suspect(&id, incarnation);
-                        // A client reads the suspect's row. Other silos may have joined in its place.
+                        // A client also reads all changes, because new silos may have replaced the suspect.
                         self.has_unread_changes |= self.local.is_none();
                         Ok(())
                     }
@@ -202,8 +202,7 @@ impl<V: StoreBackend> RedisAgent<V> {
         }
     }
 
-    /// Waits for a Redis operation and handles probe events meanwhile, so that probes do not time out because of a slow
-    /// Redis.
+    /// Waits for a Redis operation and handles probe events meanwhile, so that a slow Redis does not hold up probing.
     async fn await_store<T>(&mut self, operation: impl Future<Output = T>) -> T {
         let mut operation = std::pin::pin!(operation);
         loop {
@@ -219,7 +218,7 @@ impl<V: StoreBackend> RedisAgent<V> {
     }
 
     /// Handles a probe event. While some silos do not answer, also sends a heartbeat, because the local silo may be the
-    /// isolated one. If no peer answers, Redis shows which of them are alive.
+    /// isolated one. If no peer answers, checks in Redis which peers still write.
     async fn handle_monitor_event(&mut self, event: MonitorEvent) -> Result<(), StoreError> {
         let had_unresponsive = self.monitor.detector.has_unresponsive();
         let is_new = match event {
@@ -298,7 +297,7 @@ impl<V: StoreBackend> RedisAgent<V> {
         self.monitor.detector.set_local(local.clone());
         self.publish();
         if self.connection.store.is_none() {
-            // The connection may have been lost a moment ago.
+            // Connects without waiting for the backoff, because Redis may be back already.
             self.connect().await?;
         }
         let store = self.connection.store.clone().ok_or_else(StoreError::timed_out)?;

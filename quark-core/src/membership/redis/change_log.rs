@@ -87,7 +87,7 @@ mod tests {
         texts.iter().map(|text| ChangeRecord::from_text(text).unwrap()).collect()
     }
 
-    /// `version a b …`
+    /// Returns the changes as text: the version, then the ids.
     fn changes(texts: &[&str], since: i64, version: i64) -> Option<String> {
         let changes = ChangeSet::from_records(records(texts), since, version)?;
         Some(changes.ids.iter().fold(changes.version.to_string(), |text, id| format!("{text} {id}")))

@@ -1,7 +1,7 @@
 //! Connections to Redis: to a single server, to the primary found by sentinels, or to all nodes of a cluster.
 //!
-//! Connections do not recover from errors. After a [`StoreError`] the caller reconnects, which starts at the sentinels
-//! or the seeds of the cluster again.
+//! A connection to a single server does not recover from errors. After a [`StoreError`] the caller reconnects, which
+//! starts at the sentinels or the seeds of the cluster again.
 
 mod cluster;
 mod cluster_slots;
@@ -27,8 +27,8 @@ use crate::membership::{RedisCredentials, RedisUrl};
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, Result};
 
-/// Timeout for connecting and for each command. The client's default of 500 ms would mistake short delays for an
-/// outage.
+/// Timeout for connecting and for each command. The default of the crate `redis`, 500 ms, would mistake short delays
+/// for an outage.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for one of several sentinels or nodes, after which that server is skipped.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -55,7 +55,7 @@ impl Connector {
         &self.0.url
     }
 
-    /// Connects for commands. In a cluster, commands without a key are sent to the node that holds the key `home`.
+    /// Connects for commands. In a cluster, `TIME` is sent to the node that holds the key `home`.
     pub(super) async fn connect(&self, home: &str) -> StoreResult<CommandConnection> {
         let ConnectionSettings { url, dialer, .. } = &*self.0;
         let connecting = async {

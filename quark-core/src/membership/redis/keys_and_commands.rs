@@ -116,10 +116,10 @@ impl StoreBackend for RedisBackend {
     async fn connect(&self) -> StoreResult<RedisMembershipStore> {
         let connection = self.0.connector.connect(&self.index_key()).await?;
         let store = RedisMembershipStore { backend: self.clone(), connection };
-        // Detects a cluster that is down, whose nodes still accept connections, and a cluster node that is configured
+        // Detects a cluster that is down, whose nodes still accept connections, and a cluster node that the URL names
         // as a single server.
         store.version().await?;
-        // Detects a cluster node even if it holds all keys, because it rejects commands with keys of different slots.
+        // Detects such a node even if it holds all keys: a cluster node rejects a command with keys of different slots.
         store.connection.strings(&[self.version_key(), self.index_key()]).await?;
         Ok(store)
     }
@@ -187,8 +187,8 @@ impl RedisMembershipStore {
         Ok(RedisTime(seconds * 1_000 + micros / 1_000))
     }
 
-    /// Raises the version and records that these silos changed. A silo that reads in between finds a gap and reads all
-    /// rows.
+    /// Raises the version and records that these silos changed. A silo that reads between these two steps finds a gap
+    /// in the change log and reads all rows.
     async fn raise_version(&self, ids: &[SiloId]) -> StoreResult<()> {
         let (step, key) = (change_log::version_step(), self.backend.changes_key());
         let mut raise = ::redis::pipe();
@@ -336,7 +336,7 @@ impl MembershipStore for RedisMembershipStore {
 
     async fn end_incarnation(&self, silo: &SiloInfo) -> StoreResult<()> {
         let (backend, id) = (&self.backend, &silo.silo_id);
-        // Before the deletion, so that no silo mistakes the missing row for data loss.
+        // The counter is raised before the row is deleted, so that no silo mistakes the missing row for data loss.
         let was_raised = self.raise_counter(id, silo.incarnation.saturating_add(1)).await?;
         let (row, content, _) = self.read_row(id).await?;
         match row {

@@ -23,8 +23,8 @@ pub(super) fn failure_detector_config(gossip_interval: Duration) -> FailureDetec
         sampling_window_size: 2,
         max_interval: gossip_interval * 40,
         initial_interval: gossip_interval * 2,
-        // An ended incarnation remains in all datagrams for half of this time, which limits the space that frequent
-        // restarts take.
+        // An ended incarnation remains in all datagrams for half of this time. The time is short, so that frequent
+        // restarts do not fill the datagrams.
         dead_node_grace_period: gossip_interval * 40,
     }
 }

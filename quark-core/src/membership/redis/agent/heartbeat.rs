@@ -12,7 +12,7 @@ use crate::membership::redis::store::{Announcement, MembershipStore, StoreBacken
 use crate::membership::redis::store_error::StoreError;
 use crate::types::names::SiloId;
 
-/// Maximum number of overdue silos checked by one heartbeat.
+/// Maximum number of overdue silos checked by one heartbeat. A silo is overdue if its index entry is older than `ttl`.
 pub(in crate::membership::redis) const MAX_OVERDUE: usize = 16;
 /// Number of rows that each heartbeat reads even if no change is known.
 const ROWS_VERIFIED_PER_HEARTBEAT: usize = 8;
@@ -75,7 +75,8 @@ impl<V: StoreBackend> RedisAgent<V> {
         Ok(())
     }
 
-    /// Checks if the local incarnation has ended. The row alone does not show that, because the counter may be higher.
+    /// Checks if the local incarnation has ended. The row alone is not enough: an eviction raises the incarnation
+    /// counter before it deletes the row.
     fn check_own_row(&mut self, local_id: &SiloId, own_row: &SiloRow, counter: u64) {
         let now = self.monitor.now();
         self.monitor.detector.observe_row(now, local_id, own_row.clone());
@@ -109,8 +110,8 @@ impl<V: StoreBackend> RedisAgent<V> {
         Ok(())
     }
 
-    /// Updates overdue index entries. An entry is refreshed if the silo still has a row, as original silos do, and
-    /// removed if the silo has no row and is no longer a member.
+    /// Updates overdue index entries. An entry is removed if the silo has no row and is no longer a member. It is
+    /// refreshed if the row exists or is unavailable, because original silos do not refresh their own entries.
     async fn refresh_index(
         &self,
         store: &V::Store,

@@ -1,5 +1,6 @@
 //! Finds original silos, which do not add themselves to the index. A starting silo or client searches briefly; the
-//! elected silo scans all keys regularly and indexes the silos that it finds.
+//! *elected* silo, which is the active native silo with the smallest id, scans all keys regularly and indexes the silos
+//! that it finds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -27,7 +28,8 @@ const SCAN_STEPS: usize = 8;
 /// Maximum number of scan steps at startup for a silo with a custom weight, which must not overlook original silos.
 const EXHAUSTIVE_SCAN_STEPS: usize = 64;
 
-/// How many of the most recent index entries are checked. If native silos are running, at least one is among them.
+/// Number of the most recent index entries that [`find_originals`] checks. If native silos are running, at least one is
+/// among them.
 const RECENT_ENTRIES: usize = 8;
 
 impl<V: StoreBackend> RedisAgent<V> {

@@ -38,7 +38,7 @@ impl<V: StoreBackend> RedisAgent<V> {
             && self.prober.probe(&info.silo_id, replacement, self.config.probe_timeout).await
                 == Probe::Answered
         {
-            // The probe counts even if Redis has lost the other process's row.
+            // The other process answers, so the id is in use, even if Redis has lost that process's row.
             self.monitor.postpone_rejoin();
             return Ok(());
         }

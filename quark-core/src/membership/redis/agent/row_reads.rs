@@ -52,7 +52,7 @@ impl<V: StoreBackend> RedisAgent<V> {
     /// Reads the rows of all silos in the index and of all members. Returns the incarnations that wrote recently but
     /// have no row, which means that Redis evicts keys.
     pub(super) async fn read_all_rows(&mut self, store: &V::Store) -> Result<Vec<(SiloId, u64)>, StoreError> {
-        // Reads the version first, so that a concurrent change is read twice and not missed.
+        // Reads the version first, so that a concurrent change is read twice rather than missed.
         let version = self.await_store(store.version()).await?;
         let index = self.await_store(store.index()).await?;
         let mut ids: BTreeSet<_> = index.iter().map(|(id, _)| id.clone()).collect();

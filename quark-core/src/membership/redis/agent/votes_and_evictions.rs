@@ -10,7 +10,7 @@ use crate::membership::redis::store::{MembershipStore, StoreBackend};
 use crate::membership::redis::store_error::StoreError;
 use crate::silo_info::SiloStatus;
 
-/// How long a vote counts unless the voter repeats it.
+/// Lifetime of a vote that the voter does not repeat.
 pub(in crate::membership::redis) const VOTE_TTL: Duration = Duration::from_secs(6);
 
 impl<V: StoreBackend> RedisAgent<V> {
@@ -27,7 +27,8 @@ impl<V: StoreBackend> RedisAgent<V> {
                 other => store_actions.push(other),
             }
         }
-        // Without a connection there is nothing to read. The next connection begins with a read of all rows.
+        // Without a connection, reads, votes and evictions are dropped. The next connection begins with a read of all
+        // rows.
         let has_unread_changes = std::mem::take(&mut self.has_unread_changes);
         let Some(store) = self.connection.store.clone() else { return Ok(()) };
         if has_unread_changes {
@@ -79,7 +80,7 @@ impl<V: StoreBackend> RedisAgent<V> {
             Some(max_interval).filter(|max_interval| self.connection.since.elapsed() >= *max_interval);
         let now = self.monitor.now();
         self.monitor.detector.confirm_by_store(now, &index.into_iter().collect(), max_interval);
-        // Suspected silos write to Redis, which the next check sees.
+        // A live silo answers a suspicion with a write to Redis, which the next check sees.
         let suspects: Vec<_> = self.monitor.detector.unresponsive(now).cloned().collect();
         for silo in suspects {
             store.publish_suspicion(&silo.silo_id, silo.incarnation).await?;

@@ -31,7 +31,7 @@ pub(in super::super) struct ClusterConnection(Arc<ClusterInner>);
 
 struct ClusterInner {
     settings: Arc<ConnectionSettings>,
-    /// The slot whose node receives `TIME`, so that it always reads the same clock.
+    /// The slot whose node receives `TIME`, so that all timestamps come from the same clock.
     home: u16,
     map: Mutex<CachedSlots>,
     nodes: Mutex<HashMap<Endpoint, NodeState>>,
@@ -264,7 +264,7 @@ enum CommandRoute<'a> {
     Anywhere,
 }
 
-/// Returns the route of a command, which uses at most one key.
+/// Returns the route of a command. The command must use at most one key.
 fn route_of(command: &Cmd) -> CommandRoute<'_> {
     let argument = |at| match command.args_iter().nth(at) {
         Some(Arg::Simple(bytes)) => bytes,

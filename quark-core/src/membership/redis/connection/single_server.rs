@@ -66,7 +66,7 @@ impl RedisDialer {
         Ok(Self { tls })
     }
 
-    /// Connects without sending anything.
+    /// Connects, with TLS if configured. Sends no command.
     async fn open_stream(&self, server: &Endpoint) -> io::Result<Box<dyn RedisStream>> {
         let tcp = TcpStream::connect((server.host(), server.port())).await?;
         tcp.set_nodelay(true)?;
