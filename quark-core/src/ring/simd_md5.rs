@@ -114,7 +114,7 @@ fn first_words<const N: usize>(blocks: &Blocks<N>) -> [u32; N] {
     let (mut a, mut b) = ([FIRST; N], [0xefcd_ab89; N]);
     let (mut c, mut d) = ([0x98ba_dcfe; N], [0x1032_5476; N]);
     let is_scalar = N == 1;
-    // The compiler would add known constants last, after `b`, so the scalar version hides them.
+    // The compiler would add known constants last, after `b`, so the scalar version hides their values from it.
     let sines = if is_scalar { black_box(&SINES) } else { &SINES };
 
     macro_rules! step {
@@ -126,7 +126,8 @@ fn first_words<const N: usize>(blocks: &Blocks<N>) -> [u32; N] {
             }
         };
     }
-    // Four steps starting at $i, which rotate the roles of the four words once around. Step i uses word $m * i + $p.
+    // Four steps starting at $i, which rotate the roles of the four words once around. Step i uses message word
+    // ($m * i + $p) % 16.
     macro_rules! four_steps {
         ($f:expr, $i:literal, $m:literal, $p:literal, [$t0:literal $t1:literal $t2:literal $t3:literal]) => {
             step!($f, a, b, c, d, $i * $m + $p, $i, $t0);

@@ -41,7 +41,7 @@ impl Router {
             return self.engine.refuse(request, error);
         }
         let anywhere = request.envelope().anywhere || !self.placements.is_by_ring(actor_type);
-        // Quark's own requests are answered by the silo that receives them, regardless of the actor's owner.
+        // For a type that this silo runs as actors, only Quark's own requests may skip the ownership check.
         let is_internal = request.method_name().starts_with(INTERNAL_PREFIX);
         let anywhere = anywhere && (is_internal || !self.actors.iter().any(|run| run == actor_type));
         if anywhere && (is_internal || !routes.is_joining) {
@@ -92,7 +92,8 @@ impl Router {
         }
     }
 
-    /// Forwards a request that has already reached a handler, or returns it to its caller if `silo` is not in the view.
+    /// Forwards a request that has already reached a handler to `silo`, or returns it to its caller if `silo` is not in
+    /// the view.
     pub(crate) fn forward_admitted(&self, mut request: Request, silo: &str) {
         let routes = self.routes.load();
         let Some(peer) = routes.peer(&self.engine, silo) else { return request.give_back() };

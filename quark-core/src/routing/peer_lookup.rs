@@ -10,7 +10,7 @@ use crate::types::names::SiloId;
 /// The routes of one view.
 pub(super) struct Routes {
     pub(super) view: Arc<View>,
-    /// True while this silo does not serve yet.
+    /// True if the view lists this silo as joining.
     pub(super) is_joining: bool,
     /// One entry per silo, in the order of the view.
     peers: Box<[OnceLock<Arc<Peer>>]>,

@@ -97,7 +97,8 @@ impl Router {
         self.routes.load().view.clone()
     }
 
-    /// Marks the silo as leaving: received requests are forwarded where possible.
+    /// Marks the silo as leaving: its watches report all ranges as lost, and it handles forwarded requests even for
+    /// actors that it does not own.
     pub(crate) fn set_leaving(&self) {
         self.leaving.store(true, Ordering::Release);
         self.update_ownership();

@@ -10,7 +10,8 @@ use crate::types::error::Result;
 const VIEW_UPDATE_LIMIT: Duration = Duration::from_secs(1);
 
 impl Router {
-    /// Changes the description that this silo publishes. When this returns, routing reflects the change.
+    /// Changes the description that this silo publishes, then waits, for [`VIEW_UPDATE_LIMIT`] at most, until routing
+    /// reflects the change.
     pub(crate) async fn change<'a, F: Future<Output = Result<()>>>(
         &'a self,
         change: impl FnOnce(&'a Membership) -> F,

@@ -38,7 +38,8 @@ async fn leave(router: Arc<Router>, drain: Duration) {
     if let Ok(Err(error)) = announced {
         tracing::warn!(target: SILO, silo = %id, %error, "could not announce the leave");
     }
-    // Other silos request hand-overs until this silo has no actors left, so the links must stay open for requests.
+    // Comes before `engine.drain`, which asks peers to send no new requests: other silos request hand-overs until this
+    // silo has no actors left.
     router.inbox().hand_over(deadline).await;
     engine.drain(deadline).await;
     let mut poll = tokio::time::interval(Duration::from_millis(2));

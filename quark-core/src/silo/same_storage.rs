@@ -5,7 +5,8 @@ use crate::silo_info::SiloInfo;
 use crate::types::error::{Error, ErrorKind, Result};
 
 /// # Errors
-/// `INCOMPATIBLE` if another silo has a different store for the same actor type: actors that move would lose their state.
+/// `INCOMPATIBLE` if another silo has a different store for the same actor type: actors that move would lose their
+/// state.
 pub(super) fn check_storage(info: &SiloInfo, view: &View) -> Result<()> {
     let shared = |other: &SiloInfo| info.actors.iter().find(|name| other.actors.contains(name)).cloned();
     for other in view.silos().filter(|other| other.storage != info.storage) {

@@ -26,8 +26,8 @@ enum Kind {
     Flag,
 }
 
-/// The settings, whose variables are `QUARK_SILO_ID` and so on. `QUARK_PORT` must never be one of them: Kubernetes sets it
-/// if there is a service called `quark`.
+/// The settings, whose variables are `QUARK_SILO_ID` and so on. `QUARK_PORT` must never be one of them: Kubernetes sets
+/// it if there is a service called `quark`.
 const SETTINGS: [(&str, Kind); 15] = [
     ("silo_id", Kind::Text),
     ("membership", Kind::Text),

@@ -1,4 +1,5 @@
-//! The description that a silo publishes of itself: the row in Redis, the value in gossip, the argument of `connect`.
+//! The description that a silo publishes of itself: the row in Redis, the value in gossip, and the argument of
+//! `Transport::connect`.
 
 pub(crate) mod common_transport;
 pub(crate) mod drain_announcement;

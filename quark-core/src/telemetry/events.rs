@@ -13,7 +13,6 @@ const MERGE_WINDOW: Duration = Duration::from_secs(10);
 /// The maximum length of a text, in characters.
 const MAX_TEXT: usize = 300;
 
-/// An event.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Event {
     /// The time of the last occurrence.
@@ -92,7 +91,7 @@ impl EventLog {
     }
 }
 
-/// Truncates a text to the limit. Names may come from callers.
+/// Truncates a text to [`MAX_TEXT`] characters, because it may contain names chosen by callers.
 fn shortened(text: &str) -> String {
     text.chars().take(MAX_TEXT).collect()
 }

@@ -1,7 +1,7 @@
 //! Log targets, the log level of health changes, and the rate limit for repeated messages.
 //!
-//! Events go through `tracing` with the targets below, which docs/OPERATIONS.md explains. Without a subscriber, an event
-//! costs one load and one branch.
+//! Events go through `tracing` with the targets below, which docs/OPERATIONS.md explains. Without a subscriber, an
+//! event costs one load and one branch.
 
 use std::sync::Mutex;
 use std::time::Duration;

@@ -45,7 +45,7 @@ pub trait Span: Send + Sync {
         String::new()
     }
 
-    /// The call or request has ended.
+    /// Ends the span. `error` is set if the call or request failed.
     fn end(self: Box<Self>, error: Option<&Error>);
 }
 

@@ -42,8 +42,8 @@ pub(super) fn own_certificate_defect(certificate: &[u8]) -> Option<String> {
 }
 
 impl Subject<'_> {
-    /// Returns the kind of the key if Quark's TLS does not support it, otherwise `None`. Callers pass a higher `max_rsa_bits`
-    /// for keys that only verify than for keys that sign.
+    /// Returns the kind of the key if Quark's TLS does not support it, otherwise `None`. Callers pass a higher
+    /// `max_rsa_bits` for keys that only verify than for keys that sign.
     pub(super) fn unusable_key(&self, max_rsa_bits: usize) -> Option<String> {
         let mut key = elements(elements(self.key).next()?.content);
         let mut kind = elements(key.next()?.content).map(|part| part.content);

@@ -5,7 +5,8 @@ use std::path::Path;
 use super::certificate_fields::Subject;
 use super::pem;
 
-/// Errors must never contain any part of the file.
+/// Parses the bytes as a certificate file and as a key file. Errors must be short and must not quote a secret that is
+/// inserted into the file.
 pub(crate) fn pem_file(bytes: &[u8]) {
     const SECRET: &str = "s3cReT";
     let path = Path::new("file");

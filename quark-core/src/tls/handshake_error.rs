@@ -45,8 +45,8 @@ impl HandshakeError {
 }
 
 impl HandshakeError {
-    /// Creates the error from an alert number and an optional text, which is all that QUIC reports. `is_local` is true if
-    /// this side sent the alert.
+    /// Creates the error from an alert number and an optional text, which is all that QUIC reports. `is_local` is true
+    /// if this side sent the alert.
     pub(super) fn of_alert(alert: u8, is_local: bool, details: &str) -> Self {
         let alert = AlertDescription::from(alert);
         if !is_local {

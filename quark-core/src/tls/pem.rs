@@ -107,8 +107,9 @@ fn is_one_element(der: &[u8]) -> bool {
     elements(der).next().is_some_and(|first| first.tag == SEQUENCE && first.whole.len() == der.len())
 }
 
-/// Normalizes the text of a file. PEM contains neither NULs nor backslashes; removing them makes UTF-16 and literal
-/// `\n` readable. Lines that start with `#` are dropped, so that commented-out certificates are ignored.
+/// Normalizes the text of a file. Removes NULs, which makes UTF-16 readable, turns a literal `\n` into a line break and
+/// removes other backslashes; PEM contains neither character. Lines that start with `#` are emptied, so that
+/// commented-out certificates are ignored.
 fn text(file: &[u8]) -> String {
     let bytes: Vec<_> = file.iter().copied().filter(|byte| *byte != 0).collect();
     let text = String::from_utf8_lossy(&bytes).replace("\\r", "").replace("\\n", "\n").replace('\\', "");

@@ -17,7 +17,8 @@ use crate::types::names::INTERNAL_PREFIX;
 /// Completes one call.
 pub(crate) struct Completion {
     recipient: Recipient,
-    /// `None` for calls to the local silo, which are measured as requests only, and for forwarded requests.
+    /// `None` for calls to the local silo, which are measured as requests only, for Quark's internal calls and for
+    /// forwarded requests.
     stopwatch: Option<Stopwatch>,
     /// Boxed twice to take only one word, because few calls have a span.
     span: Option<Box<Box<dyn Span>>>,

@@ -34,8 +34,8 @@ pub struct TransportConfig {
     /// The flow-control window of a connection, in bytes. Each stream's window is a sixteenth of it. Default
     /// 64 MiB.
     pub connection_window: u32,
-    /// The maximum number of links from one silo; more are refused. Two are normal while both silos dial or one
-    /// reconnects. Default 8.
+    /// The maximum number of links with one peer, whichever side dialled; further incoming ones are refused. Two are
+    /// normal while both silos dial or one reconnects. Default 8.
     pub max_links_per_peer: usize,
     /// The maximum number of incoming connections; more are closed at once. Default 10,000.
     pub max_connections: usize,
@@ -58,7 +58,8 @@ pub struct TransportConfig {
     /// Accepts clients without a certificate. They may make calls and claim any client id. Silos always need a
     /// certificate. Default `false`.
     pub anonymous_clients: bool,
-    /// Allows connections without TLS beyond this machine: listening, dialling and gossip. Default `false`.
+    /// Allows listening and dialling without TLS beyond this machine. Gossip has its own flag in the membership's
+    /// settings. Default `false`.
     pub allow_plaintext: bool,
 }
 

@@ -59,8 +59,8 @@ impl Engine {
         }
     }
 
-    /// Removes a peer without a known endpoint once its last link is closed. Otherwise a client announcing a
-    /// new id on each connection would grow the map without limit.
+    /// Removes a peer without a known endpoint once its last link is closed. Otherwise a process announcing a
+    /// new silo id on each connection would grow the map without limit.
     pub(super) fn remove_unused_peer(&self, peer: &Arc<Peer>) {
         let mut peers = self.peers.write().expect("no panic while locked");
         // Links are counted while `peers` is locked. An accepted link is in the list before its peer is looked up, so

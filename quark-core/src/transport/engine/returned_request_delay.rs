@@ -15,8 +15,8 @@ use crate::types::error::Error;
 const RESEND_PAUSE: Duration = Duration::from_millis(50);
 
 impl Engine {
-    /// Resends a returned request after a pause that lets the view update. Such requests keep their order. If the deadline is
-    /// near, the caller gets `refusal`.
+    /// Resends a returned request after a pause that lets the view update. Such requests keep their order. If the
+    /// deadline is near, the caller gets `refusal`.
     pub(crate) fn resend_returned(&self, ticket: Ticket, envelope: PooledEnvelope, refusal: Error) {
         let Some(deadline) = self.calls.take_back(ticket) else { return };
         if deadline < Instant::now() + 2 * RESEND_PAUSE {

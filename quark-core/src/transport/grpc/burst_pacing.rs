@@ -2,7 +2,7 @@
 //! can start working. Otherwise, if all messages in flight fit into one write, one silo would always wait while
 //! the other works.
 //!
-//! Bursts are not split while threads of the host program drive the runtime. Their callbacks handle messages in
+//! Bursts are not split on the runtime of C and Python programs (`host::runtime`). Their callbacks handle messages in
 //! batches, and more batches cost more than the wait.
 
 use std::pin::Pin;
@@ -15,8 +15,8 @@ use crate::wakeups;
 
 /// The number of messages in the first part of a burst. Fewer would cause more writes.
 const BURST: usize = 32;
-/// The number of times the stream reports `Pending` after the first part of a burst. After the first, tonic passes on
-/// what it has and polls again; the second lets the connection write.
+/// The number of times the stream reports `Pending` after the first part of a burst. The first `Pending` makes tonic
+/// pass on the encoded messages and poll again; the second lets the connection write them.
 const MAX_PAUSES: usize = 2;
 
 /// A stream that pauses after the first [`BURST`] messages.

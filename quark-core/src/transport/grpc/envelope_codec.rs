@@ -330,7 +330,7 @@ impl Encoder for EnvelopeCodec {
     type Error = Status;
 
     fn encode(&mut self, envelope: PooledEnvelope, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        // Long names make the buffer grow once more.
+        // Reserves nothing for the text fields; if they are long, the buffer grows a second time.
         buffer.reserve(MAX_OVERHEAD_BYTES + envelope.payload_len());
         encode(&envelope, buffer);
         Ok(())
