@@ -50,7 +50,7 @@ impl Rings {
         let declared = types
             .into_iter()
             .map(|actor_type| {
-                // A handler for all types does not answer for actors that other silos run.
+                // If any silo runs this type as actors, silos that only have a handler for it are left off its ring.
                 let is_run = |info: &SiloInfo| info.actors.contains(actor_type);
                 let has_actors = silos.clone().any(is_run);
                 let serves = move |info: &&'a SiloInfo| match has_actors {

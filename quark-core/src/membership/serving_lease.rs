@@ -13,8 +13,8 @@ use tokio::time::Instant;
 /// Shorter than the time needed to evict a suspended silo: two probes of two seconds each.
 const LEASE_DURATION: Duration = Duration::from_secs(3);
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
-/// The value of `expires_at` before the first grant or renewal. It never changes for clients and for providers that
-/// never evict silos.
+/// The value of `expires_at` before the first grant or renewal. Clients, and providers that never evict silos, keep
+/// this value forever.
 const UNLIMITED: u64 = u64::MAX;
 
 pub(crate) struct Lease {

@@ -132,8 +132,8 @@ impl View {
     pub(crate) fn owned_by(&self, silo: &SiloId) -> Drain {
         let declared = self.rings.declared.iter();
         let serves = |serving: &ServingSilos| serving.ring.contains(silo.as_str());
-        // In a `Drain`, a type without an entry keeps the ranges of undeclared types. These are empty for a silo that
-        // declares its types.
+        // In a `Drain`, a type without an entry falls back to the ranges of undeclared types. So a silo on the general
+        // ring needs an entry for every declared type, even for those that it does not serve.
         let others = &self.rings.general;
         let by_type = declared.filter(|(_, serving)| serves(serving) || serves(others));
         let by_type =

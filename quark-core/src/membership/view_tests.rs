@@ -60,7 +60,6 @@ impl ClusterModel {
         View::new(9, infos.into_iter().map(|info| Arc::new(SiloInfo::from_json(&info.to_json()).unwrap())))
     }
 
-    /// Applies a step.
     fn apply_step(&mut self, step: &MembershipChange) {
         let before = self.view();
         let mut change = |silo: &u8, change: SiloUpdate| {

@@ -55,7 +55,7 @@ impl Outcomes {
     }
 }
 
-/// Two names of an operation: the type and the method, for example.
+/// The name of an operation, in two parts: the actor type and the method, for example.
 pub(crate) type OperationName = (Text, Text);
 
 /// The histogram slot of a running operation. Small, because each request has one.
@@ -124,13 +124,13 @@ impl Durations {
         self.outcomes(slot).record(error, duration);
     }
 
-    /// Records an operation that ended with an error at once.
+    /// Records an operation that failed immediately, with a duration of zero.
     pub fn refused(&self, first: &Text, second: &Text, error: ErrorKind) {
         self.outcomes(self.find(first, second).ok()).record(Some(error), Duration::ZERO);
     }
 
-    /// Adds the histograms to a snapshot. `attributes` gets the names of the operation; errors get the attribute
-    /// `error.type`.
+    /// Adds the histograms to a snapshot. `attributes` maps the two names of an operation to its attributes. Histograms
+    /// of failed operations also have the attribute `error.type`.
     pub fn collect(
         &self,
         set: &mut MetricSet,
@@ -161,7 +161,7 @@ impl Durations {
         (start..start + SLOTS).map(|slot| (slot % SLOTS) as u8)
     }
 
-    /// Returns the slot of an operation.
+    /// Returns the slot of an operation, or `Err` if it has none.
     fn find(&self, first: &str, second: &str) -> Result<u8, ()> {
         for slot in Self::slots(first, second) {
             match self.named[usize::from(slot)].get() {

@@ -1,7 +1,7 @@
 //! Metrics of silos and clients, and their export in the Prometheus text format.
 //!
-//! Names, units and attributes follow OpenTelemetry. [`Caller::metrics`](crate::Caller::metrics) returns a snapshot,
-//! and nothing is kept between two snapshots.
+//! Names, units and attributes follow OpenTelemetry. [`Caller::metrics`](crate::Caller::metrics) returns a snapshot.
+//! Counters and histograms are cumulative: a snapshot does not reset them.
 
 mod durations;
 mod histogram;

@@ -11,7 +11,7 @@ thread_local! {
     static SIGNALS_BLOCKED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Blocks signals on this thread permanently.
+/// Blocks signals on this thread permanently, except within [`SignalMask::run`].
 pub(crate) fn block_signals() {
     SIGNALS_BLOCKED.set(blockable().thread_block().is_ok());
 }
@@ -38,7 +38,7 @@ pub(super) fn blockable() -> SigSet {
     signals
 }
 
-/// Maximum age of a cached mask of the main thread. Reading it costs as much as handling a message.
+/// Maximum age of a cached mask of the main thread. Reading the mask from `/proc` costs as much as handling a message.
 const MASK_CACHE_TIME: Duration = Duration::from_millis(100);
 
 /// The signal mask for running the program's code on Quark's threads: the current mask of the main thread or, if the

@@ -65,7 +65,8 @@ pub(crate) fn start_for_program(name: &str, work: impl FnOnce() + Send + 'static
 }
 
 fn spawn(builder: Builder, name: &str, work: impl FnOnce() + Send + 'static) -> Result<Thread> {
-    // The new thread inherits this mask. Otherwise it could get one of the program's signals before it blocks them itself.
+    // Signals are blocked before the spawn, so that the new thread inherits the mask. Otherwise it could get one of the
+    // program's signals before it blocks them itself.
     let before =
         if are_signals_blocked() { None } else { blockable().thread_swap_mask(SigmaskHow::SIG_SETMASK).ok() };
     let started = builder.name(name.to_owned()).spawn(move || {

@@ -24,7 +24,7 @@ pub(crate) struct HandlerActivity {
 
 #[derive(Default)]
 struct StartedRequests {
-    /// How long requests waited between arrival and start.
+    /// The time between arrival and start of each request.
     waits: Histogram,
     /// The number of started requests that have ended.
     ended: AtomicU64,

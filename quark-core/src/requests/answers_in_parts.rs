@@ -184,7 +184,7 @@ struct AnswerState {
     parts: OutgoingParts,
     /// The response to the request; `None` once it was sent.
     first: Option<PooledEnvelope>,
-    /// The stream was closed by the caller or by the silo's stop.
+    /// No more parts can be sent: the caller stopped reading, the silo stops, or the handler replied without any part.
     is_closed: bool,
     /// The unanswered poll, and the sequence number that it asks for.
     pending_poll: Option<(Request, u64)>,
@@ -204,7 +204,7 @@ impl AnswerInParts {
         self.state.lock().expect("no panic while locked")
     }
 
-    /// Sends a part. Returns false if the send buffer is now full.
+    /// Sends a part. Returns false if the send buffer is now full, except for the first part.
     fn push(self: &Arc<Self>, part: Bytes) -> Result<bool> {
         let limit = self.max_payload();
         if part.len() > limit {

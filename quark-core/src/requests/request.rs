@@ -50,7 +50,7 @@ struct RequestState {
     admission: Option<Admission>,
 }
 
-// The largest block that glibc frees without merging it with its neighbours.
+// 120 bytes is the largest block that glibc frees without merging it with its neighbours.
 const _: () = assert!(size_of::<RequestState>() <= 120);
 
 impl Request {
@@ -212,7 +212,8 @@ impl Request {
         self.0.reply_route.sink.is_anonymous()
     }
 
-    /// Returns the time at which the caller stops waiting.
+    /// Returns the time at which the caller stops waiting. If the caller reads an answer in parts, this is far in the
+    /// future, because the call's timeout applies only to the first part.
     #[must_use]
     pub fn deadline(&self) -> Instant {
         self.0.deadline
@@ -302,7 +303,7 @@ impl Request {
         is_awaited
     }
 
-    /// Same as [`start`](Self::start), for a request that moves to another queue.
+    /// Like [`start`](Self::start), but does not record a start. For a request that moves to another queue.
     #[inline]
     pub(crate) fn dequeue(&mut self, now: Instant) -> bool {
         if !self.is_abandoned_by(now) {
@@ -351,12 +352,12 @@ impl Request {
         let _ = self.answer(Err(error));
     }
 
-    /// Returns the request to the silo or client that made it. Until the deadline, that caller resends it to the
-    /// actor's owner according to its newest view. One-way requests and requests from older versions of Quark are
-    /// forwarded to the owner instead. For handlers whose silo does not own the actor. The request must not have had
-    /// any effect.
+    /// Returns the request to the silo or client that made it, because this silo does not own the actor. The request
+    /// must not have had any effect. Until the deadline, the caller resends it to the actor's owner in the caller's
+    /// newest view. One-way requests and requests from older versions of Quark are forwarded to the owner instead.
     ///
-    /// Has no effect in an async handler, whose result is always the answer. Use [`SiloBuilder::raw_handler`](crate::SiloBuilder::raw_handler).
+    /// Has no effect in an async handler, whose result is always the answer. Use
+    /// [`SiloBuilder::raw_handler`](crate::SiloBuilder::raw_handler).
     pub fn give_back(self) {
         let message = format!("{}/{} is not here", self.actor_type(), self.actor_id());
         self.give_back_with(Error::new(ErrorKind::NotOwner, message));

@@ -13,7 +13,7 @@ use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
 use crate::types::names::SiloId;
 
-/// Receives the responses: the link that delivered the request, or the pending table if the silo called itself.
+/// Receives the responses: the link that delivered the request, or the table of pending calls for a local call.
 pub(crate) trait ReplySink: Send + Sync {
     /// Returns the silo or client at the other end.
     fn silo(&self) -> &SiloId;
@@ -37,7 +37,7 @@ pub(crate) trait ReplySink: Send + Sync {
     fn on_abandoned(&self, token: u64, message_id: &str, then: Box<dyn FnOnce() + Send>);
     /// Removes the callback registered by [`on_abandoned`](Self::on_abandoned).
     fn unwatch(&self, message_id: &str);
-    /// Returns the answer in parts, if the caller reads one.
+    /// Returns this sink as an [`AnswerInParts`]; `None` if the caller expects a single reply.
     fn in_parts(self: Arc<Self>) -> Option<Arc<AnswerInParts>> {
         None
     }

@@ -29,7 +29,7 @@ pub(super) const DELETE_ROW: &str = "
 if redis.pcall('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end
 return 0";
 
-/// Raises a number, but never lowers it. Returns 1 if it was lower.
+/// Raises a counter to the given value, but never lowers it. Returns 1 if the counter was lower.
 pub(super) const RAISE_COUNTER: &str = "
 local now = tonumber(redis.call('GET', KEYS[1])) or 0
 if now >= tonumber(ARGV[1]) then return 0 end

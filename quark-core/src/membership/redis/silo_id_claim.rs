@@ -33,8 +33,8 @@ impl From<StoreError> for ClaimError {
 
 /// Claims the id of `info`, assigns its incarnation, writes its row and announces it.
 ///
-/// If the previous owner does not answer, it may be alive behind a broken network. The claim then waits until its row
-/// expires, at most until the deadline.
+/// If the previous owner does not answer, it may be alive behind a broken network. The claim then waits until that
+/// owner's row expires, at most until the deadline.
 pub(super) async fn claim(
     store: &impl MembershipStore,
     info: &mut SiloInfo,

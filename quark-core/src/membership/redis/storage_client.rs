@@ -46,9 +46,9 @@ impl RedisConnection {
     /// reaches the node that holds its key: its first argument, or the first key of a script.
     ///
     /// # Errors
-    /// `STORAGE_UNAVAILABLE` if Redis refuses a command or does not answer within 3 s. A refused command was not delivered;
-    /// the error is retryable if a new connection may lead to a server that accepts it. Without an answer, `delivered` is
-    /// `unknown`.
+    /// `STORAGE_UNAVAILABLE` if Redis refuses a command or does not answer within 3 s. After a refusal, `delivered` is
+    /// `no`, although the other commands may have run, and the error is retryable if a new connection may lead to a
+    /// server that accepts the command. Without an answer, `delivered` is `unknown`.
     pub async fn run(&self, commands: impl IntoIterator<Item = RedisCommand>) -> Result<Vec<RedisValue>> {
         let mut pipeline = ::redis::pipe();
         for command in commands {
@@ -64,7 +64,7 @@ impl RedisConnection {
     /// Sends a command to each server that holds keys, and returns the results. Leaves out nodes that do not answer.
     ///
     /// # Errors
-    /// The same as for [`run`](Self::run).
+    /// The same as for [`run`](Self::run), except that `delivered` is always `no`.
     pub async fn run_on_all_servers(&self, command: RedisCommand) -> Result<Vec<RedisValue>> {
         values(self.0.query_all_servers(command.0).await)
     }

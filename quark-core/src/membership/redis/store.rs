@@ -79,12 +79,12 @@ pub(super) trait MembershipStore: Clone + Send + Sync + 'static {
         ttl: Duration,
     ) -> impl Future<Output = StoreResult<bool>> + Send;
 
-    /// Marks an incarnation as ended, deletes its row and index entry, and announces that it left, unless that has been
-    /// done. The row of another incarnation is kept.
+    /// Marks an incarnation as ended, deletes its row and index entry, and announces that it left. A repeated call
+    /// has no effect. The row of another incarnation is kept.
     fn end_incarnation(&self, silo: &SiloInfo) -> impl Future<Output = StoreResult<()>> + Send;
 
     /// Raises the version and records the change, so that every silo reads the row with its next heartbeat. Publishes a
-    /// message, so that they read it at once.
+    /// message too, so that subscribers read the row at once.
     fn announce(
         &self,
         announcement: Announcement,

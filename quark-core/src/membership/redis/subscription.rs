@@ -17,7 +17,7 @@ use crate::types::names::SiloId;
 
 /// Time that a start waits for the subscription. A silo works without one, but sees changes later.
 pub(super) const SUBSCRIPTION_TIMEOUT: Duration = Duration::from_secs(1);
-/// Minimum and maximum delay after channel messages before more are handled. A single join is seen at once, and the
+/// Minimum and maximum delay between two batches of channel messages. A single join is seen at once, and the
 /// start of a whole cluster results in few views instead of one per silo.
 const EVENT_DELAY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
 /// The delay as a multiple of how long the last messages took to handle, to relieve a busy Redis.

@@ -128,7 +128,7 @@ impl SimulatedSilo {
         Self::start_as(role, store, network, endpoint, skew).await
     }
 
-    /// Starts a silo or client with custom details.
+    /// Starts a silo with the `SiloInfo` in `role`, or a client.
     pub(super) async fn start_as(
         role: Role,
         store: &SimulatedStore,
@@ -196,7 +196,7 @@ pub(super) struct UndisturbedSince {
     pub(super) running_since: Instant,
     /// The store was reachable.
     pub(super) store_reachable_since: Instant,
-    /// At most one other silo could not reach this one.
+    /// At most one other silo could not reach this one; none, if there were fewer than three silos.
     pub(super) reachable_since: Instant,
     /// No other process had the same id.
     pub(super) sole_process_since: Instant,

@@ -351,7 +351,7 @@ impl Run {
         self.schedule_undo(60, Undo::CutFromStore(id.clone()));
     }
 
-    /// Stops an additional process, if there is any. Otherwise starts a second process with this id.
+    /// Kills a duplicate process, if there is one. Otherwise starts a second process with this id.
     async fn toggle_duplicate(&mut self, id: &SiloId) {
         if let Some(duplicate) = self.duplicates.pop() {
             self.record_death(&duplicate);

@@ -16,7 +16,7 @@ use crate::silo_info::SiloInfo;
 
 const SERVICE_TIME: Duration = Duration::from_micros(5);
 const IDLE_PERIOD: Duration = Duration::from_secs(30);
-/// More than a heartbeat.
+/// Longer than a heartbeat interval.
 const OBSERVATION_PERIOD: Duration = Duration::from_secs(11);
 const LIMIT: Duration = Duration::from_secs(60);
 

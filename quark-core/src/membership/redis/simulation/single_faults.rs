@@ -174,7 +174,7 @@ async fn row_18_a_restart_takes_over_at_once_and_late_writes_of_the_earlier_inca
 #[tokio::test(start_paused = true)]
 async fn row_16_an_original_silo_whose_message_was_lost_is_found_by_all_silos() {
     let mut cluster = FaultTestCluster::of(&["a", "b", "c"], 0).await;
-    // The initial scan of the elected silo must be over.
+    // Wait until the initial scan for original silos is over.
     tokio::time::sleep(Duration::from_secs(5)).await;
     let mut original = SiloInfo::new(id("original"), "10.0.0.1:99".parse().unwrap());
     original.protocol_version = None;

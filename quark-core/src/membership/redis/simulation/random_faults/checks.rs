@@ -13,13 +13,13 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Minimum time that a silo must have been running and reachable for its eviction to be an error. An eviction for an
 /// earlier fault is complete by then: it takes two consecutive probes of two seconds, by several silos.
 const MIN_REACHABLE: Duration = Duration::from_secs(12);
-/// Minimum time for which the silo must also have reached the store. When its connection returns, its row may have been
-/// missing for a long time.
+/// Minimum time that a silo must have reached the store for its eviction to be an error. When its connection returns,
+/// its row may have been missing for a long time.
 const MIN_STORE_REACHABLE: Duration = Duration::from_secs(45);
 /// Time until a dead silo must have left all undisturbed views. Its row expires after 30 s, the next heartbeat notices
 /// that up to 10 s later, and the grace period is 15 s.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(75);
-/// Time for which an evicted silo that reaches the store may continue to serve: more than a heartbeat.
+/// Time for which an evicted silo that reaches the store may continue to serve: more than a heartbeat interval.
 const SERVICE_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Run {
