@@ -1,5 +1,5 @@
-//! The carrier of a silo or client: listens on all configured networks and dials each peer over a protocol that both
-//! sides support.
+//! The carrier of a silo or client: listens on all configured networks (HTTP/2 over TCP, HTTP/3 over UDP) and dials
+//! each peer over one that both sides support.
 
 mod probe_without_common_transport;
 

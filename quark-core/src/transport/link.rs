@@ -64,7 +64,7 @@ pub(crate) struct Link {
     state: Mutex<LinkState>,
     write_signal: WriteSignal,
     reader_waker: AtomicWaker,
-    /// Numbers of requests received and answered. `received` is written only by the reader, `answered` only under the
+    /// Counts of requests received and answered. `received` is written only by the reader, `answered` only under the
     /// state's lock, so that neither needs an atomic increment.
     received: AtomicU64,
     answered: AtomicU64,

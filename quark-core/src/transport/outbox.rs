@@ -179,7 +179,7 @@ impl Outbox {
         self.link_changed.notify_waiters();
     }
 
-    /// Lets `link` take requests from now on. It starts a new epoch before it can take any.
+    /// Starts a new epoch on `link`, then lets the link take requests.
     pub(crate) fn attach(&self, link: &Arc<Link>) {
         let mut state = self.lock();
         link.begin_epoch(self.epochs.next());
@@ -200,7 +200,7 @@ impl Outbox {
     /// Waits until a link is attached.
     ///
     /// # Errors
-    /// The peer's error if it refused the link for good.
+    /// The connection error if it is permanent.
     pub(crate) async fn until_linked(&self) -> Result<()> {
         loop {
             let link_changed = self.link_changed.notified();

@@ -39,8 +39,8 @@ impl Quota {
         self.permits.add_permits(units as usize);
     }
 
-    /// Takes up to `units` without waiting and returns how many it got. For requests that may exceed the
-    /// capacity.
+    /// Takes up to `units` without waiting and returns how many it got. For resent requests, which a full
+    /// outbox accepts too.
     pub(crate) fn take_available(&self, units: u32) -> u32 {
         u32::try_from(self.permits.forget_permits(units as usize)).unwrap_or(0)
     }

@@ -200,8 +200,8 @@ impl PendingCalls {
         }
     }
 
-    /// Withdraws or cancels the request of a call that has been removed from the table, and runs its
-    /// callbacks.
+    /// Withdraws or cancels the request of a call that has been removed from the table, and runs the call's
+    /// [`OnAbandoned`] callbacks.
     fn cancel_request(&self, call: &mut CallRecord) -> CancelOutcome {
         call.take_watchers().into_iter().for_each(|then| then());
         let Some(Route { outbox, position }) = &call.route else { return CancelOutcome::Sent };

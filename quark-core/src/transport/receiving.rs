@@ -224,7 +224,7 @@ impl LinkReader<'_> {
     }
 
     fn receive_request(&mut self, mut envelope: PooledEnvelope) -> Result<()> {
-        // A plain peer does not set this; needed if the request is forwarded to another silo.
+        // A plain peer does not set `kind`, but another silo needs it if the request is forwarded.
         envelope.kind = EnvelopeKind::Request;
         let limit = self.engine.config().max_payload;
         let mut refusal = self.link.origins().check(&envelope).err();
@@ -307,7 +307,7 @@ fn take_payload(
     limit: usize,
 ) -> Result<AssembledPayload> {
     if message.parts_bytes > 0 && !link.is_announced() {
-        // Plain peers send no parts. The carrier cut an oversized message short and put its length here.
+        // Plain peers send no parts. The carrier truncated an oversized message and put its length in `parts_bytes`.
         return Ok(Err(message.parts_bytes));
     }
     parts.complete(&message.message_id, last, message.parts_bytes, limit)

@@ -28,8 +28,8 @@ pub(super) struct WriteSignal {
 
 impl WriteSignal {
     /// Announces new messages. Returns `true` if the caller must schedule a call to [`notify`](Self::notify).
-    /// That is unnecessary if the writer has been woken or the current batch already delays a wake-up;
-    /// another batch's wake-up may come too late.
+    /// Returns `false` if the writer has been woken or the current batch already holds a wake-up for it. A wake-up
+    /// held by another batch does not count, because it may come too late.
     ///
     /// Messages must be added under a lock that the writer takes after [`should_poll`](Self::should_poll) has
     /// returned `true`.

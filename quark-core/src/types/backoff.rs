@@ -1,4 +1,4 @@
-//! The retry backoff for links and Redis.
+//! The retry backoff for links and membership.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ impl Backoff {
         Self::new(Duration::from_millis(20), Duration::from_secs(2))
     }
 
-    /// For Redis: from 100 ms to 5 s.
+    /// For Redis and gossip: from 100 ms to 5 s.
     pub(crate) const fn for_stores() -> Self {
         Self::new(Duration::from_millis(100), Duration::from_secs(5))
     }

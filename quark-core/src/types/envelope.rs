@@ -76,7 +76,7 @@ pub struct Envelope {
     pub one_way: bool,
     /// The number of the error's [`ErrorKind`]; 0 from peers without error codes.
     pub error_code: u32,
-    /// Errors only: whether the handler got the request.
+    /// Errors only: tells whether the handler got the request.
     pub delivered: Option<Delivered>,
     /// Number of times the request was forwarded.
     pub hop_count: u32,
@@ -102,7 +102,8 @@ pub struct Envelope {
     pub(crate) returned: bool,
     /// The silo that the caller chose, overriding placement. Not sent over the wire.
     pub(crate) target: Option<Box<SiloId>>,
-    /// Payload bytes that the link transferred in separate parts before this message.
+    /// Payload bytes that the link transferred in separate parts before this message. For an oversized message from a
+    /// plain peer: its length before it was truncated.
     pub(crate) parts_bytes: u64,
 }
 

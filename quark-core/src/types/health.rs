@@ -19,8 +19,8 @@ pub enum Health {
         /// Start of the problem.
         since: SystemTime,
     },
-    /// Evicted, or cut off from Redis and half of the silos. The silo owns nothing until that ends, and
-    /// requests for its actors fail with `ISOLATED`.
+    /// Evicted, or cut off from the membership store and at least half of the silos. The silo owns nothing while it is
+    /// isolated, and requests for its actors fail with `ISOLATED`.
     Isolated {
         /// Start of the isolation.
         since: SystemTime,

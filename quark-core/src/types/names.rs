@@ -18,7 +18,7 @@ pub(crate) const MAX_METHOD_BYTES: usize = 1024;
 /// Longest message id, in bytes of UTF-8.
 pub(crate) const MAX_MESSAGE_ID_BYTES: usize = 64;
 
-/// The prefix of the actor types and methods that belong to Quark itself. They are not measured.
+/// The prefix of the actor types and methods that belong to Quark itself. Metrics leave them out.
 pub(crate) const INTERNAL_PREFIX: &str = "quark.";
 
 /// The id of a silo or client.
@@ -126,7 +126,7 @@ pub(crate) fn check_name(argument: &str, value: &str, max: usize) -> Result<()> 
     Ok(())
 }
 
-/// Tests four bytes at a time, because each call has three names.
+/// Tests four bytes at a time for speed: every request has three names to check.
 fn is_printable_ascii(bytes: &[u8]) -> bool {
     let is_printable = |four: &[u8; 4]| {
         let four = u32::from_ne_bytes(*four);

@@ -1,4 +1,4 @@
-//! The payloads of answers in parts.
+//! The payloads of answers in parts. A *stream* here is one such answer, not a gRPC stream.
 
 use bytes::Bytes;
 use prost::Message;
@@ -10,7 +10,6 @@ pub(crate) const WANTS_PARTS: &str = ";parts";
 /// The beginning of a reply that opens an answer in parts.
 const OPENED_PREFIX: &[u8] = b"\0quark.parts.1\0";
 
-/// Encodes a message.
 pub(crate) fn encode(message: &impl Message) -> Bytes {
     message.encode_to_vec().into()
 }
@@ -21,7 +20,7 @@ pub(crate) fn decode<M: Message + Default>(payload: Bytes) -> Result<M> {
     M::decode(payload).map_err(|_| Error::new(ErrorKind::Protocol, "unreadable message about parts"))
 }
 
-/// The first reply.
+/// The reply to the call itself: opens the stream and carries its first parts.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct StreamOpened {
     /// The stream id; 0 if the stream has already ended.

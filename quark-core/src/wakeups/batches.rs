@@ -19,7 +19,7 @@ pub(crate) trait Wake: Send + Sync {
 enum Batch {
     /// For work that never blocks, Quark's own or an event loop's: no other thread needs access to the wake-ups.
     Local(Vec<Arc<dyn Wake>>),
-    /// For foreign code: the watchdog delivers the wake-ups if the code runs for a long time.
+    /// For foreign code, such as the program's callbacks: the watchdog delivers the wake-ups if the code runs long.
     Watched(Arc<WakeupBuffer>),
     /// Part of a [`DeferredWakeups`], which delivers the wake-ups.
     Deferred(Arc<WakeupBuffer>),
@@ -63,7 +63,8 @@ pub fn run<T>(work: impl FnOnce() -> T) -> T {
     in_batch(|| Batch::Local(Vec::new()), work)
 }
 
-/// Runs foreign code as one batch. If it runs for longer than about a millisecond, the watchdog delivers the wake-ups.
+/// Runs foreign code (the program's code, which may block) as one batch. If it runs for longer than about a
+/// millisecond, the watchdog delivers the wake-ups.
 pub fn run_foreign<T>(work: impl FnOnce() -> T) -> T {
     in_batch(|| Batch::Watched(watchdog::current_thread_buffer()), work)
 }

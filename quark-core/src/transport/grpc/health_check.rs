@@ -2,7 +2,7 @@
 //! NOT_SERVING while the silo is leaving or isolated. The messages are written by hand instead of generated,
 //! because each has at most one field.
 //!
-//! The response to `Check` carries the silo's hello in its metadata. Silos use it to probe each other.
+//! The response to `Check` carries the silo's hello in its metadata. Silos probe each other with `Check`.
 
 mod probe_outcome;
 

@@ -1,5 +1,5 @@
 //! gRPC over HTTP/2 and, in `http3`, over HTTP/3: one bidirectional stream for each pair of silos. Types of
-//! tonic and prost are used only in this module.
+//! tonic and prost are used only in this module, except for prost in `types::parts_messages`.
 
 mod burst_pacing;
 mod client;

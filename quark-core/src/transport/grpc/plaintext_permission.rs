@@ -10,7 +10,7 @@ use crate::types::error::{Error, ErrorKind, Result};
 const HINT: &str = "set tls, or allow_plaintext to accept that";
 
 /// # Errors
-/// `UNAUTHENTICATED`.
+/// `UNAUTHENTICATED` if any address is not loopback, unless TLS or `allow_plaintext` is set.
 pub(super) fn check_dial(settings: &GrpcSettings, addresses: &[SocketAddr]) -> Result<()> {
     if needs_no_permission(settings) || addresses.iter().all(is_loopback) {
         return Ok(());
@@ -20,7 +20,7 @@ pub(super) fn check_dial(settings: &GrpcSettings, addresses: &[SocketAddr]) -> R
 }
 
 /// # Errors
-/// `INVALID_ARGUMENT`.
+/// `INVALID_ARGUMENT` if the bound address is not loopback, unless TLS or `allow_plaintext` is set.
 pub(super) fn check_listen(
     settings: &GrpcSettings,
     at: &Endpoint,

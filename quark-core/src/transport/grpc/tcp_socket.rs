@@ -72,7 +72,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ByteStream for S {}
 pub(super) enum ConnectError {
     /// No connection was established.
     Io(io::Error),
-    /// The TLS handshake failed, for instance because another silo answered.
+    /// The TLS handshake failed, for instance because another silo answered, or plaintext is not allowed.
     Handshake(HandshakeError),
 }
 

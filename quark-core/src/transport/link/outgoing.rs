@@ -28,7 +28,7 @@ pub(crate) struct Outgoing {
     large_progress: PartProgress,
     /// The last refill left messages behind.
     has_more: bool,
-    /// The last refill took requests, even if all of them were dropped as expired or cancelled.
+    /// The last refill took requests from the outbox, even if all of them were then dropped or refused.
     has_progressed: bool,
     /// Payload bytes that are not in the metrics yet.
     sent_bytes: usize,
@@ -148,8 +148,8 @@ impl Outgoing {
 impl Drop for Outgoing {
     fn drop(&mut self) {
         self.count_sent();
-        // The carrier drops this when everything is written or the connection is lost. An accepted link ends
-        // here. A dialled one ends with the peer's half, which carries the status.
+        // The carrier drops this stream when everything is written or the connection is lost. An accepted link ends
+        // here. A dialled link ends when the peer closes its half, which carries the gRPC status.
         self.link.lock().local_half_closed = true;
         if !self.link.dialled {
             self.link.lock().closed = true;

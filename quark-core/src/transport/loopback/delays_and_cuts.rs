@@ -21,7 +21,7 @@ struct PathsState {
     delay: (Duration, Duration),
     /// Delays of individual paths, by sender and receiver.
     delays: HashMap<(String, String), (Duration, Duration)>,
-    /// When each path was cut, by sender and receiver.
+    /// The time of each cut, by sender and receiver.
     cuts: HashMap<(String, String), Instant>,
 }
 
@@ -69,7 +69,7 @@ impl Paths {
         self.changed.notify_waiters();
     }
 
-    /// Returns when the path was cut; `None` if it is open.
+    /// The time at which the path was cut; `None` if it is open.
     pub(super) fn cut_since(&self, from: &SiloId, to: &SiloId) -> Option<Instant> {
         let state = self.lock();
         if state.cuts.is_empty() {

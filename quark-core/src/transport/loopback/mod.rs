@@ -41,7 +41,6 @@ struct NetworkState {
     wires: Mutex<Vec<Weak<Wire>>>,
 }
 
-/// A listening host and its `cut_timeout`.
 #[derive(Clone)]
 struct ListeningHost {
     accept: Weak<dyn Accept>,
@@ -97,7 +96,8 @@ impl LoopbackNetwork {
         }
     }
 
-    /// Closes the links from `host` to `other`, which notices only after all earlier messages have arrived.
+    /// Breaks the links between two hosts at `host`'s end. `other` notices only after it has received all messages
+    /// that `host` sent before.
     pub fn give_up(&self, host: &str, other: &str) {
         self.0.wires(other, host).iter().for_each(|wire| wire.reset());
     }

@@ -10,7 +10,7 @@ use crate::transport::pending_calls::PendingCalls;
 use crate::types::error::{Delivered, Error, ErrorKind};
 
 impl Outbox {
-    /// Handles a caller that gave up: removes its request if no link has taken it, else tells the peer to
+    /// Handles a caller that gave up: removes its request if no link has taken it, and tells an announced peer to
     /// cancel it.
     pub(crate) fn cancel(
         self: &Arc<Self>,
@@ -24,9 +24,9 @@ impl Outbox {
         let mut state = self.lock();
         let withdrawn = state.withdraw(position);
         if withdrawn.is_some() {
-            // Another call may have ended meanwhile, and wait for this lock to withdraw its request. It does not learn
-            // the new position and finds nothing at the old one. So its request is sent, and its caller is told that it
-            // may have been delivered.
+            // Another thread may have removed a call from the table and be waiting for this lock to cancel its request.
+            // That thread does not learn the request's new position and finds nothing at the old one. So the request
+            // is still sent, and its caller gets `Delivered::Unknown`.
             state.close_gaps(|ticket, position| {
                 calls.reroute(ticket, Some(Route { outbox: self.clone(), position }));
             });
@@ -34,7 +34,7 @@ impl Outbox {
         let link = state.link.clone();
         drop(state);
         if let Some(link) = link.filter(|link| link.is_announced()) {
-            // Sent in both cases: the peer may hold parts of a withdrawn request.
+            // Also sent for a withdrawn request, because the peer may hold parts of it.
             link.send_control(control_messages::message(control_messages::CANCEL, message_id));
         }
         match withdrawn {

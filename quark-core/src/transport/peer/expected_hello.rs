@@ -28,7 +28,7 @@ impl Peer {
         endpoint: &Endpoint,
     ) -> Result<()> {
         let timeout = engine.config().connect_timeout;
-        // Nothing is sent before the hello. The process at this address might be another silo, or a
+        // No request is sent before the peer's hello. The process at this address might be another silo, or a
         // suspended one that would later read this link alongside a newer one.
         match tokio::time::timeout(timeout, incoming.next()).await {
             Ok(Some(Ok(Inbound::Hello(hello)))) => engine.check_hello(link, hello.as_ref())?,

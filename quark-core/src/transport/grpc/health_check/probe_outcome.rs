@@ -67,7 +67,7 @@ where
         grpc.unary::<_, HealthCheckResponse, _>(request, path, HealthCodec::new()).await.ok()
     };
     // Any reaction, even a closed connection, comes from a live process. Plain gRPC servers may lack the
-    // health service, and the oldest silos send no hello.
+    // health service, and silos of early versions send no hello.
     let hello = response.await.and_then(|response| read_hello(response.metadata()).ok().flatten());
     match hello {
         Some(hello) if hello.cluster != cluster => Probe::Refused,

@@ -13,7 +13,7 @@ use tokio::sync::broadcast;
 
 use super::connection_close::CLOSE_UNREACHABLE;
 
-/// How long a peer has to answer the check, in addition to four round trips.
+/// The time limit for a peer's answer to the check, in addition to four round trips.
 const ANSWER_GRACE: Duration = Duration::from_millis(150);
 
 /// Receives the addresses whose ports were reported as closed.

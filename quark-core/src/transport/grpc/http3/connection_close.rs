@@ -17,7 +17,7 @@ pub(super) const CLOSE_REFUSED: VarInt = VarInt::from_u32(0x5155_0001);
 /// Close code: the peer's port is closed and it does not answer.
 pub(super) const CLOSE_UNREACHABLE: VarInt = VarInt::from_u32(0x5155_0002);
 
-/// Converts the reason for which a connection failed or was closed.
+/// Classifies a QUIC connection error as a failed handshake or an I/O error.
 pub(super) fn connect_error(error: &quinn::ConnectionError) -> ConnectError {
     use quinn::ConnectionError::{ApplicationClosed, ConnectionClosed, TimedOut, TransportError};
     let broken = |kind, text: String| ConnectError::Io(std::io::Error::new(kind, text));

@@ -38,7 +38,7 @@ impl QuicSocket {
     ) -> io::Result<Self> {
         let socket = UdpSocket::bind(at)?;
         let buffers = socket2::SockRef::from(&socket);
-        // Smaller buffers only cost speed.
+        // Errors are ignored: smaller buffers only cost speed.
         let _ = (
             buffers.set_recv_buffer_size(SOCKET_BUFFER_BYTES),
             buffers.set_send_buffer_size(SOCKET_BUFFER_BYTES),
