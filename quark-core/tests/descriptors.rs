@@ -38,7 +38,7 @@ async fn with_few_descriptors() {
         tokio::task::yield_now().await;
     }
     assert!(strangers.len() > 10, "{}", strangers.len());
-    // The silo cannot accept connections. Existing links keep working, and it must not retry in a busy loop.
+    // The silo cannot accept connections. Existing links keep working.
     for _ in 0..20 {
         early.call(("T", "1"), "", "").timeout(LIMIT).await.expect("existing links keep working");
     }

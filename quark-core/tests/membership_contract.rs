@@ -153,7 +153,7 @@ mod contract {
         sees(&a, &["a", "b"]).await;
         b.announce(SiloStatus::ShuttingDown).await.unwrap();
         b.stop().await.unwrap();
-        // Without the announcement, only missing heartbeats would reveal the leave, which takes longer than this limit.
+        // The endpoint of `b` still answers probes, so `a` cannot evict it and has to learn of the leave.
         let limit = std::time::Duration::from_secs(5);
         assert!(tokio::time::timeout(limit, sees(&a, &["a"])).await.is_ok(), "the silo announced its leave");
     }

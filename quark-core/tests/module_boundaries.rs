@@ -31,7 +31,7 @@ fn types_of_dependencies_stay_in_their_modules() {
         ("tokio_rustls::", "tls/"),
         ("webpki::", "tls/"),
     ];
-    // The messages inside payloads.
+    // An exception: the protobuf messages for answers in parts, which are sent inside payloads.
     let also = [("prost::", "types/parts_messages.rs")];
     for file in files {
         let name = file.strip_prefix(&root).unwrap().to_string_lossy().into_owned();
@@ -120,7 +120,7 @@ fn imports_point_downwards() {
     assert!(checked > 200);
 }
 
-/// Returns the source of all tests below a folder, in Rust and Python.
+/// Returns the concatenated text of all Rust and Python files below a folder.
 fn tests_in(folder: &Path) -> String {
     let mut text = String::new();
     for entry in std::fs::read_dir(folder).unwrap() {

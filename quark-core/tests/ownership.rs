@@ -297,7 +297,7 @@ async fn a_request_is_forwarded_once_and_then_refused_with_the_view_of_the_refus
 async fn until_views(silo: &Silo, mut holds: impl FnMut(&Arc<View>) -> bool) {
     let holds = async {
         silo.watch().wait_for(&mut holds).await.unwrap();
-        // The view that calls follow changes soon after the view of the membership, but not at the same time.
+        // The router's view, which `silo.view()` returns, changes shortly after the view of the membership.
         while !holds(&silo.view()) {
             tokio::task::yield_now().await;
         }
@@ -365,7 +365,7 @@ async fn a_draining_silo_gains_nothing_until_it_resumes() {
         let view = a.view();
         assert_eq!(named.iter().collect::<Vec<_>>(), view.ring("T").next_owners(&format!("T:{id}"), 9));
     }
-    // The first change since the start: nothing was reported in between.
+    // Resuming causes the first change for `a`: neither the drain nor the leave of `b` changed its ranges.
     a.resume().await.unwrap();
     let change = next(&mut heard).await.unwrap();
     let mut plain = quark_core::HashRing::new();

@@ -13,7 +13,7 @@ const LIMIT: Duration = Duration::from_secs(40);
 const ID: &str = "QUARK_PARTITION_SILO";
 const HUB: &str = "10.78.0.1";
 const GOSSIP_PORT: u16 = 7946;
-/// Duration of a cut; longer than links, rows and probes take to time out.
+/// Duration of a cut; longer than links and probes take to time out.
 const CUT: Duration = Duration::from_secs(25);
 
 fn ip(words: &str) {

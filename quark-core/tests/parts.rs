@@ -7,11 +7,11 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use quark_core::{Client, Error, ErrorKind, LoopbackNetwork, PartStream, Request, Result, Silo, SiloBuilder};
 
-/// Sends `count` parts of `size` bytes, which begin with their number; then replies with the count.
+/// Sends `count` parts, each its number padded with leading zeros to `size` bytes; then replies with the count.
 #[derive(Clone, Default)]
 struct Counter {
     sent: Arc<AtomicUsize>,
-    /// The handlers whose callers stopped reading.
+    /// Number of handlers whose callers stopped reading.
     cut_off: Arc<AtomicUsize>,
 }
 
@@ -106,7 +106,7 @@ async fn a_slow_reader_makes_the_handler_wait_and_one_that_leaves_ends_it() -> R
     let client = Client::builder().membership("memory://parts-slow".parse()?).start().await?;
     let mut stream = client.call(("Counter", "1"), "count", "1000000 1000").parts();
     assert!(stream.next().await?.is_some());
-    // These are on their way: the windows of the silo, the question and the reader.
+    // The handler stalls once the silo's send window, the prefetching poll and the reader's buffer are full.
     let (mut before, mut same) = (0, 0);
     while same < 50 {
         tokio::time::sleep(Duration::from_millis(2)).await;
@@ -114,7 +114,7 @@ async fn a_slow_reader_makes_the_handler_wait_and_one_that_leaves_ends_it() -> R
         (before, same) = (sent, if sent == before { same + 1 } else { 0 });
     }
     assert!((200..1_000).contains(&before), "{before}");
-    // Other calls pass.
+    // Other calls are not blocked.
     assert_eq!(client.call(("Counter", "1"), "whole", "1 1").await?, "whole");
     drop(stream);
     until(|| counter.cut_off.load(Ordering::SeqCst) == 1).await;
@@ -134,7 +134,7 @@ async fn a_handler_learns_that_nobody_waits_before_and_after_the_first_part() ->
                 let refused = parts.push("x").unwrap_err();
                 assert!(request.is_abandoned() && refused.kind() == ErrorKind::Cancelled);
                 let _ = told.send(());
-                // A reply could still come in time.
+                // Never replies, because a reply could reach the caller before its timeout fires.
                 return std::future::pending().await;
             } else {
                 let abandoned = request.abandoned();
@@ -230,7 +230,7 @@ async fn parts_that_are_never_read_end_their_handler() -> Result<()> {
     let client = Client::builder().membership("memory://parts-unread".parse()?).start().await?;
     let unread = client.call(("Counter", "1"), "count", "1000000 1000").parts().begin()?;
     until(|| counter.sent.load(Ordering::SeqCst) > 100).await;
-    // The first part is here, and nobody asks for more.
+    // The first part has arrived, and the caller does not poll for more.
     assert_eq!(client.call(("Counter", "1"), "whole", "1 1").await?, "whole");
     drop(unread);
     until(|| counter.cut_off.load(Ordering::SeqCst) == 1).await;

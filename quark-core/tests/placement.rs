@@ -44,7 +44,7 @@ async fn ghost(id: &str, cluster: &str) -> Membership {
     membership
 }
 
-/// Chooses the silo named by the actor's id, or the ghost as long as it exists.
+/// Chooses the silo `ghost` while it is in the view, and otherwise the silo named by the actor's id.
 #[derive(Default)]
 struct ByName {
     asked: AtomicUsize,
@@ -135,7 +135,7 @@ async fn a_client_with_a_zone_gets_the_stateless_workers_of_its_zone() {
     drop(far);
 }
 
-/// Returns ids of actors that this silo owns, according to `owner`.
+/// Returns ids of actors that the silo `id` owns, according to `owner`.
 fn actors_of<'a>(
     id: &'a str,
     owner: impl Fn(&str) -> Option<SiloId> + 'a,

@@ -138,7 +138,7 @@ async fn a_connection_closed_by_redis_is_reopened_without_a_warning_and_a_leave_
     a.announce(SiloStatus::ShuttingDown).await.unwrap();
     hang_up.exec_async(&mut redis).await.unwrap();
     a.stop().await.unwrap();
-    // On a busy machine, `b` may be late, which is another problem.
+    // Only problems with the store count: on a busy machine, the health may also report `b` as unresponsive.
     let problems = problems.lock().unwrap().join("\n");
     assert!(!problems.contains("store"), "{problems}");
     assert!(!redis.exists::<_, bool>(&row).await.unwrap());
@@ -425,7 +425,7 @@ async fn row_19_one_of_many_concurrent_claims_of_an_id_succeeds() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn row_19_two_silos_never_both_win_an_id_in_a_thousand_races() {
     let mut cluster = Cluster::new(Kind::Redis);
-    // On a busy machine, a silo may not get to its heartbeat within the short time of the other tests.
+    // On a busy machine, a heartbeat may be delayed beyond the short TTL that the other tests use.
     cluster.config.ttl = Duration::from_secs(30);
     let (one, other) = (listener(), listener());
     let race = |number: usize| {
@@ -488,7 +488,7 @@ async fn a_silo_that_is_told_that_it_is_out_stops_serving_and_joins_again_in_a_l
     sees(&a, &["a", "b"]).await;
     let mut redis = raw(&redis_url()).await;
     let (life, views) = (b.incarnation, b.watch());
-    // The same change that two other silos make if they cannot reach this one.
+    // Simulates the eviction of `b` by two silos that cannot reach it.
     redis.set::<_, _, ()>(key(&cluster, "incarnation:b"), life + 1).await.unwrap();
     redis.del::<_, ()>(key(&cluster, "silo:b")).await.unwrap();
     redis.publish::<_, _, ()>(key(&cluster, "membership"), "leave:b").await.unwrap();

@@ -8,7 +8,7 @@ use quark_core::{Error, ErrorKind, Handler, Request, Silo};
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Returns the first requests, and answers the others with what they say of themselves.
+/// Gives back the next `left` requests, and answers later ones with their caller, encoding, method name and payload.
 struct Returns {
     left: AtomicUsize,
     seen: AtomicUsize,

@@ -1,4 +1,5 @@
-//! The memory that many slow readers take. Alone in its process, because it reads the size of the process.
+//! Memory use with many slow readers of answers in parts. The only test in its program, because it measures the memory
+//! of the process.
 #![cfg(target_os = "linux")]
 
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use quark_core::{Client, PartStream, Request, Result, Silo};
 
 const READERS: usize = 1_000;
 
-/// Returns the memory of this process in pages.
+/// Returns the resident memory of this process, in pages.
 fn resident() -> usize {
     let sizes = std::fs::read_to_string("/proc/self/statm").unwrap();
     sizes.split(' ').nth(1).unwrap().parse().unwrap()
@@ -58,7 +59,7 @@ async fn a_thousand_slow_readers_take_no_more_memory_the_more_they_read() -> Res
     let mut streams: Vec<_> =
         (0..READERS).map(|number| client.call(("T", number.to_string()), "go", "").parts()).collect();
     read_from_each(&mut streams, 1).await?;
-    // The allocator's gaps grow for a while.
+    // Heap fragmentation grows at first, so the last size is compared with the third.
     let mut sizes = Vec::new();
     for _ in 0..6 {
         read_from_each(&mut streams, 1_000).await?;

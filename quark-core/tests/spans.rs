@@ -90,7 +90,7 @@ async fn calls_and_requests_have_spans_that_follow_each_other() -> Result<()> {
     let failed = ["Client Echo/fail 0 -> 3 HANDLER_FAILED", "Server Echo/fail 3 -> 4 HANDLER_FAILED"];
     assert_eq!(recorder.until(2).await, failed);
 
-    // Calls to the own silo have both, too. What the tracer does not record keeps its parent.
+    // Local calls also have a client and a server span. If the tracer skips a call, its traceparent stays unchanged.
     recorder.0.lock().unwrap().1.clear();
     silo.call(("Echo", "1"), "say", "").await?;
     assert_eq!(recorder.until(2).await, ["Client Echo/say 0 -> 5", "Server Echo/say 5 -> 6"]);

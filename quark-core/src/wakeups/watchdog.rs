@@ -1,6 +1,6 @@
-//! The watchdog thread. Foreign code may block or run for a long time while its thread holds back wake-ups; the
-//! watchdog then delivers them. It also checks that some thread drives the runtime. One thread per process, asleep
-//! while there is nothing to watch.
+//! The watchdog thread. Foreign code, such as the program's callbacks, may block or run for a long time while its
+//! thread holds back wake-ups; the watchdog then delivers them. It also checks that some thread drives the runtime. One
+//! thread per process, asleep while there is nothing to watch.
 
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,7 +16,7 @@ const TICK: Duration = Duration::from_millis(1);
 /// Number of idle checks before the watchdog sleeps. Waking it costs foreign code more than these checks cost.
 const MAX_IDLE_TICKS: u32 = 100;
 
-/// Pending wake-ups of one thread.
+/// Pending wake-ups that the watchdog delivers at its next check, unless their owner takes them first.
 #[derive(Default)]
 pub(super) struct WakeupBuffer(Mutex<Vec<Arc<dyn Wake>>>);
 
@@ -54,7 +54,7 @@ pub(super) fn current_thread_buffer() -> Arc<WakeupBuffer> {
     })
 }
 
-/// The buffers of all threads that run, or ran, foreign code.
+/// All buffers that the watchdog checks.
 static BUFFERS: PerProcess<Mutex<Vec<Weak<WakeupBuffer>>>> = PerProcess::new();
 
 fn buffers() -> MutexGuard<'static, Vec<Weak<WakeupBuffer>>> {
@@ -97,7 +97,7 @@ pub(crate) fn set_driver_check(check: fn() -> bool) {
 
 struct Watchdog {
     thread: Thread,
-    /// False only while the thread sleeps until it is alerted.
+    /// Cleared before the thread parks; the next alert sets it and unparks the thread.
     awake: AtomicBool,
 }
 

@@ -98,7 +98,7 @@ async fn row_23_streams_that_announce_and_reset_are_closed_and_forgotten() {
     Attacked::start().under(often(attack)).await;
 }
 
-/// Opens a connection and sends a request on it. The silo closes connections without requests.
+/// Opens a connection and sends a request on it, because the silo closes connections that carry no request.
 fn asked(address: SocketAddr) -> Socket {
     let mut socket = Socket::http2(address);
     socket.send(&frame(HEADERS, END_HEADERS, 1, &request("/grpc.health.v1.Health/Watch", &[])));

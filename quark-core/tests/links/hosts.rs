@@ -12,7 +12,7 @@ use crate::LIMIT;
 pub(crate) struct Inside {
     pub(crate) received: Mutex<Vec<String>>,
     pub(crate) kept: Mutex<Vec<Request>>,
-    /// Number of watched requests whose callers gave up.
+    /// Number of requests with the method `watch` whose callers gave up.
     pub(crate) given_up: AtomicUsize,
 }
 

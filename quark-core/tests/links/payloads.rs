@@ -32,7 +32,7 @@ async fn row_22_a_payload_at_the_limit_passes_and_one_over_is_refused_at_the_sen
 
 #[tokio::test]
 async fn a_receiver_with_a_smaller_limit_refuses_and_keeps_the_link() {
-    // The first is sent whole, the second in parts, the third in parts that reach the largest size during the transfer.
+    // Three payloads: sent whole, in parts, and in parts that grow to the largest part size during the transfer.
     for size in [60_000, 3 * MIB, 8 * MIB] {
         let (a, b) = (
             Host::with("a", |config| config.max_payload = 8 * MIB).await,

@@ -109,7 +109,7 @@ async fn a_stop_holds_its_deadline_against_handlers_that_never_return_and_strang
         .await
         .unwrap();
     let endpoint = silo.endpoint().clone();
-    // One peer opens a connection and sends nothing; a call of another never ends.
+    // One peer opens a connection and sends nothing; another makes a call whose handler never returns.
     let stranger = tokio::net::TcpStream::connect((endpoint.host(), endpoint.port())).await.unwrap();
     let client = Client::builder().membership(url.parse().unwrap()).start().await.unwrap();
     until("the client sees the silo", || client.silos().len() == 1).await;
@@ -183,7 +183,7 @@ async fn what_waits_for_a_silo_that_leaves_goes_to_the_others_before_it_is_gone(
         |method| tokio::spawn(client.call(("T", actor.clone()), method, "").timeout(LIMIT).into_future());
     let slow = call("slow");
     tokio::time::sleep(Duration::from_millis(50)).await;
-    // The silo leaves once its slow request is answered. Calls wait for it until the client's view changes.
+    // `b` leaves once its slow request is answered. New calls wait at the client until its view changes.
     let leaving = tokio::spawn(async move { b.stop(LIMIT).await });
     tokio::time::sleep(Duration::from_millis(20)).await;
     for _ in 0..10 {

@@ -20,7 +20,7 @@ fn question(cluster: &str, ids: &[String], address: SocketAddr, heartbeat: u64) 
     let text = |text: &str| [&u16::try_from(text.len()).unwrap().to_le_bytes(), text.as_bytes()].concat();
     let port = address.port().to_le_bytes();
     let heartbeat = heartbeat.to_le_bytes();
-    // The generation comes before the address, and two versions at the end.
+    // An entry consists of id, generation, IP address, port, heartbeat count and two version numbers.
     let silo =
         |id: &String| [&text(id)[..], &[1; 8], b"\x04\x7f\0\0\x01", &port, &heartbeat, &[0; 16]].concat();
     let count = u16::try_from(ids.len()).unwrap().to_le_bytes();
@@ -46,7 +46,7 @@ async fn answer(cluster: &Cluster, silo: SocketAddr) -> usize {
     .await
 }
 
-/// Simulated silos with ids of 50 bytes, which send heartbeats to one silo until dropped. Contains their number.
+/// Simulated silos with ids of 50 bytes, which send heartbeats to one silo until dropped. The field is their count.
 struct Crowd(Arc<AtomicUsize>);
 
 impl Crowd {

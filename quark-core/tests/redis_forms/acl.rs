@@ -105,7 +105,7 @@ async fn live_and_leave(cluster: Cluster, url: &str) {
 
 #[tokio::test]
 async fn row_15_a_start_names_the_command_that_the_user_lacks() {
-    // Needed only in other deployments, or by operations not covered here.
+    // Needed only with sentinels, with Redis Cluster, or for a database other than 0.
     let elsewhere = ["role", "cluster|slots", "asking", "select"];
     let commands: Vec<_> =
         documented("quark").iter().filter_map(|word| word.strip_prefix('+')).map(str::to_owned).collect();

@@ -69,7 +69,7 @@ async fn a_callback_that_blocks_is_called_only_once() {
         let _ = waiting.lock().unwrap().recv();
         Ok((None, "canary-late".to_owned()))
     });
-    // Longer than the limit for one answer.
+    // Longer than the timeout of one connection attempt, 3 s.
     cluster.config.start_timeout = Duration::from_millis(3_500);
     refused(cluster).await;
     assert_eq!(asked.load(Ordering::Relaxed), 1);

@@ -135,7 +135,7 @@ async fn row_15_the_health_reports_a_full_memory_until_there_is_room_again() {
     refused_for_a_while(&take, "OOM", &["CONFIG SET maxmemory 0"]).await;
 }
 
-/// Starts a client that gets no messages of the membership, and reads changes only when something happens.
+/// Starts a client that may not subscribe to the membership channel, and whose periodic read is not due during a test.
 async fn client_without_messages(server: &Server) -> Client {
     server.tell("ACL SETUSER quark on nopass ~* &* +@all").await;
     let url = format!("redis://quark:any@{}", server.address());
@@ -144,7 +144,7 @@ async fn client_without_messages(server: &Server) -> Client {
         config.timing.heartbeat = Duration::from_secs(3_000);
     });
     let client = client.start().await.unwrap();
-    // This also ends its subscription.
+    // Revoking the channels also ends the client's subscription.
     server.tell("ACL SETUSER quark resetchannels").await;
     client
 }

@@ -45,8 +45,8 @@ fn binary() -> String {
     std::env::var("QUARK_TEST_REDIS_SERVER").unwrap_or_else(|_| "redis-server".to_owned())
 }
 
-/// Returns true if redis-server was built with TLS. Runs it with options that every build refuses, and reads from the
-/// error which one it refused. With port 0 for both, it has nothing to listen on and exits immediately.
+/// Returns true if redis-server was built with TLS. Runs it with an invalid configuration, so that it exits
+/// immediately, and checks which line the error quotes.
 pub(crate) fn has_tls() -> bool {
     let folder = Folder::new();
     let config = folder.file("redis.conf", "port 0\ntls-port 0\ntls-auth-clients maybe\n");

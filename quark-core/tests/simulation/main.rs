@@ -75,7 +75,7 @@ async fn live(seed: u64, cluster: String) -> Log {
         let crowd = if random.u16(0..500) == 0 { 150 } else { 1 };
         let (caller, actor) = (SILOS[random.usize(0..SILOS.len())], random.usize(0..ACTORS));
         for place in 0..crowd {
-            // Large requests follow only after many small ones.
+            // In a burst, large requests come only after many small ones.
             let may_be_large = crowd == 1 || place > 100;
             calls.extend(call(&world, &mut random, caller, actor, may_be_large));
         }

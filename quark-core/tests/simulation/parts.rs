@@ -1,4 +1,4 @@
-//! Answers in parts: each part once and in order, and one end.
+//! Answers in parts: each part must arrive once and in order, and an answer must not end early without an error.
 
 use std::time::Duration;
 
@@ -36,10 +36,10 @@ pub(crate) fn read(world: &World, random: &mut fastrand::Rng) -> Option<JoinHand
     }))
 }
 
-/// Returns the number of parts that came before the end, an error, or the most that were wanted.
+/// Reads until the answer ends or fails, or `most` parts have arrived. Returns the number of parts received.
 ///
 /// # Errors
-/// The broken rule.
+/// A description of the violated rule.
 async fn read_parts(caller: &Caller, actor: &str, count: usize, most: usize) -> Result<usize, String> {
     let call = caller.call(("Parts", actor), "read", count.to_string());
     let mut stream = call.timeout(Duration::from_secs(2)).parts();

@@ -91,8 +91,8 @@ impl Seen {
             if *hops > if call.one_way { MAX_ONE_WAY_HOPS } else { 1 } {
                 broken(format!("call {id} was passed on {hops} times"));
             }
-            // Requests may only overtake each other when ownership moves: if they were forwarded, or sent by a view
-            // later than the one at the time of the call.
+            // Requests may only overtake each other when ownership moves: if they were forwarded, or routed with a
+            // view later than the one at the time of the call.
             if *hops == 0 && *view == call.view {
                 let before = last.insert((call.caller, call.actor, *silo, *view), *id);
                 if let Some(before) = before.filter(|before| before > id) {

@@ -157,7 +157,7 @@ async fn handle(log: Log, silo: Life, request: Request) -> Result<String> {
     match request.method_name() {
         "slow" => tokio::time::sleep(Duration::from_millis(100)).await,
         "fail" => return Err(Error::new(ErrorKind::HandlerFailed, "as asked").with_delivered(Delivered::Yes)),
-        // Only the caller can end this.
+        // Waits until the caller gives up.
         "never" => request.abandoned().await,
         _ => {}
     }

@@ -111,7 +111,7 @@ impl Cluster {
     }
 }
 
-/// A member of the cluster without a transport: it has a membership, and a process answers at its endpoint.
+/// A member of the cluster without a transport: it has a membership, and a listener accepts probes at its endpoint.
 pub(crate) struct Member {
     pub(crate) membership: Membership,
     pub(crate) incarnation: u64,
@@ -153,7 +153,7 @@ pub(crate) fn listener() -> Listening {
     let listener = Arc::new(listener);
     let held = Arc::downgrade(&listener);
     std::thread::spawn(move || {
-        // Closing an accepted connection counts as an answer.
+        // For a probe, a connection that is accepted and closed counts as an answer.
         while let Some(listener) = held.upgrade() {
             while listener.accept().is_ok() {}
             drop(listener);
