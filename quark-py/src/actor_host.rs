@@ -305,8 +305,8 @@ impl Job {
         stored.map(|stored| (stored.schema, PyBytes::new(py, &stored.data)))
     }
 
-    /// Sets the function that cancels the step's task. The silo calls it on the event loop when it leaves, or when the step
-    /// times out with requests queued.
+    /// Sets the function that cancels the step's task. The function runs on the event loop when the silo leaves,
+    /// or when the step times out with requests queued.
     fn on_cancel(&self, bridge: &Bound<'_, Bridge>, cancel: Py<PyAny>) {
         let mailbox = bridge.get().mailbox();
         self.with(|job| job.on_cancel(move || mailbox.push(LoopEvent::CancelTask(cancel))));

@@ -121,8 +121,8 @@ pub(crate) fn begin_calls<'py>(
     };
     let future = bridge.get().create_future(py)?;
     let completion = ResultSink::Future(bridge.get().mailbox(), future.clone_ref(py));
-    // Handlers of this process start without a wake-up. Calls that have already ended are completed by the
-    // loop: otherwise code that retries a failing call would never let the loop run.
+    // Handlers that the operation queues for this loop are started here, which saves a wake-up. Results stay queued for
+    // the loop even if they are ready: otherwise code that retries a failing call would never let the loop run.
     let (begun, ran) = Bridge::run_on_loop_thread(bridge, LoopEvent::is_handler_start, || begin(completion));
     if let Err(raised) = ran {
         begun.cancel();

@@ -109,7 +109,8 @@ pub(crate) struct Bridge {
     process_events: Py<PyAny>,
     /// Set while events are processed.
     busy: AtomicBool,
-    /// Wake-ups of other threads caused by the loop's tasks, held back while a larger batch of tasks runs.
+    /// Wake-ups of other threads caused by the loop's tasks, held back during the tasks of a batch of at least
+    /// [`HOLD_WAKEUPS_FROM`] events.
     held_wakeups: DeferredWakeups,
     holds_wakeups: AtomicBool,
     /// Set if the loop drives the runtime while it waits. It then sends all held wake-ups before it waits.
@@ -176,7 +177,7 @@ impl Bridge {
         self.event_loop.call0(py)
     }
 
-    /// Called when the loop is closed. Drops current and future events, which answers their requests.
+    /// Called when the loop is closed. Drops queued events and all later ones, which answers their requests.
     fn close(&self, py: Python<'_>) {
         let dropped = self.mailbox.close();
         // In a forked child, `loop_wait` belongs to the parent, whose threads may hold its locks.
@@ -253,7 +254,7 @@ impl Bridge {
         self.notifies_when_started.store(false, Ordering::Relaxed);
     }
 
-    /// Sends the wake-ups held back since a larger batch began. Called by the loop.
+    /// Sends the wake-ups in `held_wakeups`. Called by the loop.
     fn release_wakeups(&self) {
         self.holds_wakeups.store(false, Ordering::Relaxed);
         if self.origin.is_current() {

@@ -1,8 +1,8 @@
 //! Sharing bytes with Python through the buffer protocol, in both directions and without copying.
 //!
-//! PyO3 supports the protocol only with the stable ABI of Python 3.11 and later. Its functions, struct and
-//! slots are exported and unchanged since before 3.9, so they are declared here, and one wheel works with all
-//! versions.
+//! PyO3 supports the protocol only with the stable ABI of Python 3.11 and later. CPython has exported the
+//! protocol's functions, struct and slots unchanged since before 3.9, so they are declared here, and one wheel works
+//! with all versions.
 
 use std::ffi::{c_char, c_int, c_void};
 use std::mem::ManuallyDrop;
@@ -184,7 +184,7 @@ unsafe extern "C" fn refuse_new(
 }
 
 unsafe extern "C" fn deallocate(object: *mut ffi::PyObject) {
-    // SAFETY: called once, when no references are left. Each instance of a heap type owns a reference to it.
+    // SAFETY: called once, when no references are left. An instance of a heap type owns a reference to its type.
     unsafe {
         ManuallyDrop::drop(&mut (*object.cast::<Exporter>()).bytes);
         let kind = ffi::Py_TYPE(object);

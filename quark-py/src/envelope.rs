@@ -38,7 +38,7 @@ impl Envelope {
     }
 }
 
-/// Lists the fields by kind, for reading, writing and enumeration.
+/// Generates `FIELDS`, `get` and `set` from the names of the fields, grouped by their type.
 macro_rules! fields {
     (text: $($text:ident)+; bytes: $($bytes:ident)+; number: $($number:ident)+; flag: $($flag:ident)+;) => {
         const FIELDS: &[&str] = &[

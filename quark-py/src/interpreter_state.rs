@@ -58,7 +58,7 @@ pub(crate) fn check_exit() -> quark_core::Result<()> {
 }
 
 /// Called at exit. From now on no requests are passed to handlers or answered. Callers notice the exit when the
-/// system closes the connections. Threads of this process that wait for an answer never run Python code again.
+/// system closes the connections. Threads of this process that wait for such an answer keep waiting.
 #[pyfunction]
 pub(crate) fn begin_exit() {
     let _ = EXIT_THREAD.set(std::thread::current().id());

@@ -22,7 +22,7 @@ impl Parts {
 }
 
 impl Drop for Parts {
-    /// In a forked child, the stream belongs to the parent.
+    /// Leaks the stream in a forked child, because it belongs to the parent.
     fn drop(&mut self) {
         if interpreter_state::is_forked() {
             std::mem::forget(self.0.clone());

@@ -239,9 +239,9 @@ class Silo(SiloBase, _AsyncMethods):
     def ownership(self, actor_type: Optional[str] = None) -> AsyncIterator[OwnershipChange]:
         """Yields the ranges of an actor type's ring that this silo gains and loses, until it is stopped.
 
-        The first change has all ranges that it owns; others follow when silos join or leave. If the silo must stop
-        serving (it is cut off, evicted or leaving), it loses everything; it may serve again later. Changes that
-        arrive during processing are merged.
+        The first change has all ranges that the silo owns; further changes follow when silos join or leave. If the silo
+        must stop serving (it is cut off, evicted or leaving), it loses everything; it may serve again later. Changes
+        that arrive during processing are merged.
 
         The silo stops accepting requests for lost positions before it reports them, and begins to accept requests
         for gained positions before it reports them, so such requests may arrive first. A stop waits, for at most its
@@ -254,7 +254,7 @@ class Silo(SiloBase, _AsyncMethods):
         return _ownership(self._native.watch_ownership(actor_type))
 
     async def drain(self) -> None:
-        """Lets the silo keep its part of the ring but get nothing new, until :meth:`resume` or its stop.
+        """Lets the silo keep its part of the ring but gain no new ranges, until :meth:`resume` or :meth:`stop`.
 
         Ranges that it would take over from leaving silos go to the next silo on the ring that is not draining; a joining
         silo takes its part as usual. Other placement policies choose a draining silo only if all silos drain. Functions

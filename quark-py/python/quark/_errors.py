@@ -86,7 +86,7 @@ class InvalidArgumentError(QuarkError, ValueError):
 
 
 class NotRunningError(QuarkError):
-    """Not started yet, already stopped, or in a forked child."""
+    """The object was not started yet, has already stopped, or is used in a forked child."""
 
 
 class NoSiloError(QuarkError):
@@ -195,7 +195,7 @@ class StorageUnavailableError(QuarkError, ConnectionError):
     """The store for the states of actors is unreachable, slow, full or unusable."""
 
 
-#: In the order of the codes, which never change.
+#: The error classes in the order of their codes, which never change.
 _IN_ORDER = (
     InvalidArgumentError,
     NotRunningError,

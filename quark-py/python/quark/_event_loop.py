@@ -51,7 +51,7 @@ def bridge() -> _quark.Bridge:
 
 
 if hasattr(selectors, "EpollSelector"):
-    _Epoll = selectors.EpollSelector  # Kept, because gevent and eventlet may remove it later.
+    _Epoll = selectors.EpollSelector  # Saved, because gevent and eventlet may remove it from `selectors` later.
 
     class _Selector(_Epoll):
         """Selector with which an asyncio loop drives the runtime while it waits, as long as messages keep arriving.

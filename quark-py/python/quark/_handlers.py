@@ -31,7 +31,7 @@ def current_request() -> Optional[Request]:
 
 
 def is_in_handler_of(handler_context: "HandlerContext") -> bool:
-    """Returns whether the running code belongs to an unfinished handler or step of an actor with this context."""
+    """Returns whether the running code is part of an unfinished handler or actor step under ``handler_context``."""
     found = current.get()
     if found is None or _running_context.get() is not handler_context:
         return False
@@ -141,8 +141,8 @@ def _wrap_sync(handler: Callable[[Request], Any], handler_context: HandlerContex
 
 
 def _exit_child(error: Optional[BaseException]) -> "NoReturn":
-    """Exits a forked child when the handler that forked returns. This is the child's only thread, and the request
-    belongs to the parent.
+    """Exits a forked child when the handler that forked returns. The handler's thread is the only one in the child,
+    and the request belongs to the parent.
     """
     if isinstance(error, SystemExit):
         os._exit(error.code if isinstance(error.code, int) else 0 if error.code is None else 1)

@@ -93,8 +93,8 @@ _report_at = math.inf
 def log_failure(name: str, what: str, error: BaseException, text: str, *arguments: object) -> None:
     """Logs an exception raised by user code, with its traceback.
 
-    After ten of the same kind within a second, the others are only counted. Their number is logged with the next
-    answer or failure, or when a silo stops.
+    After ten of the same kind within a second, the others are only counted. Their number is logged with the first
+    answer or failure after that second, or when a silo stops.
     """
     global _period_start, _report_at
     kind, now = (name, what, type(error)), time.monotonic()

@@ -79,9 +79,9 @@ class Base:
     ) -> Any:
         """Returns an object with the methods of an actor: ``await silo.actor(Cart, "ann").add("apple")``.
 
-        ``actor`` is a class, or the name of a type whose class is elsewhere; its ``encoding`` is JSON unless given.
-        ``timeout`` is in seconds and applies to each call. With ``one_way``, calls return as soon as they are queued, and
-        return None.
+        ``actor`` is a class, or the name of a type whose class is elsewhere. With a name, ``encoding`` must match the
+        type's and defaults to JSON. ``timeout`` is in seconds and applies to each call. With ``one_way``, calls return
+        None as soon as they are queued.
         """
         return _proxy_function()(self, actor, actor_id, timeout, one_way, encoding)
 
@@ -94,7 +94,7 @@ class Base:
         return Explanation(actor_type, actor_id, *self._native.explain(actor_type, actor_id))
 
     def ring(self, actor_type: str) -> _quark.HashRing:
-        """Returns a copy of the ring of an actor type in the current view, with the silos that own its actors."""
+        """Returns a copy of the ring of an actor type in the current view."""
         return self._native.ring(actor_type)
 
     def next_owners(self, actor_type: str, actor_id: str, most: int = 3) -> List[str]:
@@ -217,8 +217,8 @@ class SiloBase(Base):
                 in any form that ``membership`` accepts, or a :class:`quark.storage.Store`. Without a store, states live in
                 memory: they move with the actors, but a crash loses them.
             max_state: The maximum size of an actor's encoded state (default 1 MiB). Use the same value on all silos.
-            handler_threads: Threads per ``def`` handler (default 4). Actors share them: a handler that never returns
-                blocks all actors of its thread.
+            handler_threads: Threads per ``def`` handler (default 4). All requests for one actor run on the same thread,
+                so a handler that never returns blocks all actors assigned to that thread.
             listen: The endpoint to listen on. Port 0 lets the system choose.
             advertise: The endpoint that others dial, if it differs from ``listen``.
             http: The endpoint of an HTTP server for probes, metrics and the cluster's status page, as in
@@ -243,8 +243,8 @@ class SiloBase(Base):
             inbox_bytes: The maximum total payload of these requests (default 256 MiB).
             outbox_capacity: The maximum number of requests queued for one silo (default 16,384); each KiB of payload
                 counts as one more request. Beyond that, calls wait until their deadline.
-            max_pending: The maximum number of calls in progress (default 262,144). Beyond that, calls wait until their
-                deadline, and calls to this silo raise :class:`quark.OverloadedError`.
+            max_pending: The maximum number of calls in progress (default 262,144). Beyond that, calls to other silos
+                wait until their deadline, and this silo's calls to itself raise :class:`quark.OverloadedError`.
             answer_capacity: The maximum size of the answers queued for one peer (default 64 MiB). Above it, its requests
                 are refused with :class:`quark.OverloadedError`.
             transport: The protocols to listen on and to dial with: ``http2``, ``http3`` or ``http2+http3``. HTTP/3
@@ -516,7 +516,7 @@ class TransportBase:
 
     @property
     def local_endpoint(self) -> Optional[str]:
-        """The endpoint it listens on, with the real port, or None."""
+        """The endpoint on which the transport listens, with the real port, or None."""
         return self._native.local_endpoint
 
 

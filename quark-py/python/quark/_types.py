@@ -139,9 +139,9 @@ class Health:
     #: The affected part if degraded: ``membership store``, ``gossip``, ``silos`` if some do not answer, ``min_silos``
     #: if too few have joined, or ``actors`` if some take too long.
     part: Optional[str] = None
-    #: A description of the problem.
+    #: A description of the problem if degraded; otherwise None.
     reason: Optional[str] = None
-    #: When this status began, in UTC; None if healthy.
+    #: The time at which this status began, in UTC; None if healthy.
     since: Optional[datetime] = None
 
     def __bool__(self) -> bool:

@@ -199,7 +199,7 @@ class Silo(SiloBase, _BlockingMethods):
         return _ownership(self._native.watch_ownership(actor_type))
 
     def drain(self) -> None:
-        """Lets the silo keep its part of the ring but get nothing new, until :meth:`resume` or its stop; see
+        """Lets the silo keep its part of the ring but gain no new ranges, until :meth:`resume` or :meth:`stop`; see
         :meth:`quark.Silo.drain`.
         """
         self._native.drain(None)

@@ -39,8 +39,8 @@ class Cluster:
     """
 
     def __init__(self, *, patience: float = 1.0) -> None:
-        """``patience`` is the time in seconds after which a silo gives up on a link without answers to its probes.
-        Calls sent on that link then raise :class:`quark.ConnectionLostError`. On a real network, it is 8 s.
+        """``patience`` is the time in seconds after which a silo gives up on a link whose probes get no answer.
+        Calls sent on that link then raise :class:`quark.ConnectionLostError`. On a real network, this time is 8 s.
         """
         name = f"test-{uuid4().hex}"
         #: The membership URL for the silos and clients of this cluster.

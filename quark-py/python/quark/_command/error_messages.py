@@ -34,7 +34,7 @@ def show(message: str) -> None:
 
 def _what(error: BaseException) -> str:
     if isinstance(error, ActorError) and isinstance(error, errors.HandlerFailedError):
-        return error.message  # The class of the refusal and its fields.
+        return error.message  # Names the class of the ActorError and its fields.
     if isinstance(error, errors.QuarkError):
         return str(error)
     if isinstance(error, OSError) and error.strerror:
@@ -54,7 +54,7 @@ def _hint(error: BaseException, options: Optional[Options]) -> str:
 
 
 def _is_logged(error: errors.HandlerFailedError) -> bool:
-    """Returns whether the traceback is in the silo's log: Python silos log it, except for refusals."""
+    """Returns whether the traceback is in the silo's log: Python silos log it, except for an ``ActorError``."""
     return error.exception_type is not None and not isinstance(error, ActorError)
 
 

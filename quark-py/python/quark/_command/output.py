@@ -57,7 +57,7 @@ def printable(text: str) -> str:
 
 
 def columns() -> int:
-    """Returns the width of the terminal, 80 if there is none."""
+    """Returns the width of the terminal, at least 40; 80 if there is no terminal."""
     return max(shutil.get_terminal_size((80, 24)).columns, 40)
 
 

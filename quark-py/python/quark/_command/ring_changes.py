@@ -6,7 +6,7 @@ from .._quark import HashRing
 from .._types import SiloInfo, SiloStatus
 from .options import Options
 
-#: The default for silos named on the command line.
+#: The default number of virtual nodes for silos named on the command line.
 VIRTUAL_NODES = 150
 
 

@@ -221,7 +221,7 @@ def _keys_on_circle(keys: "Sequence[Key]", centre: Tuple[float, float]) -> Itera
 
 
 def _keys(query: "RingQuery", ring: Ring, keys: "Sequence[Key]", y: float) -> Iterator[str]:
-    """Lists the keys with their current and future owners."""
+    """Lists the keys with their owners, their owners after the changes, and their next owners."""
     if keys:
         yield text(16, y + 16, "keys", "h")
     for number, (actor_type, actor_id) in enumerate(keys[:NUMBERED_KEYS], 1):

@@ -5,7 +5,7 @@ from typing import Annotated, Any, BinaryIO, Dict, Iterator, List, NamedTuple, O
 
 from .. import _quark
 
-#: Named as the writer of imported records.
+#: The value of the field ``silo`` in imported records.
 _WRITER = "quark-state"
 
 

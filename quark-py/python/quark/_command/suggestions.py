@@ -31,7 +31,9 @@ def has_password(url: str) -> bool:
 
 
 def membership(url: str, own: Optional[SiloInfo]) -> Optional[str]:
-    """Returns the quoted URL by which other processes find this silo; None if they cannot."""
+    """Returns the quoted URL by which other processes find this silo; None if they cannot. A URL with a password is
+    replaced by ``"$QUARK_MEMBERSHIP"``.
+    """
     scheme, _, rest = url.partition("://")
     if scheme == "gossip" and own is not None and "quark.gossip" in own.labels:
         host = rest.partition("?")[0].rpartition(":")[0]
