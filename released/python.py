@@ -46,7 +46,7 @@ def load(tree: Path) -> Any:
         return FileFinder(folder, (Loader, [".py"]))
 
     for name in [name for name in os.environ if name.startswith("QUARK_")]:
-        del os.environ[name]  # These change defaults of the command.
+        del os.environ[name]  # These variables change the defaults of the `quark` command.
     sys.path_hooks.insert(0, only_these)
     sys.path.insert(0, str(sources))
     sys.modules["quark._quark"] = native(sources / "quark/_quark.pyi")

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use pyo3::gc::{PyTraverseError, PyVisit};
 use pyo3::prelude::*;
 
-/// The only reference to a Python callable, shared by everything that calls it. This lets the garbage collector
-/// find the reference through its owner and clear it.
+/// One reference to a Python callable, shared by all Rust code that calls it. Because there is only one, the garbage
+/// collector can find it through its owner and clear it.
 pub(crate) struct SharedCallable(Mutex<Option<Py<PyAny>>>);
 
 impl SharedCallable {

@@ -246,7 +246,7 @@ impl SiloOrClient {
     ) -> PyResult<Bound<'py, PyAny>> {
         interpreter_state::check_fork().or_raise(py)?;
         let drain = args::duration("drain", drain)?;
-        // Handlers no longer run at interpreter exit.
+        // Handlers do not run while the interpreter exits, so waiting for them is pointless.
         let drain = if interpreter_state::is_exiting() { Duration::ZERO } else { drain };
         let running = self.running.lock().expect("no panic while locked").take();
         let stopping = self.stopping.clone();
@@ -261,7 +261,7 @@ impl SiloOrClient {
         })
     }
 
-    /// Stops in the background. Used inside handlers, where `stop` would wait for its own caller.
+    /// Stops in the background. Used inside handlers, where `stop` would wait for the handler that called it.
     fn stop_soon(&self, py: Python<'_>, drain: &Bound<'_, PyAny>) -> PyResult<()> {
         interpreter_state::check_fork().or_raise(py)?;
         let drain = args::duration("drain", drain)?;
@@ -343,7 +343,7 @@ impl SiloOrClient {
         self.policies.iter().try_for_each(|policy| policy.visit(&visit))
     }
 
-    /// Called by the garbage collector when only the object's own handlers or placement functions refer to it.
+    /// Called by the garbage collector to break a reference cycle, such as one through the object's own handlers.
     fn __clear__(&self) {
         self.handlers.iter().for_each(|(_, callable, _)| callable.clear());
         self.actors.iter().for_each(|actors| actors.start.clear());

@@ -20,7 +20,7 @@ pub(crate) fn now(cluster: Option<&str>) -> f64 {
     now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs_f64()
 }
 
-/// A simulated network for silos with the membership `memory://name`. Hosts are identified by their silo ids.
+/// A simulated network for silos with the membership `memory://name`. Its nodes are identified by silo id.
 #[pyclass(frozen)]
 pub(crate) struct Network {
     name: String,

@@ -32,7 +32,8 @@ fn row(py: Python<'_>, (actor, record): (ActorKey, Record)) -> RecordRow<'_> {
     )
 }
 
-/// Type, id, name, due time and interval in milliseconds, method, encoding, arguments, and the problem if it was set aside.
+/// Type, id, name, due time and interval in milliseconds, method, encoding, arguments, and the reason why the reminder
+/// was set aside (otherwise empty).
 type ReminderRow<'py> =
     (String, String, String, u64, Option<u64>, String, String, Bound<'py, PyBytes>, String);
 
@@ -103,7 +104,7 @@ impl Store {
         Ok(found.map(|record| row(py, (actor, record))))
     }
 
-    /// Writes a record if the stored tag is `over`; returns false otherwise.
+    /// Writes a record if the stored tag equals `over` (`None`: no record is stored); returns false otherwise.
     #[expect(clippy::too_many_arguments, reason = "the fields of a record")]
     fn save(
         &self,
@@ -120,7 +121,7 @@ impl Store {
         Self::run(py, self.0.save(ActorKey::new(actor_type, actor_id), over.map(Tag), record))
     }
 
-    /// Deletes the record if its tag is `over`; returns false otherwise.
+    /// Deletes the record if its tag equals `over`; returns false otherwise.
     fn delete(&self, py: Python<'_>, actor_type: &str, actor_id: &str, over: u64) -> PyResult<bool> {
         Self::run(py, self.0.delete(ActorKey::new(actor_type, actor_id), Tag(over)))
     }
@@ -182,7 +183,7 @@ impl Store {
         })
     }
 
-    /// Re-enables a reminder that was set aside. Returns false if there is none with this name.
+    /// Re-enables a reminder that was set aside after failures. Returns false if there is none with this name.
     fn retry(&self, py: Python<'_>, actor_type: &str, actor_id: &str, name: &str) -> PyResult<bool> {
         let actor = ActorKey::new(actor_type, actor_id);
         let store = reminders(&*self.0).or_raise(py)?;

@@ -22,7 +22,7 @@ use crate::interpreter_state;
 use crate::shared_callable::SharedCallable;
 use crate::thread_setup;
 
-/// A transport without a silo. The native transport is created at the start, when the event loop of its handler
+/// A transport without a silo. The native transport is created in `start`, when the event loop of its handler
 /// is known.
 #[pyclass(frozen)]
 pub(crate) struct Transport {

@@ -31,7 +31,7 @@ suppress_warnings = ["ref.python"]  # `Silo` is in two modules.
 # The package is imported from its source, with the stubs in place of the native module.
 quark = load(HERE.parents[1])
 log = logging.getLogger(__name__)
-#: Types in signatures that the package does not export, with the comments above them.
+#: Types that appear in signatures but are not exported, each with the lines of its doc comment.
 types: Dict[str, List[str]] = dict.fromkeys(("Payload", "Call", "Strings", "Handler", "Placement", "Choose", "Credentials"), [])
 INDEX = (HERE / "index.rst").read_text(encoding="utf-8")
 
@@ -48,7 +48,7 @@ for name, module in sorted(sys.modules.items()):
     for owner, (kind, *_) in found.tags.items():
         defined = getattr(module, owner, None)
         if kind == "class" and defined is not None:
-            # Sphinx looks for comments in `__module__`, which the package has set to the public import path.
+            # Sphinx reads comments from the module named by `__module__`, which the package sets to the public path.
             defined.__module__ = name
             for attribute, text in vars(defined).get("__annotations__", {}).items():
                 if isinstance(text, str):

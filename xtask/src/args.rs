@@ -1,4 +1,4 @@
-//! Parses the command line. Each command takes its own arguments; leftovers are an error.
+//! Parses the command line. Each command removes the arguments that it knows; leftovers are an error.
 
 use crate::process::{Failure, Result};
 

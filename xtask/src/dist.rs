@@ -111,7 +111,7 @@ pub(crate) fn check_paths(file: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Packs the tree reproducibly: without an owner, in an order independent of the file system.
+/// Packs the tree with root as the owner, sorted by name. Modification times are kept.
 fn pack(name: &str, tarball: &Path) -> Result<()> {
     let mut tar = process::command("tar");
     tar.args(["--create", "--gzip", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--file"]);

@@ -118,7 +118,7 @@ fn filled(template: &str, version: &str, abi: u32) -> Result<String> {
         ("@DESCRIPTION@", description.unwrap_or_default()),
         ("@POINTER_BYTES@", &size_of::<usize>().to_string()),
         ("@LINK_LINE@", LINK_LINE),
-        // Without `-l`, CMake could mistake the names for targets of the project.
+        // The names keep their `-l`; otherwise CMake could mistake them for targets of the project.
         ("@LINK_LIBRARIES@", &LINK_LINE.replace(' ', ";")),
     ]
     .iter()

@@ -33,15 +33,16 @@ pub(crate) fn write(made: &Path, functions: &BTreeSet<String>, library: &Path) -
 
     // Links only the code that the functions need, as one object, and dissolves its section groups. Of several
     // groups with the same name, a program's linker keeps only one, which could be that of another Rust library.
-    // Only GNU ld supports both options.
+    // Only GNU ld supports both `--gc-sections` and `--force-group-allocation`.
     let mut link = process::command(std::env::var_os("CC").unwrap_or_else(|| "cc".into()));
     link.args(["-r", "-nostdlib", "-fuse-ld=bfd", "-Wl,--gc-sections", "-Wl,--force-group-allocation", "-o"])
         .arg(&object);
     link.args(functions.iter().map(|name| format!("-Wl,-u,{name}"))).arg(made);
     process::run_quietly(&mut link)?;
 
-    // Removes unreferenced symbols. Weak ones whose section was discarded are now undefined, and programs
-    // could not be linked with them. Bitcode is only for rustc's linker and confuses others.
+    // Makes all symbols except the functions local. Removes unreferenced ones, because weak symbols whose section was
+    // discarded are now undefined and would break the linking of programs. Removes the bitcode, which is only for
+    // rustc and confuses other linkers.
     let mut hide = process::command("objcopy");
     hide.args(["--strip-unneeded", "--remove-section=.llvmbc", "--remove-section=.llvmcmd"]);
     hide.arg(format!("--keep-global-symbols={}", names.display())).arg(&object);

@@ -224,8 +224,8 @@ pub(crate) fn pytest(
         };
         run_tests(command, counts, TestCounts::see_pytest)
     })?;
-    // pytest exits with 5 if no test matched. The filter may be meant for the Rust or C tests; a run without any test
-    // fails at the end.
+    // pytest exits with 5 if no test matched. The filter may be meant for the Rust or C tests; `run_parts` fails if
+    // no test ran at all.
     let nothing_matched = filter.is_some() && status.code() == Some(5);
     if status.success() || nothing_matched {
         return Ok(());

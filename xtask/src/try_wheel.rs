@@ -15,8 +15,8 @@ const STARTS: usize = 15;
 /// The number of slowest modules that `--verbose` lists.
 const OFFENDERS: usize = 12;
 
-/// A program that ends while handlers run. CPython then unwinds the wheel's threads. This depends on the
-/// optimization level, so the tests of debug builds do not cover it.
+/// A program that ends while handlers run. CPython then unwinds the wheel's threads. The unwinding depends on
+/// the optimization level, so the tests of debug builds do not cover it.
 const END: &str = r#"
 import time
 from quark import blocking

@@ -1,5 +1,5 @@
-//! Generates the C header from quark-ffi with cbindgen. `quark-ffi/cbindgen.toml` has all settings; the
-//! result is not changed further.
+//! Generates the C header from quark-ffi with cbindgen. The settings are in `quark-ffi/cbindgen.toml`; the
+//! output is not post-processed.
 
 use std::path::Path;
 

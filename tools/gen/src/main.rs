@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
-/// Errors are only printed.
+/// Errors are strings, because they are only printed.
 type Result<T> = std::result::Result<T, String>;
 
 /// A generated file.

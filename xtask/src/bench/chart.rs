@@ -18,7 +18,8 @@ fn svg(width: usize, height: usize, body: &str) -> String {
     )
 }
 
-/// Draws bars of the throughput at depth 256, as ratios to the baseline of each group that has this load.
+/// Draws bars of the throughput at depth 256, as ratios to raw tonic or asyncio TCP. Groups without this load or
+/// without one of these baselines are left out.
 pub(super) fn bars(all: &Results, groups: &[Group]) -> String {
     let (mut body, mut y) = (String::new(), 24);
     for group in groups.iter().filter(|group| group.loads.iter().any(|load| load.name == LOAD)) {

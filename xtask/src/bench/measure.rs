@@ -1,4 +1,4 @@
-//! Runs one measurement: new server processes, a client, and a time limit after which all of them are killed.
+//! Runs one measurement, with new server processes and a client that is killed if it exceeds a time limit.
 
 use std::io::{BufRead as _, BufReader, Read};
 use std::process::{Child, Command, Stdio};

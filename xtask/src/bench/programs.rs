@@ -163,7 +163,7 @@ impl Drivers {
 
     /// Creates a new certificate authority for the drivers that use TLS.
     fn make_certificates(&self) -> Result<()> {
-        // There may be no old folder.
+        // Fails if the folder does not exist yet.
         let _ = std::fs::remove_dir_all(certificates());
         let mut make = process::command(self.binaries.join("quark-bench"));
         process::run(make.arg("certificates").arg(certificates()))

@@ -26,7 +26,8 @@ impl Results {
     }
 
     /// The median ratio of one figure to another of the same round, each given as subject, load and name.
-    /// Other load on the machine during a round affects both figures, but hardly their ratio.
+    /// If both belong to the same group and load, their rounds are interleaved, so other work on the machine
+    /// hardly affects the ratio.
     pub(super) fn median_ratio(&self, of: (&str, &str, &str), over: (&str, &str, &str)) -> Option<f64> {
         let over = self.rounds(over.0, over.1, over.2);
         let pairs = self.rounds(of.0, of.1, of.2).zip(over);

@@ -29,9 +29,9 @@ pub(super) enum Driver {
 /// A measured pair of server and client.
 pub(super) struct Subject {
     pub(super) name: &'static str,
-    /// The server's program and its SUBJECT argument; `None` if a process calls itself.
+    /// The server's program and its SUBJECT argument (`PROGRAM serve SUBJECT …`); `None` if a process calls itself.
     pub(super) serve: Option<(Driver, &'static str)>,
-    /// The client's program and its SUBJECT argument.
+    /// The client's program and its SUBJECT argument (`PROGRAM call SUBJECT …`).
     pub(super) call: (Driver, &'static str),
     /// The number of server processes.
     pub(super) silos: usize,

@@ -1,7 +1,7 @@
 //! Finds the examples in a Markdown text that are marked to be run.
 //!
 //! An HTML comment right before a fenced block marks it: `<!-- run: LANGUAGE name=NAME timeout=SECONDS -->`.
-//! Only the language is required. If the next such comment is `<!-- output -->`, the block after it is the
+//! Only the language is required. If the next mark is `<!-- output -->`, the block after it is the
 //! expected output, in which three dots match any text.
 //!
 //! The language `file` saves a Python program for the `console` blocks of its page. In those blocks, lines that
