@@ -25,7 +25,7 @@
  * most is a `quark_error_t **`. It may be NULL; else it receives an error object, which you own, on failure and is
  * not changed on success. Outputs are written only on success. A NULL pointer where none is allowed gives
  * QUARK_INVALID_ARGUMENT. Strings are UTF-8. Unusable settings are reported by their setters or, at the latest, at
- * the start. Times are in milliseconds; 0 selects the default of a setting.
+ * the start. Times named `_ms` are in milliseconds; a setting with a time of 0 gets its default.
  *
  * ## Threads
  *
@@ -42,10 +42,10 @@
  *
  * A callback may call every function. During a blocking call another thread takes over its work; a stop begins after
  * the callback has returned. A callback must not throw or longjmp. The first argument is its `user_data`. The
- * finalizer of that, which may be NULL, runs exactly once: after the last callback has returned, or if the function
- * that took it failed.
+ * finalizer of `user_data` may be NULL. It runs exactly once: after the last callback has returned, or when the
+ * function to which it was passed fails.
  *
- * These threads also send and receive messages between callbacks; others take that over if a callback runs for more
+ * These threads also send and receive messages between callbacks; another thread does so if a callback runs for more
  * than a millisecond or two. Their stack size is that of the program's threads. They block all signals, except that
  * during a callback, and in programs started by it, the signal mask is that of the program's main thread.
  *
@@ -62,7 +62,7 @@
  * ## Compatibility
  *
  * Incompatible changes increase QUARK_ABI_VERSION and the SONAME. The numbers of constants never change; new ones are
- * appended. The library never prints, aborts or exits.
+ * appended. The library never prints or aborts, and exits only in a forked child (see Threads).
  */
 
 /** A view of the bytes of a string literal, without its NUL. */

@@ -1,4 +1,5 @@
-//! The contract of carriers: one suite for HTTP/2 with and without TLS, HTTP/3, and the in-process loopback.
+//! The contract of the network backends: one suite for HTTP/2 with and without TLS, HTTP/3, and the in-process
+//! loopback.
 
 use std::path::PathBuf;
 use std::sync::Arc;

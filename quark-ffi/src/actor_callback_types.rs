@@ -37,8 +37,8 @@ pub struct quark_actor_functions_t {
     pub request: quark_turn_fn,
     /// Deactivates an actor.
     pub deactivate: quark_deactivate_fn,
-    /// Frees the data of an actor. Called once, when no function uses it any more. The next activation of the
-    /// actor may have begun by then, so release any resources that it needs in `deactivate`.
+    /// Frees the data of an actor. Called once, when no open turn uses the data any more. The next activation of the
+    /// actor may have begun by then, so use `deactivate` to release resources that the next activation needs.
     pub free: quark_finalizer_fn,
 }
 

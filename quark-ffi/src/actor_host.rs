@@ -132,8 +132,8 @@ pub(crate) struct ActorData {
     uses: Mutex<DataUsage>,
 }
 
-/// Delays the finalizers of the silo until an idle actor's data is freed. An open turn does not delay them,
-/// because the program may free the silo before it ends the turn.
+/// Delays the finalizers of the silo until the actor's data is freed. Does not delay them while a turn is open, because
+/// the program may free the silo before it ends the turn.
 struct DataUsage {
     /// Number of turns that use the data.
     running: usize,
@@ -150,7 +150,7 @@ impl ActorData {
         self.uses.lock().expect("no panic while locked")
     }
 
-    /// Acquires the data for a callback and returns its token; `None` if the silo is gone.
+    /// Marks the data as used by a turn and returns a token for the turn's callback; `None` if the silo is gone.
     fn acquire(self: &Arc<Self>) -> Option<(DataUse, CallbackToken)> {
         let mut uses = self.uses();
         let token = uses.token.take().or_else(|| self.callbacks.token())?;

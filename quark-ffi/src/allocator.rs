@@ -112,7 +112,7 @@ impl ThreadCache {
             CacheState::Active => self.free_lists[size].count.get() < MAX_FREE_BLOCKS,
             CacheState::Destroyed => false,
             CacheState::Uninitialized => {
-                // Set first: registering the destructor may allocate and get here again.
+                // Set the state first: registering the destructor may use the allocator and re-enter this function.
                 self.state.set(CacheState::Active);
                 if CACHE_CLEANUP.try_with(|_| ()).is_err() {
                     self.state.set(CacheState::Destroyed);

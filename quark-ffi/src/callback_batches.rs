@@ -111,7 +111,7 @@ impl CallbackTask {
         }
     }
 
-    /// Called if no thread can be started for the task. Answers a request with `error`.
+    /// Called if no thread can be started for the task. If the task has a request, answers it with `error`.
     pub(crate) fn refuse(self, error: Error) {
         match self {
             Self::Request { request, token, .. } => {
@@ -202,8 +202,8 @@ impl CallbackTask {
     }
 }
 
-/// Converts a request for C. If the host is closed or the caller has given up, drops the request, which answers
-/// it, and returns `None`.
+/// Converts a request for C. If the callback host is closed or the caller has given up, drops the request, which
+/// answers it, and returns `None`.
 fn start_request(mut request: Request, token: &CallbackToken, now: Instant) -> Option<Box<quark_request_t>> {
     (!token.is_closed() && host::start_in_place(&mut request, now))
         .then(|| Box::new(quark_request_t::new(request)))

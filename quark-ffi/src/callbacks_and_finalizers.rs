@@ -237,7 +237,7 @@ impl CallbackHost {
         self.finalizers().user_data.push(user_data);
     }
 
-    /// Returns a token even if the host is closed, unless its finalizers are due.
+    /// Returns a token even if the host is closed; `None` if its finalizers are queued or have run.
     pub(crate) fn token_before_finalizers(self: &Arc<Self>) -> Option<CallbackToken> {
         let one_more = |tokens| (tokens != CLOSED).then_some(tokens + 1);
         let added = self.tokens.fetch_update(Ordering::AcqRel, Ordering::Acquire, one_more);

@@ -22,7 +22,7 @@ use crate::pointer::{self, Out};
 use crate::silo_info::quark_silo_list_t;
 use crate::strings::c_string;
 
-/// The caller of a silo or client, with the host of its callbacks.
+/// The `Caller` and the `CallbackHost` of a silo or client.
 pub(crate) struct CallOperations {
     pub(crate) caller: Caller,
     pub(crate) host: Arc<CallbackHost>,

@@ -21,8 +21,8 @@ use crate::{boundary, pointer};
 /// `quark_config_free`; not thread-safe. Several objects may be started from one config: they share its
 /// callbacks and their `user_data`, whose finalizer runs when the config and all of them have been freed.
 ///
-/// Setters return an error for unusable values. It may be ignored: the start then fails with the same error,
-/// which names the setting and its value.
+/// An error returned by a setter may be ignored: the start then fails with the same error, which names the setting
+/// and its value. Some values are checked only at the start.
 pub struct quark_config_t {
     silo_id: Option<String>,
     pub(crate) settings: SiloConfig,

@@ -206,8 +206,8 @@ pub unsafe extern "C" fn quark_config_set_actor_encoding(
     }
 }
 
-/// Sets the encoded state of an actor that has none yet. It is stored with the actor's first reminder, if that turn sets no
-/// state. Default empty. The bytes are copied.
+/// Sets the encoded state that is stored if an actor without a state sets a reminder or calls `quark_turn_save`. Until
+/// then, `quark_turn_state` reports no state. Default empty. The bytes are copied.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_actor_default_state(
     config: *mut quark_config_t,
@@ -254,8 +254,8 @@ pub unsafe extern "C" fn quark_config_set_actor_method(
 }
 
 /// Sets the supervisor: the actor that is notified of failed turns, by one-way calls of its method
-/// `on_child_failure` with the arguments `["Type/id", "message"]`. Without `supervisor_id`, the supervisor
-/// has the id of the actor that failed.
+/// `on_child_failure` with the arguments `["Type/id", "message"]`. If `supervisor_id` is NULL, the supervisor has the
+/// id of the actor that failed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_actor_supervisor(
     config: *mut quark_config_t,

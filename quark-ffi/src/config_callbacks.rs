@@ -81,8 +81,8 @@ pub unsafe extern "C" fn quark_config_set_handler_for(
 
 /// Sets a handler that takes all waiting requests at once, for one actor type or, if `actor_type` is NULL,
 /// for all types without a handler. Call this instead of `quark_config_set_handler_for` or
-/// `quark_config_set_handler`. The handler never waits to fill a batch. Calls made in it inherit no
-/// deadlines, correlation ids or traces.
+/// `quark_config_set_handler`. Quark never waits to fill a batch. Calls made in the handler inherit no deadlines,
+/// correlation ids or traces.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_batch_handler(
     config: *mut quark_config_t,
@@ -174,7 +174,8 @@ pub unsafe extern "C" fn quark_config_set_callback_threads(
 
 /// Runs all callbacks, and the finalizers of objects started from now on, in `quark_loop_run` of this loop
 /// instead of on threads of Quark: one at a time and in order. `quark_config_set_callback_threads` then has
-/// no effect. NULL reverts this. The program still owns the loop. Log callbacks have a thread of their own.
+/// no effect. NULL reverts this. The program still owns the loop. Callbacks for log messages and Redis credentials
+/// still run on threads of Quark, and placement callbacks on the calling thread.
 ///
 /// On the loop's thread, use the `_async` functions: a blocking call delays callbacks, and times out if it
 /// targets the calling silo. The `_stop` and `_free` functions run callbacks that are due while they wait;

@@ -65,8 +65,8 @@ pub unsafe extern "C" fn quark_config_set_virtual_nodes(
 }
 
 /// Sets how many silos, including itself, the silo must have seen before it owns and serves anything: 1 to
-/// 100,000, default 1. The start does not wait for them; until then the silo is `QUARK_HEALTH_DEGRADED` and
-/// reports how many it has seen.
+/// 100,000, default 1. The start does not wait for them; until it has seen enough, the silo is `QUARK_HEALTH_DEGRADED`
+/// and reports how many it has seen.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_min_silos(
     config: *mut quark_config_t,

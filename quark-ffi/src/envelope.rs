@@ -12,7 +12,8 @@ use crate::pointer::{self, Out};
 use crate::status::{quark_error_t, quark_status_t};
 use crate::strings::LazyCString;
 
-/// Text: the message id. Opaque, at most 64 bytes, unique per sender. Generated when sent if empty.
+/// Text: the message id. Opaque, at most 64 bytes, unique per sender. If empty, it is generated when the message is
+/// sent.
 pub const QUARK_ENVELOPE_MESSAGE_ID: i32 = 1;
 /// Text: the actor's id.
 pub const QUARK_ENVELOPE_ACTOR_ID: i32 = 2;
@@ -40,7 +41,7 @@ pub const QUARK_ENVELOPE_TIMEOUT_MS: i32 = 13;
 pub const QUARK_ENVELOPE_ONE_WAY: i32 = 14;
 /// Number: the error's code, a `quark_status_t`.
 pub const QUARK_ENVELOPE_ERROR_CODE: i32 = 15;
-/// Number: whether the handler got the request, a `QUARK_DELIVERED_...` constant; 0 unspecified.
+/// Number: the delivery status of the request, a `QUARK_DELIVERED_...` constant; 0 unspecified.
 pub const QUARK_ENVELOPE_DELIVERED: i32 = 16;
 /// Number: how many times the request was forwarded.
 pub const QUARK_ENVELOPE_HOP_COUNT: i32 = 17;

@@ -122,13 +122,13 @@ pub unsafe extern "C" fn quark_loop_descriptor(event_loop: *const quark_loop_t) 
 }
 
 /// Runs callbacks that are due, at most `at_most` (0: all that are due now), on this thread and returns their
-/// number. Never blocks. Only one thread may call it at a time. Does nothing if called from a callback of a
-/// loop or in a forked child. Returns 0 for NULL.
+/// number. Each request or outcome in a batch counts as one. Never blocks. Only one thread may call it at a time. Does
+/// nothing if called from a callback of a loop or in a forked child. Returns 0 for NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_loop_run(event_loop: *mut quark_loop_t, at_most: usize) -> usize {
     let limit = if at_most == 0 { usize::MAX } else { at_most };
     boundary::value_or(0, || {
-        // SAFETY: quark.h requires NULL or a live loop. Cloned, because a callback may free it.
+        // SAFETY: quark.h requires NULL or a live loop. The `Arc` is cloned, because a callback may free the loop.
         unsafe { event_loop.as_ref() }.map(|it| it.0.clone()).map_or(0, |it| it.run(limit))
     })
 }

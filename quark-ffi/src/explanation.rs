@@ -153,8 +153,8 @@ pub unsafe extern "C" fn quark_explanation_is_owned_here(explanation: *const qua
     unsafe { read(explanation, false, |it| it.explanation.is_owned_here) }
 }
 
-/// Returns whether calls from the queried silo or client go to the owner, because the type is placed only by
-/// the ring. False for NULL.
+/// Returns whether calls from the queried silo or client go to the owner, because the type has the placement
+/// `consistent-hash`. False for NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_explanation_is_placed_by_ring(
     explanation: *const quark_explanation_t,

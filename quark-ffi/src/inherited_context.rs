@@ -10,8 +10,8 @@ use crate::pointer::Out;
 use crate::status::{quark_error_t, quark_status_t};
 use crate::{boundary, pointer};
 
-/// The context of a request or turn, for calls that are made later: the deadline, the correlation id, the trace, and the
-/// call chain. Immutable; any thread may use it.
+/// The context of a request or turn, for calls that are made later: the deadline, the correlation id, the trace, and
+/// the call chain. Immutable; any thread may use it.
 pub struct quark_context_t(RequestScope);
 
 /// The callback of `quark_context_run`.

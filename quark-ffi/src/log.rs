@@ -35,10 +35,9 @@ type LogFn = unsafe extern "C" fn(*mut c_void, i32, *const c_char, *const c_char
 /// The callback gets one message at a time, on a thread of its own.
 ///
 /// The previous callback first gets the messages logged before this call, then its finalizer runs, then this
-/// function returns. Called inside the log callback, it does not wait for that. At most 4,096 messages are
-/// queued; further ones are dropped and their number is logged. Without a callback logging costs nothing. A
-/// child that is forked while Quark is not running keeps the callback and calls it with its copy of
-/// `user_data`.
+/// function returns. Inside the log callback, this function returns without waiting. At most 4,096 messages are queued;
+/// further ones are dropped and their number is logged. Without a callback logging costs nothing. A child that is
+/// forked while Quark is not running keeps the callback and calls it with its copy of `user_data`.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`; `QUARK_NOT_RUNNING` in a child that was forked while Quark ran;
 /// `QUARK_OVERLOADED` if no thread can be created; `QUARK_INTERNAL` in a Rust program with its own `tracing`

@@ -45,8 +45,8 @@ impl CallOperations {
 }
 
 /// Gets the silos that would own an actor if its owners left one after another: at most `most`, in ring order
-/// and regardless of zones. Draining silos come last, except those that keep this actor. The list is in this
-/// order; free it with `quark_silo_list_free`. Never blocks.
+/// and regardless of zones. The current owner is not included. Draining silos come last, except those that keep this
+/// actor. Free the list with `quark_silo_list_free`. Never blocks.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_next_owners(
     silo: *const quark_silo_t,
@@ -68,8 +68,8 @@ pub unsafe extern "C" fn quark_silo_next_owners(
 /// Gets the silos for replicas of an actor's state: its owner, then its successors on the ring, at most
 /// `most`, spread over zones. Silos from zones that are not represented yet come first (silos without a zone
 /// count as one zone), then the others, both in ring order. Of the draining silos only the owner is included.
-/// For the silos that take over from the owner, see `quark_silo_next_owners`. The list is in this order; free
-/// it with `quark_silo_list_free`. Never blocks.
+/// For the silos that take over from the owner, see `quark_silo_next_owners`. Free the list with
+/// `quark_silo_list_free`. Never blocks.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_successors(
     silo: *const quark_silo_t,

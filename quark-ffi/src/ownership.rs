@@ -1,4 +1,4 @@
-//! Ownership: whether a silo owns an actor, and the callback for ranges of the ring that it gains and loses.
+//! Ownership: the check that a silo owns an actor, and the callback for ring ranges that the silo gains and loses.
 
 use std::ffi::{c_char, c_void};
 use std::sync::Arc;
@@ -107,7 +107,8 @@ pub unsafe extern "C" fn quark_config_set_ownership_callback(
     finalizer: quark_finalizer_fn,
 ) -> quark_status_t {
     let data = UserData::new(user_data, finalizer);
-    // SAFETY: quark.h requires NULL or a live config, NULL or a string, and a function that may be called with this data.
+    // SAFETY: quark.h requires NULL or a live config, NULL or a string, and a function that may be called with this
+    // data.
     unsafe {
         apply_setting_for(config, "ownership_callback", actor_type, |config| {
             let actor_type = pointer::optional_text(actor_type, "actor_type")?.map(str::to_owned);

@@ -18,8 +18,8 @@ use crate::request::quark_request_t;
 use crate::silo::quark_silo_t;
 use crate::status::{quark_error_t, quark_status_t};
 
-/// The parts of a streamed reply, in order, each once. A slow reader applies backpressure to the handler. Only one thread
-/// may use it at a time.
+/// The parts of a streamed reply, in order, each once. A slow reader applies backpressure to the handler. Only one
+/// thread may use this object at a time.
 pub struct quark_parts_t {
     stream: Arc<Mutex<PartStream>>,
     host: Arc<CallbackHost>,
@@ -93,7 +93,7 @@ pub unsafe extern "C" fn quark_client_call_parts(
 
 /// Waits for the next part, which you own; NULL after the last one. Blocks.
 ///
-/// Errors: any status code. After the first part, the message includes the number of parts received.
+/// Errors: any status code. After the first part, the error's message includes the number of parts received.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_parts_next(
     parts: *const quark_parts_t,
@@ -158,8 +158,8 @@ pub unsafe extern "C" fn quark_parts_free(parts: *mut quark_parts_t) {
     });
 }
 
-/// Sends one part of a streamed answer; the reply ends the stream. The part is copied. Blocks if the caller
-/// falls behind. Works for the request of a turn, too.
+/// Sends one part of a streamed answer; a reply to the request ends the stream. The part is copied. Blocks if the
+/// caller falls behind. Works for the request of a turn, too.
 ///
 /// Errors: `QUARK_CANCELLED` if the caller has stopped reading; `QUARK_INVALID_ARGUMENT`, for example if the
 /// caller expects a single reply; `QUARK_PAYLOAD_TOO_LARGE`.

@@ -86,7 +86,8 @@ pub unsafe extern "C" fn quark_config_set_placement_callback(
     finalizer: quark_finalizer_fn,
 ) -> quark_status_t {
     let data = UserData::new(user_data, finalizer);
-    // SAFETY: quark.h requires NULL or a live config, NULL or a string, and a function that may be called with this data.
+    // SAFETY: quark.h requires NULL or a live config, NULL or a string, and a function that may be called with this
+    // data.
     unsafe {
         apply_setting_for(config, "placement", actor_type, |config| {
             let actor_type = pointer::text(actor_type, "actor_type")?;

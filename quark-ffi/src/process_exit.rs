@@ -24,7 +24,7 @@ pub(crate) fn is_exiting() -> bool {
     TLS_PROBE.try_with(|_| ()).is_err()
 }
 
-/// Runs a callback of the program and records that it runs, because it may call `exit`.
+/// Runs a callback of the program and counts it in `CALLBACK_DEPTH`, because the callback may call `exit`.
 pub(crate) fn track_callback(work: impl FnOnce()) {
     CALLBACK_DEPTH.set(CALLBACK_DEPTH.get() + 1);
     work();

@@ -1,4 +1,4 @@
-//! Analysis of rings: the share and ranges of each silo, and what moves when a ring changes.
+//! Analysis of rings: the share and ranges of each silo, and the moves between silos when a ring changes.
 
 use std::ffi::{CString, c_char};
 use std::ptr;
@@ -125,7 +125,7 @@ pub unsafe extern "C" fn quark_ring_moves_to(
     unsafe { read(moves, index, ptr::null(), |it| it.to.as_ref().map_or(ptr::null(), |id| id.as_ptr())) }
 }
 
-/// Returns the fraction of all keys that moves, 0 to 1; 0 beyond the end.
+/// Returns the fraction of all keys that the move at `index` transfers, 0 to 1; 0 beyond the end.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_ring_moves_share(moves: *const quark_ring_moves_t, index: usize) -> f64 {
     // SAFETY: quark.h requires NULL or live moves.

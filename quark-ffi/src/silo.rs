@@ -64,7 +64,7 @@ pub unsafe extern "C" fn quark_silo_start(
             let (config, silo) = (pointer::borrow(config, "config")?, Out::new(silo, "silo")?);
             let (started, open) = start(config)?;
             silo.give(started);
-            // Requests are accepted only now, because handlers may use what `silo` points to.
+            // Requests are accepted only now, because handlers may read the handle from `*silo`.
             open();
             Ok(())
         })

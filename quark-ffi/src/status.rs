@@ -44,7 +44,7 @@ pub const QUARK_MEMBERSHIP_UNAVAILABLE: quark_status_t = 13;
 pub const QUARK_UNAUTHENTICATED: quark_status_t = 14;
 /// The peer sent an invalid message.
 pub const QUARK_PROTOCOL: quark_status_t = 15;
-/// A bug in Quark; never used for anything else.
+/// A bug in Quark. Also returned by `quark_loop_new` and `quark_set_log_callback`, as described there.
 pub const QUARK_INTERNAL: quark_status_t = 16;
 /// Another live silo uses the same id; the message has its endpoint.
 pub const QUARK_ID_IN_USE: quark_status_t = 17;
@@ -52,8 +52,8 @@ pub const QUARK_ID_IN_USE: quark_status_t = 17;
 pub const QUARK_ADDRESS_IN_USE: quark_status_t = 18;
 /// The owner of the actor may be cut off from the cluster or evicted, and serves nothing at the moment.
 pub const QUARK_ISOLATED: quark_status_t = 19;
-/// Two silos differ in their cluster, protocol, transport or store, or do not support the number of virtual
-/// nodes.
+/// Two silos differ in their cluster, protocol, transport or store, or one does not support the other's number of
+/// virtual nodes.
 pub const QUARK_INCOMPATIBLE: quark_status_t = 20;
 /// The call would wait for itself, or turns of actors would wait for each other; the message names them.
 pub const QUARK_REENTRANT: quark_status_t = 21;
@@ -71,7 +71,7 @@ pub const QUARK_DELIVERED_YES: i32 = 2;
 /// `quark_error_delivered`: unknown; the handler got the request at most once.
 pub const QUARK_DELIVERED_UNKNOWN: i32 = 3;
 
-/// An error: a code, a message, and whether the request was delivered. Immutable; any thread may read it.
+/// An error: a code, a message, and the delivery status of the request. Immutable; any thread may read it.
 pub struct quark_error_t {
     error: Error,
     message: CString,

@@ -38,7 +38,7 @@ impl Stoppable for Membership {
     }
 }
 
-/// An object of the core with the host of its callbacks.
+/// A silo, client, membership or transport of `quark_core`, with its `CallbackHost`.
 pub(crate) struct CoreHandle<T: Stoppable> {
     core: Arc<T>,
     host: Arc<CallbackHost>,

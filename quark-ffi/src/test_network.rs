@@ -10,9 +10,9 @@ use crate::boundary;
 use crate::pointer::{self, Out};
 use crate::status::{quark_error_t, quark_status_t};
 
-/// A network between silos and clients of this process, for tests. Silos and clients use it if they have the
-/// membership `memory://NAME` and start after it was created. Tests can partition it, delay messages and
-/// advance its clock. `quark_silo_free` without a stop kills a silo. Thread-safe until
+/// A network between silos and clients of this process, for tests. Silos and clients use it if they start after it was
+/// created and have the membership `memory://NAME`, where NAME is the network's name. Tests can partition it, delay
+/// messages and advance its clock. `quark_silo_free` without a stop kills a silo. Thread-safe until
 /// `quark_test_network_free`.
 pub struct quark_test_network_t {
     name: String,

@@ -34,7 +34,7 @@ pub struct quark_turn_t {
     pub(crate) state: Option<Bytes>,
     /// The last state saved during the turn.
     pub(crate) saved: Option<Bytes>,
-    /// The outcome of the save in progress, set when it ends: true for success.
+    /// The outcome of the latest save, until `apply_save` takes it: empty while the save runs, true for success.
     pub(crate) saving: Option<Arc<OnceLock<bool>>>,
     pub(crate) changes: TurnChanges,
     pub(crate) data_use: Option<DataUse>,
@@ -78,7 +78,7 @@ impl quark_turn_t {
         }))
     }
 
-    /// Returns the context that calls inherit.
+    /// Returns the context for calls that the turn makes.
     pub(crate) fn take_scope(&mut self) -> Option<RequestScope> {
         match &self.kind {
             TurnKind::Request { request, .. } => Some(RequestScope::of(&request.request)),

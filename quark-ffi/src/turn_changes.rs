@@ -34,7 +34,7 @@ impl quark_turn_t {
         ))
     }
 
-    /// Applies the outcome of a save before the turn goes on.
+    /// Applies the outcome of the latest save: a success updates `saved`, a failure resets `state` to `saved`.
     pub(crate) fn apply_save(&mut self) {
         match self.saving.take().and_then(|outcome| outcome.get().copied()) {
             Some(true) => self.saved.clone_from(&self.state),
@@ -119,8 +119,8 @@ pub unsafe extern "C" fn quark_turn_save(
     }
 }
 
-/// The same as `quark_turn_save`, without waiting. `callback` gets an empty reply or the error. Until then,
-/// the turn must neither end nor be used.
+/// The same as `quark_turn_save`, without waiting. `callback` gets an empty reply or the error. Do not use or end the
+/// turn until `callback` is called.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_save_async(
     turn: *mut quark_turn_t,
@@ -142,7 +142,7 @@ pub unsafe extern "C" fn quark_turn_save_async(
                 let _ = sender.send(stored);
             });
             turn.saving = Some(outcome);
-            // Last, because the callback may free the turn on another thread.
+            // Spawned last, because the callback may free the turn on another thread.
             runtime.spawn(async move {
                 if let Ok(stored) = receiver.await {
                     completion.complete(stored.map(|()| Bytes::new()));

@@ -46,7 +46,7 @@ impl quark_turn_t {
         run(next);
     }
 
-    /// Answers a request for which no thread can be started.
+    /// Fails a turn for which no thread can be started, and answers its request, if any, with `error`.
     pub(crate) fn refuse(self: Box<Self>, error: Error) {
         let Self { job, kind, .. } = *self;
         if let TurnKind::Request { request, .. } = kind {

@@ -68,7 +68,7 @@ async fn unusable_files_change_nothing(over: Transports) {
         [(&certificate, half_written.as_str()), (&certificate, ""), (&key, not_the_key.as_str())]
     {
         std::fs::write(file, text).unwrap();
-        // Longer than the interval between two checks of the files.
+        // Reconnect for longer than the interval between two checks of the files.
         for _ in 0..12 {
             a.transport.disconnect("b");
             a.connect(&b).await.unwrap();

@@ -1,4 +1,4 @@
-//! TLS between silos: which peers are admitted, and the errors that others get. Certificates are created for each test.
+//! TLS between silos: the admission of peers, and the errors of refused ones. Certificates are created for each test.
 
 /// Runs the same tests over HTTP/2 and HTTP/3.
 macro_rules! over_both {
@@ -91,7 +91,7 @@ async fn a_certificate_of_an_authority_that_is_not_trusted_is_refused_on_either_
 async fn a_certificate_that_has_expired_is_refused_with_its_reason(over: Transports) {
     let certificates = Certificates::new(over);
     let a = Host::start("a", certificates.silo("a")).await;
-    // A silo cannot start with an expired certificate, so it expires while the silo runs.
+    // A silo cannot start with an expired certificate, so b gets one that expires while it runs.
     let b = Host::start("b", certificates.silo_for("b", Duration::seconds(2))).await;
     let error = support::until_refused(&a, &b).await;
     assert!(error.message().contains("certificate has expired"), "{error}");
@@ -174,7 +174,7 @@ fn invalid_certificates_are_named_with_the_problem() {
 
 #[test]
 fn an_authority_signs_for_others_and_others_do_not() {
-    // A silo's key must not serve as an authority: certificates that it signs are refused.
+    // A silo cannot start with a certificate that was signed with the key of another silo.
     let certificates = Certificates::new(Transports::HTTP2);
     let (_, key) = certificates.files(&silo_identity("a"), DAY);
     let forger = Authority::of_key(&std::fs::read_to_string(key).unwrap()).unwrap();

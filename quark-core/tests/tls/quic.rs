@@ -1,4 +1,4 @@
-//! HTTP/3: the choice of transport, and the detection of lost connections without the help of a kernel.
+//! HTTP/3: the choice of transport, limits, authentication, and the detection of lost connections.
 
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,8 +16,8 @@ use crate::support::{Certificates, Host, LIMIT, but, not_made, plain, silo_ident
 
 const DAY: Duration = Duration::days(1);
 
-/// Starts a host with these transports and checks that it listens on TCP and UDP accordingly. Another test may use the
-/// other port by chance, but not repeatedly.
+/// Starts a host with these transports and checks that it listens on TCP and UDP accordingly. Tries several times,
+/// because another test may happen to use the same port number with the other protocol.
 async fn speaking(certificates: &Certificates, id: &str, transports: Transports) -> Host {
     let mut taken = Vec::new();
     for _ in 0..5 {
@@ -83,7 +83,7 @@ fn http3_needs_certificates() {
 #[tokio::test]
 async fn a_taken_udp_port_is_named() {
     let certificates = Certificates::new(Transports::BOTH);
-    // A port that is free for TCP, where the conflict would otherwise occur first.
+    // The port must be free for TCP, or the start would fail on TCP before it tries UDP.
     let udp = || UdpSocket::bind("127.0.0.1:0").unwrap();
     let is_free_for_tcp = |udp: &UdpSocket| TcpListener::bind(udp.local_addr().unwrap()).is_ok();
     let taken = std::iter::repeat_with(udp).find(is_free_for_tcp).unwrap();
@@ -135,7 +135,7 @@ async fn calls_to_a_silent_peer_end_when_it_is_given_up() {
     tokio::time::sleep(Wait::from_secs(3)).await;
     assert_eq!(wire.peers(), 1, "the same connection");
     wire.cut();
-    // Long before the call's deadline, which would be a TIMEOUT.
+    // The call fails when the peer is given up, not with a TIMEOUT at its deadline.
     let error = a.call(&b, "hello").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::ConnectionLost);
 }
@@ -201,7 +201,7 @@ impl Drop for Wire {
     }
 }
 
-/// Connects with a separate QUIC client.
+/// Connects with a bare QUIC client that accepts any server certificate.
 async fn dial(
     to: &Host,
     certificates: &Certificates,

@@ -42,7 +42,7 @@ impl Certificates {
         self.folder.issue(identity, valid).unwrap()
     }
 
-    /// Writes a certificate and key that the authority did not issue into the folder.
+    /// Writes a certificate and key from another issuer into the folder.
     pub(crate) fn put(&self, name: &str, issued: &Issued) -> (PathBuf, PathBuf) {
         let paths = (self.path.join(format!("{name}.pem")), self.path.join(format!("{name}.key")));
         std::fs::write(&paths.0, &issued.certificate).unwrap();
@@ -103,7 +103,7 @@ pub(crate) fn with(tls: Tls) -> TransportConfig {
     but(plain(), |config| config.tls = Some(tls))
 }
 
-/// Returns the configuration after a change.
+/// Applies `change` to the configuration and returns the result.
 pub(crate) fn but(mut config: TransportConfig, change: impl FnOnce(&mut TransportConfig)) -> TransportConfig {
     change(&mut config);
     config
@@ -161,7 +161,7 @@ impl Host {
         self.connect_as(&to.id, to).await
     }
 
-    /// Connects to a host while expecting another silo there.
+    /// Connects to the endpoint of `to` and expects the silo `id` there.
     pub(crate) async fn connect_as(&self, id: &str, to: &Self) -> Result<()> {
         let mut info = SiloInfo::new(id.parse().unwrap(), to.endpoint());
         info.transports = to.transport.transports();
@@ -180,7 +180,7 @@ impl Host {
     }
 }
 
-/// Returns the error of a peer that must be refused.
+/// Asserts that the result is an `UNAUTHENTICATED` error, and returns the error.
 pub(crate) fn refused<T>(result: Result<T>) -> Error {
     let Err(error) = result else { panic!("was admitted") };
     assert_eq!(error.kind(), ErrorKind::Unauthenticated, "{error}");
@@ -197,7 +197,7 @@ pub(crate) fn not_made(id: &str, config: TransportConfig) -> String {
     error.message().to_owned()
 }
 
-/// Connects repeatedly until it is refused.
+/// Reconnects until an attempt is refused, and returns its error.
 pub(crate) async fn until_refused(from: &Host, to: &Host) -> Error {
     let attempts = async {
         loop {
