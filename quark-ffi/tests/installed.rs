@@ -65,7 +65,7 @@ fn installed_tree() -> &'static Path {
         if let Some(given) = tree_under_test() {
             return given;
         }
-        // Not by cargo, which would wait for any other build in this folder.
+        // Runs xtask directly, because cargo would wait for any other build in the target folder.
         let mut dist = Command::new(library_folder().join("xtask"));
         dist.current_dir(root()).arg("dist").arg("--from").arg(library_folder()).arg("--to").arg(&first);
         check(&mut dist, "cargo xtask dist");

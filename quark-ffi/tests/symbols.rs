@@ -24,6 +24,6 @@ fn the_soname_has_the_abi_version_and_the_library_stays_loaded() {
     let entry = |tag: &str| dynamic.lines().find(|line| line.contains(tag)).unwrap_or_default();
     let name = format!("[libquark.so.{}]", abi.expect("the number"));
     assert!(entry("(SONAME)").ends_with(&name), "{name} is wanted: {}", entry("(SONAME)"));
-    // Set by DF_1_NODELETE.
+    // With the flag DF_1_NODELETE, dlclose does not unload the library.
     assert!(entry("(FLAGS_1)").contains("NODELETE"), "{}", entry("(FLAGS_1)"));
 }

@@ -2,7 +2,7 @@
 #include "check.h"
 #include <stdint.h>
 
-/* The data of an actor, and how often it was created and freed. */
+/* The data of an actor. */
 typedef struct counter {
     long value;
     char id[32];
@@ -66,7 +66,7 @@ static void on_request(void *actor, quark_turn_t *turn) {
         counter->value = before + 1;
         store(counter, turn);
     } else if (strcmp(method, "meet") == 0) {
-        /* Ends only when two actors are inside. */
+        /* Replies only after two actors have entered this method. */
         count(&entered);
         wait_for(&entered, 2);
         quark_turn_reply(turn, QUARK_BYTES("met"));
@@ -216,7 +216,7 @@ static void a_turn_may_end_later_and_others_wait_for_it(quark_silo_t *silo) {
     CHECK(quark_silo_call_async(silo, "Counter", "ann", "keep", QUARK_BYTES(""), 20000, on_reply, NULL, NULL) == QUARK_OK);
     wait_for(&keeps, 1);
     CHECK(quark_silo_call_async(silo, "Counter", "ann", "add", QUARK_BYTES(""), 20000, on_reply, NULL, NULL) == QUARK_OK);
-    replies(silo, "ann", "peek", "50"); /* beside the turn */
+    replies(silo, "ann", "peek", "50"); /* interleaved, so it does not wait for the kept turn */
     CHECK(counted(&ended) == 0);
     quark_turn_reply(kept, QUARK_BYTES(""));
     wait_for(&ended, 2);

@@ -120,7 +120,7 @@ static void batches_of_requests_and_outcomes(void) {
     CHECK(finalized == 2);
 }
 
-/* A batch has requests for one callback only, and respects the limit of the loop. */
+/* A batch has requests for one callback only, and no more than the limit passed to quark_loop_run. */
 static int on_loop_requests, on_loop_endings;
 
 static void due(void *user_data, quark_request_t *const *requests, size_t n) {
@@ -166,8 +166,8 @@ static void with_an_event_loop(void) {
 static void stopped_from_inside(void) {
     quark_error_t *error = NULL;
     quark_client_t *client = NULL;
-    /* Static, because it must not be written here: a thread that already exists may increment it later, and the
-     * thread sanitizer cannot see that order. */
+    /* Static, to avoid initializing it on this thread: a thread that already exists may increment it later, and the
+     * thread sanitizer would report the two writes as a race. */
     static int let_go;
     quark_config_t *config = config_of("inside", "memory://batches-stop");
     CHECK(quark_config_set_batch_handler(config, NULL, stop_and_answer, &let_go, count_up) == QUARK_OK);

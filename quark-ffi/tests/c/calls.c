@@ -142,7 +142,7 @@ static void a_cut_stops_calls_until_it_is_healed(void) {
     quark_error_t *error = NULL;
     quark_test_network_t *network = NULL;
     quark_client_t *client = NULL;
-    /* The long patience keeps the link open, so that the error does not depend on the machine's speed. */
+    /* The long `patience_ms` keeps the link open, so that the error does not depend on the machine's speed. */
     OK(quark_test_network_new("cuts", HOUR_MS, &network, &error));
     quark_silo_t *silo = start_echo("a", "memory://cuts", NULL);
     quark_config_t *config = config_of(NULL, "memory://cuts");

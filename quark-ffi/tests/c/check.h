@@ -60,7 +60,7 @@ static inline int counted(const int *counter) {
 }
 
 /* Waits until a counter has reached a number; fails after ten minutes and prints the location.
- * Callbacks wait for the rest of the program, which takes long under valgrind on a busy machine. */
+ * The limit is long because some callbacks wait for the rest of a test, which is slow under valgrind. */
 #define wait_for(counter, wanted) wait_until((counter), (wanted), __FILE__, __LINE__)
 
 static inline void wait_until(int *counter, int wanted, const char *file, int line) {
@@ -108,7 +108,7 @@ static inline quark_silo_t *start_echo(const char *id, const char *membership, i
     return silo;
 }
 
-/* Repeats attempts, because each one has 3 s, which can be too short under valgrind on a busy machine. */
+/* Connects with retries, because an attempt times out after 3 s, which can be too short under valgrind. */
 static inline void connect_to(quark_transport_t *transport, const char *id, const char *endpoint) {
     quark_error_t *error = NULL;
     for (int attempt = 1; attempt < 20; attempt++) {

@@ -1,5 +1,5 @@
 /* FAILURES.md row 32. Frees silos, clients, memberships, transports, loops, configs, lists, calls, requests and
- * replies in every order, hundreds of times. Each finalizer must run once, and the number of threads and
+ * replies in more than 150 different orders. Each finalizer must run once, and the number of threads and
  * descriptors must not grow. Valgrind and the sanitizers check for leaks and uses after free. */
 #define _GNU_SOURCE
 #include "check.h"
@@ -228,7 +228,7 @@ int main(int given, char **arguments) {
     static const enum thing hosts[] = {SILO, CALLER, CONFIG, LOOP, REQUEST};
     static const enum thing callers[] = {SILO, CLIENT, CALL, REQUEST};
     static const enum thing parts[] = {MEMBERSHIP, TRANSPORT, CONFIG, LOOP};
-    /* Allocations that Quark keeps for the life of the process happen in the first round. */
+    /* This first round creates the threads and descriptors that Quark keeps for the life of the process. */
     every_order_of(parts, 1, &seed);
     int threads_before = threads(), descriptors_before = descriptors();
     int orders = every_order_of(hosts, 5, &seed) + every_order_of(callers, 4, &seed) + every_order_of(parts, 4, &seed);

@@ -1,6 +1,6 @@
 /* FAILURES.md rows 6, 7 and 8. Handlers that never return, fail, answer late or after their silo was stopped, and
- * that call their silo, themselves and their own actor. Every function that may be called inside a callback, in
- * every kind of callback. */
+ * that call their silo, themselves and their own actor. Also calls, queries, starts and stops inside every
+ * kind of callback. */
 #define _GNU_SOURCE
 #include "check.h"
 #include <stdatomic.h>
@@ -70,7 +70,7 @@ static void handlers_that_never_return(void) {
     config = config_of("caller", "memory://stuck");
     quark_config_set_handler_for(config, "Other", echo, NULL, NULL);
 
-    /* The caller's deadline expires on the silo itself and on another one, for each kind of handler. */
+    /* Calls time out, both from the handler's own silo and from another one, for each kind of handler. */
     const char *types[] = {"Each", "Batch"};
     OK(quark_silo_start(config, &caller, &error));
     quark_config_free(config);
@@ -92,7 +92,7 @@ static void handlers_that_never_return(void) {
         CHECK(quark_silo_call_async(host, "Other", "1", "", QUARK_BYTES(""), LIMIT, on_reply, &replied, NULL) == QUARK_OK);
     }
     wait_for(&replied, 40);
-    /* A stop waits for the handler until the drain timeout, a free until it returns. */
+    /* quark_silo_stop waits only until the drain timeout; quark_silo_free waits until the handler returns. */
     int64_t begun = now_ms();
     OK(quark_silo_stop(host, 300, &error));
     int64_t took = now_ms() - begun;

@@ -1,4 +1,4 @@
-/* Calling, stopping and freeing silos inside callbacks; finalizers; cancellation; deadlines. */
+/* Calls and stops inside callbacks; finalizers; cancellation; deadlines. */
 #include "check.h"
 
 static quark_silo_t *self;

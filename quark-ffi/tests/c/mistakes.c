@@ -11,7 +11,7 @@ static void write_it(void *user_data, quark_request_t *request) {
     count(&written);
 }
 
-/* Increments the variable on a thread unrelated to Quark. */
+/* Increments `raced` on a thread unrelated to Quark. */
 static void *write_it_too(void *nothing) {
     ++raced;
     return nothing;
@@ -27,7 +27,7 @@ int main(int given, char **arguments) {
             CHECK(quark_ring_new() != NULL);
         }
     } else if (strcmp(mistake, "use after free") == 0) {
-        /* Release builds of the library keep small blocks, whose use nobody notices. */
+        /* Large, because release builds cache small freed blocks, so the sanitizer would miss their use. */
         static const char large[4096];
         quark_envelope_t *envelope = quark_envelope_new();
         const quark_bytes_view_t payload = {(const uint8_t *)large, sizeof large};

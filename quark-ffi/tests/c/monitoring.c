@@ -5,7 +5,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-/* Asks a server for a page. Returns what it answers. */
+/* Sends an HTTP GET request and returns the whole response. */
 static const char *get(const char *endpoint, const char *path) {
     static char answer[1 << 16];
     char request[256];
@@ -23,7 +23,7 @@ static const char *get(const char *endpoint, const char *path) {
     return answer;
 }
 
-/* Checks that metrics count the calls to an actor type. */
+/* Checks that the line of `metric` for Cart/add has the value `number`. Frees `text`. */
 static void counts(quark_bytes_t *text, const char *metric, const char *number) {
     char *copy = calloc(1, quark_bytes_len(text) + 1);
     memcpy(copy, quark_bytes_data(text), quark_bytes_len(text));

@@ -66,14 +66,14 @@ int main(void) {
     CHECK(next_part == 2000);
     quark_parts_free(reading);
 
-    /* A reader that leaves. */
+    /* If the caller stops reading, quark_request_send_part fails in the handler. */
     OK(quark_silo_call_parts(silo, "Log", "1", "read", QUARK_BYTES("1000000000"), 0, &parts, &error));
     OK(quark_parts_next(parts, &part, &error));
     quark_bytes_free(part);
     quark_parts_free(parts);
     wait_for(&cut_off, 1);
 
-    /* A caller that waits for a single reply. */
+    /* An ordinary call, which expects a single reply, fails. */
     FAILS(quark_silo_call(silo, "Log", "1", "read", QUARK_BYTES("1"), 0, &part, &error), QUARK_HANDLER_FAILED, "answers in parts");
     OK(quark_silo_stop(silo, 5000, &error));
     quark_silo_free(silo);

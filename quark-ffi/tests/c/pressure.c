@@ -23,7 +23,7 @@ static void stuck(void *user_data, quark_request_t *request) {
 /* Works until the caller has given up. */
 static void watching(void *user_data, quark_request_t *request) {
     (void)user_data;
-    /* A call that is not cancelled may expire at any time. */
+    /* A call of "expires" may have timed out already. The others are cancelled only after the handler has begun. */
     CHECK(strcmp(quark_request_method_name(request), "expires") == 0 || !quark_request_is_abandoned(request));
     count(&entered);
     for (int i = 0; i < 20000 && !quark_request_is_abandoned(request); i++) {
@@ -99,7 +99,7 @@ int main(void) {
     CHECK(quark_config_set_max_pending(config, 1000) == QUARK_OK);
     OK(quark_silo_start(config, &caller, &error));
     quark_config_free(config);
-    /* A thread that has just been started gets its name and its mask soon. */
+    /* Polls, because a new thread does not have its name and signal mask at once. */
     while (!sigpipe_is_blocked()) {
         usleep(1000);
     }

@@ -42,7 +42,7 @@ static void end_here(enum kind kind) {
         OK(quark_silo_stop(self, LIMIT, &error));
         OK(quark_silo_stop(self, LIMIT, &error));
     }
-    /* The silo stops only after its callbacks have returned. The log callback does not belong to it. */
+    /* The silo stops only after its callbacks have returned. The log callback is not one of them. */
     if (what == STOPS && kind != LOG) {
         quark_bytes_t *reply = NULL;
         usleep(50 * 1000); /* Long enough to notice a stop that has wrongly begun. */

@@ -13,7 +13,7 @@ enum expectation {
     REFUSED, /* QUARK_INVALID_ARGUMENT, and the message names the argument */
     ENDS,    /* QUARK_OK, and the callback gets QUARK_INVALID_ARGUMENT */
     STOPPED, /* QUARK_NOT_RUNNING; for asynchronous calls, passed to the callback */
-    ANY      /* any of these, or a code documented in the function's comment */
+    ANY      /* QUARK_OK, QUARK_INVALID_ARGUMENT, or a code documented in the function's comment */
 };
 
 /* Initial value of outputs: not a valid address. A failing call must not change it. */
@@ -97,7 +97,7 @@ static void on_reply(void *user_data, quark_bytes_t *reply, quark_error_t *error
     count(&ended);
 }
 
-/* Numbers of the calls made only to obtain a request or a call handle, and of their outcomes. */
+/* Count the calls made only to obtain a request or a call handle, and their outcomes. */
 static int aside, aside_ended;
 
 static void on_reply_aside(void *user_data, quark_bytes_t *reply, quark_error_t *error) {
@@ -143,7 +143,7 @@ static void on_log(void *user_data, int32_t level, const char *target, const cha
     CHECK(level >= 1 && level <= 5 && target != NULL && message != NULL);
 }
 
-/* Keeps the request if the method is `keep`, else echoes it. */
+/* Keeps the request if the method is `keep` or `keep parts`, else echoes it. */
 static quark_request_t *kept;
 static int keeps, keeps_for_parts;
 
@@ -173,7 +173,8 @@ static void on_saved(void *user_data, quark_bytes_t *reply, quark_error_t *error
 
 static void let_go_on(void *user_data) { CHECK(user_data == NULL || user_data == &token); }
 
-/* Actors keep the turns of the method `keep` or, if their ids begin with `start`, their start. */
+/* Actors leave a turn unfinished in `kept_turn`: that of the method `keep` or, if the actor's id begins with `start`,
+ * that of its activation. */
 static quark_turn_t *kept_turn;
 static quark_context_t *kept_context;
 static int turns;

@@ -118,10 +118,10 @@ static void signals(void) {
     CHECK(quark_set_log_callback(on_log, NULL, NULL, QUARK_LOG_DEBUG) == QUARK_OK);
     OK(quark_silo_start(config, &silo, &error));
     OK(call(silo, "T", &error));
-    /* The mask is that of the main thread, because programs started by a callback inherit it. */
+    /* A callback must have the main thread's signal mask, because programs that it starts inherit the mask. */
     for (int number = 1; number < 32; ++number) CHECK(sigismember(&in_callback, number) == (number == SIGUSR1));
 
-    /* A signal blocked by the program later stays pending, even while callbacks run. */
+    /* A signal that the program blocks after the start stays pending, even while callbacks run. */
     sigaddset(&set, SIGTERM);
     CHECK(pthread_sigmask(SIG_BLOCK, &set, NULL) == 0);
     int descriptor = signalfd(-1, &set, 0);

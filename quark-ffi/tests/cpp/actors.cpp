@@ -111,7 +111,7 @@ void says(const quark::Result<T> &result, quark_status_t code, const std::string
     CHECK(result.error().code() == code && result.error().message().find(text) != std::string::npos);
 }
 
-/// Has a member that outlives all actors, a state set by on_activate(), and a method that calls another actor.
+/// Counts its instances in an outside counter, sets its state in on_activate(), and calls another actor.
 class Player : public quark::Actor<std::string> {
 public:
     static constexpr const char *type_name = "Player";
@@ -186,7 +186,7 @@ static void unusable_settings_are_refused() {
     says(quark::Silo::start(config), QUARK_INVALID_ARGUMENT, "idle=0ms");
 }
 
-/// An encoding of the program: a number is that many strokes.
+/// A custom encoding: the number 3 is `|||`.
 struct Strokes {
     static constexpr const char *name = "strokes";
     struct Rest {};
@@ -298,7 +298,7 @@ int main() {
     CHECK(fine(quark::ActorRef<Shop>(silo, "corner").try_call(&Shop::sell, "bob", "apple")) == 2);
 #endif
 
-    // The state moves, and fields that this program does not know stay.
+    // Actors keep their states when they move to another silo.
     quark::Config second("b");
     second.membership(network.url()).storage("memory://actors-in-cpp");
     quark::add_actor<Cart>(second);

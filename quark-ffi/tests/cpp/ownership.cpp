@@ -43,7 +43,7 @@ int main() {
         CHECK(why.position() == quark::hash("Counter:" + id) && why.serving() == 2 && why.is_placed_by_ring());
         CHECK(why.view_version() == one->view_version());
     }
-    // The ring of the other types has not changed.
+    // The callback watches the ring of undeclared types, which "two" has not joined.
     CHECK(heard == 1);
 
     quark::HashRing after = ring;

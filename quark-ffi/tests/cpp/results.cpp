@@ -395,7 +395,7 @@ static void contexts_of_later_calls() {
 }
 
 static void cut_and_heal() {
-    // The long patience keeps the link open, so that the error does not depend on the machine's speed.
+    // Silos wait 1 h for a silent peer, so the link stays open and the error does not depend on the machine's speed.
     auto network = quark::TestNetwork::create("cpp-cuts", 1h);
     CHECK(network);
     auto config = config_of("a", network->url());

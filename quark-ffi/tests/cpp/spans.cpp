@@ -94,7 +94,7 @@ int main() {
     // The actor's call belongs to the span of its request.
     CHECK(*quark::ActorRef<Echo>(*silo, "ann").try_call(&Echo::ask, "bob") == "hello");
     check_spans({"0 call ask 7", "7 request ask 8", "8 call say 9", "9 request say 10"});
-    // A later call belongs to the span of the handler that kept its context, which an invalid trace does not replace.
+    // A later call in a handler's kept context belongs to that handler's span. with_trace() ignores an invalid trace.
     CHECK(silo->try_notify("Any", "1", "keep"));
     check_spans({"0 call keep 11", "11 request keep 12"});
     bool is_thrown = false;

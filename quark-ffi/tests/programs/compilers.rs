@@ -30,7 +30,7 @@ fn compiles(compiler: &str, standard: &str, file: &Path) {
 
 #[test]
 fn the_headers_compile_with_every_language_standard() {
-    // Each header is included twice, to test its include guard, and its macro is used.
+    // The headers are included twice, to test their include guards. Each file also uses QUARK_BYTES.
     let bytes =
         "quark_bytes_view_t three(void);\nquark_bytes_view_t three(void) { return QUARK_BYTES(\"abc\"); }\n";
     let c = written("headers.c", &format!("#include <quark.h>\n#include <quark.h>\n{bytes}"));

@@ -112,7 +112,7 @@ fn forked(function: &Function) -> String {
         }
         let space = if kind.ends_with('*') { "" } else { " " };
         let is_made = value.starts_with("make_");
-        // It is freed, too.
+        // An object made for this call is freed afterwards, so its pointer must not be const.
         let kind = kind.strip_prefix("const ").filter(|_| is_made).unwrap_or(kind);
         writeln!(text, "    {kind}{space}a_{name} = {value};").expect("a string");
         if is_made {
@@ -455,8 +455,8 @@ fn call(
             let is_consumed = consumes.iter().any(|end| function.name.ends_with(end));
             if let Some(setting) = function.name.strip_prefix("quark_config_set_") {
                 let setting = setting.trim_end_matches("_ms");
-                // Certificates belong to one silo; the programs in python-tests/interop test them. There is no
-                // Redis here to log in to.
+                // The start may fail with `tls` and `redis_credentials`, because the sweep has neither
+                // certificates nor Redis. The programs in python-tests/interop test certificates.
                 let is_any = argument != "nothing" || ["tls", "redis_credentials"].contains(&setting);
                 let wanted = if wanted == "FINE" && is_any && name != "listen" { "ANY" } else { wanted };
                 writeln!(after, "        start_with(made, {wanted}, \"{setting}\");").expect("a string");
@@ -499,7 +499,7 @@ fn output(kind: &str, name: &str) -> String {
     format!("        {pointed}{space}out_{name} = {before};\n")
 }
 
-/// Outputs must be written only on success, and errors only on failure. Frees what was returned.
+/// Generates code that frees an output, and checks that it is written only on success (`error`: on failure).
 fn check_output(kind: &str, name: &str) -> String {
     let pointed = kind.strip_suffix('*').expect("a pointer").trim_end();
     if !pointed.ends_with('*') {
@@ -540,7 +540,7 @@ fn check_returned(
     }
     // 0 is a valid index and a valid status.
     let is_valid = argument == "nothing" || variant == "0" && ["index", "status"].contains(&argument);
-    // Every string has a position, and every position may be in the ranges.
+    // Any string has a hash, and any position on the ring may be in the ranges.
     let hashes = ["quark_config_new", "quark_hash", "quark_hash_actor", "quark_hash_ranges_contain_actor"];
     let is_other = hashes.contains(&function.name.as_str()) && variant == "1 MiB" || argument == "position";
     let is_as_before = variant == "stopped" && !function.name.ends_with("_is_running");
@@ -562,7 +562,7 @@ fn check_returned(
     }
 }
 
-/// The status codes with which an asynchronous call may fail.
+/// The status codes with which an asynchronous call of the sweep may fail.
 fn codes_of_calls(functions: &[Function]) -> String {
     let call = functions.iter().find(|function| function.name == "quark_silo_call").expect("a call");
     assert!(call.comment.contains("Errors: any status code"), "{}", call.comment);

@@ -14,7 +14,7 @@ pub(crate) fn include_folder() -> PathBuf {
     tree_under_test().unwrap_or_else(root).join("include")
 }
 
-/// The folder of libquark.so, which cargo puts next to the tests.
+/// The folder of libquark.so: in the installed tree, or else cargo's folder for the profile of the tests.
 pub(crate) fn library_folder() -> PathBuf {
     if let Some(tree) = tree_under_test() {
         return tree.join("lib");

@@ -16,7 +16,7 @@ _is_of_quark_cluster = True  # Checked by `_package_conflict`.
 
 from . import _quark
 
-_quark.check_interpreter()  # Must be the first call.
+_quark.check_interpreter()  # Must be the first call into the native module.
 
 from . import blocking, testing
 from ._clock import now

@@ -14,7 +14,9 @@ class ArgumentsError(InvalidArgumentError):
 class ActorError(Exception):
     """A refusal: an actor method raises it to decline a request, which is not a failure.
 
-    The changes of the turn are undone as after any exception, but there is no traceback in the log and no restart.
+    The changes of the turn are undone as after any exception, but no traceback is logged and ``on_failure`` does not
+    apply. The actor restarts only if the turn had changed its state.
+
     The caller gets an exception of the same class with the same fields, which is also a
     :class:`quark.HandlerFailedError`, even through other actors that do not catch it.
 

@@ -159,7 +159,7 @@ class Runner:
         actor._quark_turn = job
         if job.timer is not None:
             return actor, Hook(turn_method(self._kind, job.timer).function), (), {}
-        if job.reason == "failed":  # Its state has the changes of the failed turn.
+        if job.reason == "failed":  # Discards the changes of the failed turn.
             self._load(job, actor)
         return actor, self._on_deactivate, (job.reason,), {}
 
@@ -181,7 +181,7 @@ class Runner:
             raise InvalidArgumentError(f"method={name!r}: is an `async def`, which needs an event loop: use quark.Silo")
         try:
             method.arguments(arguments)
-        except ArgumentsError as error:  # Would look like an error in the arguments of the running method.
+        except ArgumentsError as error:  # Converted, or the running method's own arguments would be blamed.
             raise InvalidArgumentError(f"method={name!r}: {error.message}") from None
 
     def _load(self, job: Job, actor: Any) -> None:
@@ -274,7 +274,7 @@ class Runner:
         log: bool = True,
         is_left_running: bool = False,
     ) -> Optional[Job]:
-        """Ends a step that raised. A step that is left running must not store anything more."""
+        """Ends a step that raised. With `is_left_running`, its thread still runs, so the state counts as changed."""
         message, data, is_refusal = failure(error)
         changed = False
         if method is not None and not method.is_interleaved:
@@ -300,7 +300,7 @@ class Runner:
             ticket = job.ticket
             if ticket is not None:
                 job = ticket.give(job, self._proceed)
-            elif job.interleaved:  # May wait for a turn, which needs one of these threads.
+            elif job.interleaved:  # Uses another pool: it may wait for a turn, which needs a thread of this one.
                 self.executor(True).submit(self._run_beside, job)
                 return
             else:
@@ -342,7 +342,7 @@ def call(job: Job, method: Union[Method, Hook], actor: Any, values: Sequence[Any
     except BaseException as error:
         if _quark.is_forked():
             _handlers._exit_child(error)
-        if isinstance(error, StopIteration):  # Would never reach a task that waits for the thread.
+        if isinstance(error, StopIteration):  # An asyncio future cannot carry it to the waiting task.
             raise RuntimeError(f"{method.function.__qualname__} raised StopIteration") from error
         raise
     if _quark.is_forked():

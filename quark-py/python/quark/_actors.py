@@ -58,8 +58,8 @@ class Actor(Generic[StateT]):
     even across ``await``; each such run is a turn. The reply is sent once the changed ``state`` is stored. A method that
     raises changes nothing. :func:`quark.interleaved` methods run concurrently with turns.
 
-    Arguments, results and the state are converted by msgspec according to their annotations. The class of the state
-    needs a default. Methods cannot have ``*args`` or ``**kwargs``.
+    Arguments, results and the state are converted by msgspec according to their annotations. The type of the state
+    must be optional, or constructible without arguments. Methods cannot have ``*args`` or ``**kwargs``.
     """
 
     __slots__ = ("id", "_quark_runner", "_quark_turn", "_quark_state", "_quark_stored", "_quark_unknown", "_quark_end")
@@ -81,7 +81,7 @@ class Actor(Generic[StateT]):
     idle: ClassVar[float] = 900.0
     #: The maximum number of queued calls per actor. Further calls raise :class:`quark.OverloadedError`.
     mailbox: ClassVar[int] = 1024
-    #: What happens to the actor after a failed turn.
+    #: The actor's reaction to a failed turn.
     on_failure: "ClassVar[Literal['resume', 'restart', 'stop']]" = "resume"
     #: The encoding of arguments, results and state. With ``raw``, all of them are bytes.
     encoding: "ClassVar[_Encoding]" = "json"
@@ -200,7 +200,7 @@ class Actor(Generic[StateT]):
 
         The reminder is stored with this turn, or not at all, and replaces the one with the same ``name`` (default: the method's).
         A call that fails is repeated until it succeeds. In the method, ``quark.current_request().reminder`` has the
-        time at which the call was due. The result may be awaited, but need not be.
+        time at which the call was due. The return value of ``remind()`` may be awaited, but need not be.
         """
         self._quark_require_turn("remind() works")
         arguments = self._quark_runner.reminder_arguments(method, args)
@@ -246,7 +246,7 @@ async def call(
 async def call(method: Callable[..., Any], /, *values: Any, **names: Any) -> Any:
     """Calls a method of a proxy: ``await quark.call(cart.take, 3)``.
 
-    This is the same as ``await cart.take(3)``, but also has the right type if the class defines ``take`` with ``def``.
+    The same as ``await cart.take(3)``, but type checkers also accept it if the class defines ``take`` with ``def``.
     """
     result = method(*values, **names)
     return await result if inspect.isawaitable(result) else result
