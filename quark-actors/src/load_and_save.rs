@@ -221,20 +221,23 @@ impl<H: Host> Activation<H> {
         let this = self.clone();
         self.actor_type().spawn(async move {
             ended(earlier).await;
+            let mut was_dirty = false;
             let over = this.current(generation).map(|mut state| {
-                state.stored.is_dirty = false;
+                was_dirty = std::mem::take(&mut state.stored.is_dirty);
                 state.stored.tag
             });
             let committed = match over {
                 Some(over) => this.write(&*store, generation, over, change).await,
                 None => Err(this.abandoned_error()),
             };
-            let result = committed.map(|record| {
-                if let Some(mut state) = this.current(generation) {
-                    state.stored.set(record);
+            if let Some(mut state) = this.current(generation) {
+                match &committed {
+                    Ok(record) => state.stored.set(record.clone()),
+                    // The failure deactivates the actor, which must still store the changes of earlier, answered turns.
+                    Err(_) => state.stored.is_dirty |= was_dirty,
                 }
-            });
-            if let Some(job) = then(result) {
+            }
+            if let Some(job) = then(committed.map(drop)) {
                 job.run();
             }
         });

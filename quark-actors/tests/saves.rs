@@ -330,3 +330,15 @@ async fn an_earlier_release_of_a_program_keeps_the_fields_of_a_later_one() {
     let later = builder().actor_with(options(), |_| DatedLog).start().await.unwrap();
     assert_eq!(DatedLog::at(&later, "1").date().await.unwrap(), 2026);
 }
+
+#[tokio::test]
+async fn a_failed_save_within_a_method_does_not_lose_the_deferred_changes_of_earlier_turns() {
+    let (store, clock) = (Arc::<Watched>::default(), Clock::for_tests());
+    let silo = start("a", "earlier", late(&store, &clock)).await;
+    let log = Log::at(&silo, "1");
+    log.add("answered".to_owned()).await.unwrap();
+    store.fails_once.store(true, Ordering::Relaxed);
+    let error = log.save("lost".to_owned(), String::new()).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::StorageUnavailable, "{error}");
+    assert_eq!(log.all().await.unwrap(), ["answered"]);
+}
