@@ -120,8 +120,10 @@ async fn a_full_redis_is_named_and_keeps_its_states() {
         assert!(unavailable(&error).ends_with("raise maxmemory, or delete other keys"), "{error}");
         assert_eq!(error.delivered(), Delivered::No);
     }
-    assert_eq!(store.load(ann()).await.unwrap(), Some(first));
+    assert_eq!(store.load(ann()).await.unwrap(), Some(first.clone()));
     assert_eq!(self::connections(&server).await, connections, "the errors do not need other connections");
+    server.tell("CLIENT KILL TYPE normal SKIPME yes").await;
+    assert_eq!(store.load(ann()).await.unwrap(), Some(first), "a new connection can read too");
 }
 
 /// Returns the number of connections that the server has accepted.

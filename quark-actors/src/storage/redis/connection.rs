@@ -155,14 +155,19 @@ impl LazyConnection {
     /// Reads the format and the id of the store. Creates them on first use.
     async fn check_id(&self, connection: &RedisConnection) -> Result<String> {
         let (key, known) = (store_key(&self.cluster), self.known_id.get());
-        let id = known.clone().unwrap_or_else(new_store_id);
-        let create = RedisCommand::new("SET").arg(&key).arg(format!("{FORMAT} {id}")).arg("NX");
-        let values = connection.run([create, RedisCommand::new("GET").arg(&key)]).await;
-        let values = values.map_err(|error| self.named(&error))?;
-        let [created, RedisValue::Bytes(found)] = &values[..] else {
+        let read = || RedisCommand::new("GET").arg(&key);
+        // Reads first, because a full Redis refuses `SET` even if it would change nothing.
+        let mut values = connection.run([read()]).await.map_err(|error| self.named(&error))?;
+        let is_missing = values == [RedisValue::Nil];
+        if is_missing {
+            let id = known.clone().unwrap_or_else(new_store_id);
+            let create = RedisCommand::new("SET").arg(&key).arg(format!("{FORMAT} {id}")).arg("NX");
+            values = connection.run([create, read()]).await.map_err(|error| self.named(&error))?;
+        }
+        let Some(RedisValue::Bytes(found)) = values.last() else {
             return Err(unavailable(&self.url, &format!("has no text in the key {key}")));
         };
-        if known.is_some() && *created != RedisValue::Nil {
+        if known.is_some() && is_missing {
             tracing::error!(target: STORAGE, url = self.url,
                 "redis has lost its data, and with it the states of actors; does it write them to a disk?");
         }
