@@ -36,7 +36,7 @@ pub struct Options {
     /// The version of the state's structure, which is stored with it. The host upgrades or rejects states with a different
     /// version.
     pub schema: u32,
-    /// The store of the states. Without a store, they live in memory, and a crash loses them.
+    /// The store of the states; a silo has at most one. Without a store, they live in memory, and a crash loses them.
     pub store: Option<Arc<dyn Store>>,
     /// With a store, defers saves: replies are sent at once, and changes are stored after this delay or on deactivation,
     /// whichever comes first. A crash loses unsaved changes. Default none: each reply waits for its save.

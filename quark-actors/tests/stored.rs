@@ -212,6 +212,24 @@ async fn silos_with_different_stores_refuse_each_other() {
     let _same = start("d", "different", &stores[0], &network).await;
 }
 
+struct Other;
+
+#[actor(state = u8)]
+impl Other {
+    async fn get(&self, state: &mut Turn<u8>) -> u8 {
+        **state
+    }
+}
+
+#[tokio::test]
+async fn a_silo_with_two_stores_is_refused() {
+    let stores = ["memory://one", "memory://two"].map(|url| open(&url.parse().unwrap(), "quark").unwrap());
+    let silo = Silo::builder("a").membership("memory://two-stores".parse().unwrap());
+    let silo = silo.actor_with(with(&stores[0]), |_| Log).actor_with(with(&stores[1]), |_| Other);
+    let error = silo.start().await.err().expect("two stores");
+    assert!(error.message().ends_with("give all types of a silo the same one"), "{error}");
+}
+
 /// A store that takes time, fails, and loses answers.
 struct Troubled(Arc<dyn Store>);
 

@@ -29,7 +29,7 @@ pub struct SiloBuilder {
     pub(super) config: Result<SiloConfig>,
     pub(super) handlers: Handlers,
     pub(super) network: Option<LoopbackNetwork>,
-    pub(super) storage: Option<StorageId>,
+    pub(super) storage_ids: Vec<StorageId>,
     pub(super) before_requests: Vec<BeforeRequests>,
     pub(super) tracer: Option<Arc<dyn Tracer>>,
 }
@@ -50,7 +50,7 @@ impl SiloBuilder {
             config,
             handlers: Handlers::default(),
             network: None,
-            storage: None,
+            storage_ids: Vec::new(),
             before_requests: Vec::new(),
             tracer: None,
         }
@@ -202,13 +202,13 @@ impl SiloBuilder {
         this
     }
 
-    /// Sets the function that reads the id of the actors' state store when the silo starts. Silos that run the same
-    /// actor type must have the same store, or none.
+    /// Adds a function that reads the id of the actors' state store when the silo starts. All such functions must return
+    /// the same id. Silos that run the same actor type must have the same store, or none.
     pub fn storage_id<F>(mut self, read: impl FnOnce() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<String>> + Send + 'static,
     {
-        self.storage = Some(Box::new(move || Box::pin(read())));
+        self.storage_ids.push(Box::new(move || Box::pin(read())));
         self
     }
 

@@ -1,8 +1,27 @@
-//! Refuses to start a silo that uses a different store than other silos for the same actor type.
+//! Refuses to start a silo that has several stores, or a different store than other silos for the same actor type.
 
+use super::builder::StorageId;
 use crate::membership::View;
 use crate::silo_info::SiloInfo;
 use crate::types::error::{Error, ErrorKind, Result};
+
+/// Returns the id of the silo's store, if it has one.
+///
+/// # Errors
+/// `INVALID_ARGUMENT` if there are several stores: a silo announces only one, and reads the reminders of only one.
+pub(super) async fn only_store(readers: Vec<StorageId>) -> Result<Option<String>> {
+    let mut first: Option<String> = None;
+    for read in readers {
+        let id = read().await?;
+        let first = first.get_or_insert_with(|| id.clone());
+        if id != *first {
+            let problem =
+                format!("another actor type has the store {first}; give all types of a silo the same one");
+            return Err(Error::invalid("store", id, &problem));
+        }
+    }
+    Ok(first)
+}
 
 /// # Errors
 /// `INCOMPATIBLE` if another silo has a different store for the same actor type: actors that move would lose their

@@ -65,9 +65,7 @@ impl SiloBuilder {
         info.virtual_nodes = config.virtual_nodes;
         info.actor_types = guard.actor_types.clone();
         info.actors = actors;
-        if let Some(storage) = self.storage {
-            info.storage = Some(storage().await?);
-        }
+        info.storage = same_storage::only_store(self.storage_ids).await?;
         let described = info.clone();
         info.zone = config.zone;
         info.labels = config.labels;
