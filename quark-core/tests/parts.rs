@@ -220,6 +220,7 @@ async fn a_silo_that_ends_says_how_many_parts_came_and_one_that_stops_delivers_a
         }
     };
     assert!(error.message().contains("(after "), "{error}");
+    assert_eq!((error.delivered(), error.is_retryable()), (quark_core::Delivered::Yes, false), "{error}");
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 
-use crate::types::error::{Error, ErrorKind, Result};
+use crate::types::error::{Delivered, Error, ErrorKind, Result};
 
 /// Added to the encoding of a call whose caller reads parts. Silos of older versions ignore it and answer in one piece.
 pub(crate) const WANTS_PARTS: &str = ";parts";
@@ -93,7 +93,13 @@ impl StreamEnd {
                     1 => format!("{} (after 1 part)", self.message),
                     _ => format!("{} (after {count} parts)", self.message),
                 };
-                Err(Error::new(kind, message).with_data(self.payload))
+                let error = Error::new(kind, message).with_data(self.payload);
+                // A part proves that the handler has run, whatever ended the stream.
+                Err(if count == 0 {
+                    error
+                } else {
+                    error.with_delivered(Delivered::Yes).with_retryable(false)
+                })
             }
         }
     }
