@@ -1,15 +1,15 @@
 //! Gossip with many participants, invalid datagrams, and names that DNS resolves late.
 
 use std::io::Write as _;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
-use quark_core::{ErrorKind, Health, Membership, Role, SiloId};
+use quark_core::{ErrorKind, Health, Membership, Role, SiloId, SiloInfo};
 
-use crate::support::{Cluster, Kind, LIMIT, eventually, info, listener, sees, until};
+use crate::support::{Cluster, Kind, LIMIT, Member, eventually, info, listener, sees, until};
 
 /// The start of a gossip datagram: magic number, version and kind. The kind is that of a digest, which lists the
 /// participants known to the sender.
@@ -226,6 +226,109 @@ async fn a_taken_gossip_address_is_an_error_even_if_it_is_a_seed() {
     assert_eq!(error.kind(), ErrorKind::AddressInUse, "{error}");
 }
 
+#[tokio::test]
+async fn silos_that_crash_together_are_evicted_before_their_grace_period_ends() {
+    for survivors in [&["a"][..], &["a", "b"]] {
+        let mut cluster = Cluster::new(Kind::Gossip);
+        cluster.config.missing_row_grace = 10 * LIMIT;
+        let all = ["a", "b", "c", "d", "e"];
+        let mut silos = Vec::new();
+        for id in all {
+            silos.push(cluster.member(id).await);
+        }
+        for silo in &silos {
+            sees(silo, &all).await;
+        }
+        silos.drain(survivors.len()..).for_each(Member::crash);
+        for silo in &silos {
+            sees(silo, survivors).await;
+            is_healthy(silo).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn silos_that_fall_silent_together_are_evicted() {
+    let mut cluster = Cluster::new(Kind::Gossip);
+    let all = ["a", "b", "c", "d", "e"];
+    let (a, b, c) = (cluster.member("a").await, cluster.member("b").await, cluster.member("c").await);
+    let endpoints = [ProbedEndpoint::start(), ProbedEndpoint::start()];
+    let mut silent = Vec::new();
+    for (id, endpoint) in ["d", "e"].into_iter().zip(&endpoints) {
+        silent.push(cluster.try_start(endpoint.info(id)).await.unwrap());
+    }
+    for silo in [&a, &b, &c] {
+        sees(silo, &all).await;
+    }
+    endpoints.iter().for_each(ProbedEndpoint::fall_silent);
+    drop(silent);
+    for silo in [&a, &b, &c] {
+        sees(silo, &["a", "b", "c"]).await;
+        is_healthy(silo).await;
+    }
+}
+
+#[tokio::test]
+async fn a_silo_that_answers_probes_but_not_gossip_is_probed_at_the_pace_of_gossip() {
+    const PROBES: usize = 20;
+    let mut cluster = Cluster::new(Kind::Gossip);
+    let a = cluster.member("a").await;
+    let endpoint = ProbedEndpoint::start();
+    let b = cluster.try_start(endpoint.info("b")).await.unwrap();
+    sees(&a, &["a", "b"]).await;
+    drop(b);
+    let probed = async |count| {
+        eventually("it is probed", || async { (endpoint.probes() >= count).then_some(()) }).await
+    };
+    probed(PROBES).await;
+    let (began, before) = (Instant::now(), endpoint.probes());
+    probed(before + PROBES).await;
+    // A lower bound, which a busy machine cannot break.
+    assert!(began.elapsed() > cluster.config.gossip_interval * 5, "{:?}", began.elapsed());
+    assert!(a.silo("b").is_some());
+}
+
+/// The endpoint of a silo. It counts probes, and answers them by closing their connections until it falls silent.
+struct ProbedEndpoint {
+    address: SocketAddr,
+    probes: Arc<AtomicUsize>,
+    is_silent: Arc<AtomicBool>,
+}
+
+impl ProbedEndpoint {
+    fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let this = Self {
+            address: listener.local_addr().unwrap(),
+            probes: Arc::default(),
+            is_silent: Arc::default(),
+        };
+        let (probes, is_silent) = (this.probes.clone(), this.is_silent.clone());
+        std::thread::spawn(move || {
+            let mut unanswered = Vec::new();
+            for connection in listener.incoming() {
+                probes.fetch_add(1, Ordering::Relaxed);
+                if is_silent.load(Ordering::Relaxed) {
+                    unanswered.push(connection);
+                }
+            }
+        });
+        this
+    }
+
+    fn info(&self, id: &str) -> SiloInfo {
+        SiloInfo::new(id.parse().unwrap(), self.address.into())
+    }
+
+    fn probes(&self) -> usize {
+        self.probes.load(Ordering::Relaxed)
+    }
+
+    fn fall_silent(&self) {
+        self.is_silent.store(true, Ordering::Relaxed);
+    }
+}
+
 /// Runs an ignored test in a namespace with `names` as its `/etc/hosts`. Skips the test if there are no namespaces.
 fn with_hosts(names: &str, test: &str) {
     let hosts = std::env::temp_dir().join(format!("quark-hosts-{}-{test}", std::process::id()));
@@ -249,7 +352,7 @@ fn with_hosts(names: &str, test: &str) {
         let name = format!("gossip_names::{test}");
         assert!(run(&[me.to_str().unwrap(), "--exact", &name, "--ignored", "--nocapture"]));
     } else {
-        let what = format!("{test}: no namespaces (they need root and iproute2)");
+        let what = format!("{test}: no mount namespaces (they need root and iproute2)");
         eprintln!("NOT RUN: {what}");
         if let Some(file) = std::env::var_os("QUARK_TEST_SKIPS") {
             let file = std::fs::OpenOptions::new().append(true).create(true).open(file);

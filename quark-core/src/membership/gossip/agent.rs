@@ -137,7 +137,12 @@ impl GossipAgent {
                     None => return,
                 },
                 event = self.monitor.next_event() => match event {
-                    MonitorEvent::ProbeFinished(probe) => self.monitor.handle_probe(probe),
+                    MonitorEvent::ProbeFinished(probe) => {
+                        self.monitor.handle_probe(probe);
+                        // No full update: a missing row would request the next probe at once, without end.
+                        self.apply_decisions().await;
+                        continue;
+                    }
                     MonitorEvent::RoundDue => self.monitor.start_probe_round(self.no_quorum_since.is_none()),
                 },
                 () = lease.expired() => self.recover_lease().await,
@@ -183,11 +188,16 @@ impl GossipAgent {
             self.monitor.detector.observe_row(now, &id, row);
         }
         self.check_peer_suspicions();
+        self.apply_decisions().await;
+        self.update_health(has_quorum);
+    }
+
+    /// Carries out the actions of the failure detector, and publishes its view if that has changed.
+    async fn apply_decisions(&mut self) {
         self.count_votes();
         self.perform_actions().await;
         if self.monitor.detector.take_changed() {
             self.views.publish(self.monitor.detector.silos().cloned());
         }
-        self.update_health(has_quorum);
     }
 }
