@@ -83,12 +83,14 @@ fn resolve(undrained: &RingSnapshot, kept: &BTreeMap<SiloId, HashRanges>) -> Vec
             points: Vec::new(),
         });
     }
-    ranges.sort_unstable();
     for (at, point) in points.iter().enumerate() {
         if let Some(draining_silo) = draining_at[point.silo as usize] {
             draining_silos[draining_silo].points.push(at);
         }
     }
+    // A silo without points keeps nothing.
+    ranges.retain(|(_, _, draining_silo)| !draining_silos[*draining_silo].points.is_empty());
+    ranges.sort_unstable();
     let accepting = next_accepting(points, |silo| draining_at[silo as usize].is_none());
 
     // The owner can change only after these positions: the one before a kept range, the last one in it, and each point.
@@ -231,6 +233,13 @@ mod tests {
             prop_assert_eq!(&late, &ring);
             prop_assert_eq!(&late.0, &ring.0);
         }
+    }
+
+    #[test]
+    fn a_draining_silo_without_points_keeps_nothing() {
+        let [a, b] = ["a", "b"].map(|id| id.parse::<SiloId>().unwrap());
+        let ring = HashRing::of([(a.clone(), 0), (b, 150)]).draining([(a, HashRanges::all())]);
+        assert!(ring.ranges("a").is_empty());
     }
 
     #[test]
