@@ -29,6 +29,12 @@ class Order(quark.Actor[List[str]]):
         self.remind("_note", after=1.0, args=("never",))
         raise ValueError("no")
 
+    @quark.interleaved
+    async def remind_in_a_turn_and_fail(self) -> None:
+        async with self.turn():
+            self.remind("_note", after=1.0, args=("never",))
+            raise ValueError("no")
+
     async def remind_in_vain(self, method: Any, after: Any, every: Any, args: Any, name: Any) -> None:
         self.remind(method, after=after, every=every, args=args, name=name)
 
@@ -147,7 +153,7 @@ async def test_a_reminder_that_fails_for_a_day_is_set_aside(quark_cluster: Clust
 
     async with quark_cluster.silo("a", actors=[Failing]) as silo:
         await silo.actor(Failing, "1").start()
-        logging.getLogger("quark.handler").setLevel(logging.ERROR)
+        caplog.set_level(logging.ERROR, "quark.handler")
         await quark_cluster.advance(hours=25)
         calls = Failing.calls
         assert 1_400 < calls < 1_500
@@ -218,3 +224,32 @@ async def test_reminders_need_a_store(quark_cluster: Cluster):
     async with quark_cluster.silo("a", actors=[Order], storage=None) as silo:
         with pytest.raises(quark.HandlerFailedError, match="reminders need a store: give the silo storage="):
             await silo.actor(Order, "1").remind_me("x", after=1.0)
+
+
+async def test_a_failed_turn_of_an_interleaved_method_sets_no_reminder(quark_cluster: Cluster):
+    async with quark_cluster.silo("a", actors=[Order]) as silo:
+        order = silo.actor(Order, "1")
+        with pytest.raises(quark.HandlerFailedError):
+            await order.remind_in_a_turn_and_fail()
+        await quark_cluster.advance(minutes=1)
+        assert await order.notes() == []
+
+
+async def test_the_deactivation_of_an_actor_can_set_a_reminder_or_delete_the_state(quark_cluster: Cluster):
+    class Session(quark.Actor[List[str]]):
+        async def note(self, text: str) -> List[str]:
+            self.state.append(text)
+            return self.state
+
+        async def on_deactivate(self, reason: str) -> None:
+            if self.id == "deleted":
+                self.delete()
+            elif self.state == ["first"]:
+                self.remind("note", after=60.0, args=("reminded",))
+
+    async with quark_cluster.silo("a", actors=[Session]) as silo:
+        deleted, kept = silo.actor(Session, "deleted"), silo.actor(Session, "kept")
+        await asyncio.gather(deleted.note("first"), kept.note("first"))
+        await quark_cluster.advance(hours=1)
+        assert await deleted.note("last") == ["last"]
+        assert await kept.note("last") == ["first", "reminded", "last"]

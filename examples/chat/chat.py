@@ -64,8 +64,10 @@ class Chat(quark.Actor[History]):
                 self._tell(Line("...", said))
                 yield word
         finally:
-            await self._add(Line("bot", said))
-            self._is_answering = False
+            try:
+                await self._add(Line("bot", said))
+            finally:
+                self._is_answering = False
 
     async def follow(self) -> AsyncIterator[Line]:
         """Yields the history, then each change. A line whose ``who`` is ``...`` is unfinished; the next line replaces it."""

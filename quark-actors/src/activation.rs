@@ -21,7 +21,7 @@ pub(crate) use self::mailbox::MailboxEntry;
 use crate::actor_type::Type;
 use crate::clock::WorkGuard;
 use crate::handover_rules::RingKey;
-use crate::host::{Host, Job, StoredState, Work};
+use crate::host::{Host, Job, StoredState, Then, Work};
 use crate::lifecycle::{ActorLifecycle, LifecycleStep, Phase};
 use crate::load_and_save::CachedRecord;
 use crate::reminders::{PendingReminders, REMIND};
@@ -61,6 +61,8 @@ pub(crate) struct ActivationState<H: Host> {
     is_blocked: bool,
     pub(crate) timers: Option<Box<Timers>>,
     pub(crate) reminders: Option<Box<PendingReminders>>,
+    /// The deactivation or deletion that the activation hook asked for. It follows the first successful turn.
+    pub(crate) after_first_turn: Option<Then>,
     /// The running turn is a timer tick.
     pub(crate) is_tick: bool,
     /// Makes a test clock wait for the running turn or deactivation, if the clock triggered it.
@@ -99,6 +101,7 @@ impl<H: Host> Activation<H> {
             is_blocked: false,
             timers: None,
             reminders: None,
+            after_first_turn: None,
             is_tick: false,
             work_guard: WorkGuard::default(),
         };

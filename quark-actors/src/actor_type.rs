@@ -94,7 +94,7 @@ pub(crate) struct Type<H: Host> {
 }
 
 /// Runs the actors of one type in one silo: activates them, runs their turns one at a time, and deactivates them.
-pub struct ActorType<H: Host>(Arc<Type<H>>);
+pub struct ActorType<H: Host>(pub(crate) Arc<Type<H>>);
 
 impl<H: Host> ActorType<H> {
     /// Creates a type without actors.

@@ -89,7 +89,8 @@ impl<H: Host> Activation<H> {
             self.actor_type().metrics.ended(EndReason::Failed);
         }
         self.begin_deferred_save(&mut state);
-        (state.generation, state.timers, state.is_tick) = (state.generation + 1, None, false);
+        self.cancel_timers(&mut state);
+        (state.generation, state.is_tick) = (state.generation + 1, false);
         let (object, work_guard) = (state.object.take(), std::mem::take(&mut state.work_guard));
         let refused = match state.lifecycle.phase() {
             Phase::Starting => state.lifecycle.start_failed(self.actor_type().now(), false),

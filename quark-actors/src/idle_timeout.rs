@@ -11,6 +11,9 @@ use crate::actor_type::Type;
 use crate::host::Host;
 use crate::lifecycle::Phase;
 
+/// The shortest time between two checks of a busy actor. Without it, an idle timeout of zero would loop for ever.
+const MIN_RECHECK: Duration = Duration::from_millis(1);
+
 impl<H: Host> Type<H> {
     /// Schedules an idle check of an actor.
     pub(crate) fn schedule_idle_check(&self, activation: &Arc<Activation<H>>, due: Duration) {
@@ -44,6 +47,6 @@ impl<H: Host> Type<H> {
             return activation.run_next();
         }
         drop(state);
-        self.idle.push(activation, due.max(now + self.options.idle / 16));
+        self.idle.push(activation, due.max(now + (self.options.idle / 16).max(MIN_RECHECK)));
     }
 }

@@ -251,9 +251,10 @@ impl<H: Host> Job<H> {
     }
 
     /// Completes a deactivation. `state` is the final encoded state; `None` keeps the stored one.
-    pub fn ended(mut self, state: Option<Bytes>) -> Option<Self> {
+    /// Of `changes`, reminders and a deletion apply.
+    pub fn ended(mut self, state: Option<Bytes>, changes: TurnChanges) -> Option<Self> {
         self.end();
-        self.activation.ended(self.generation, state)
+        self.activation.ended(self.generation, state, changes)
     }
 
     /// Returns the handle with which an interleaved method asks for turns.
@@ -272,7 +273,7 @@ impl<H: Host> Job<H> {
     fn fail(&self, kind: JobKind, answer: impl FnOnce(Error), failure: Failure) -> Option<Self> {
         match kind {
             JobKind::Start => self.activation.start_failed(self.generation, &failure.error),
-            JobKind::End => self.activation.ended(self.generation, None),
+            JobKind::End => self.activation.ended(self.generation, None, TurnChanges::default()),
             JobKind::Interleaved => {
                 answer(failure.error);
                 self.activation.interleaved_ended(self.generation)

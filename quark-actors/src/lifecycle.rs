@@ -402,11 +402,11 @@ mod tests {
     proptest! {
         /// After any sequence of events, turns ran one at a time and in order, and no request is lost or duplicated.
         #[test]
-        fn every_request_ends_once_and_in_order(events in prop::collection::vec(0u8..10, 0..200)) {
+        fn every_request_ends_once_and_in_order(events in prop::collection::vec((0u8..10, 0..3usize, any::<bool>()), 0..200)) {
             let (mut lifecycle, mut sent, mut running) = (ActorLifecycle::default(), 0u32, None);
             let (mut ended, mut turns) = (Vec::new(), Vec::new());
             let mut now = NOW;
-            for event in events {
+            for (event, policy, changed) in events {
                 now += Duration::from_millis(40);
                 match (event, lifecycle.phase()) {
                     (0..4, _) if lifecycle.is_paused(now) => {}
@@ -416,8 +416,8 @@ mod tests {
                     (7.., Phase::Starting) => ended.extend(lifecycle.start_failed(now, false)),
                     (4.., Phase::Turn) => {
                         ended.extend(running.take());
-                        let how = [TurnEnd::Done, TurnEnd::Refused { changed: event > 8 }, TurnEnd::Failed { changed: event > 8 }];
-                        let policy = [OnFailure::Resume, OnFailure::Restart, OnFailure::Stop][event as usize % 3];
+                        let how = [TurnEnd::Done, TurnEnd::Refused { changed }, TurnEnd::Failed { changed }];
+                        let policy = [OnFailure::Resume, OnFailure::Restart, OnFailure::Stop][policy];
                         ended.extend(lifecycle.turn_ended(how[event as usize % 3], policy, now));
                     }
                     (4.., Phase::Ending) => { lifecycle.ended(); }

@@ -350,7 +350,7 @@ async fn deactivate<A: Actor>(
         // The object may have the changes of a turn that could not be stored.
         match shared.read(&live.actor, job.state()) {
             Ok(stored) => turn.state = stored,
-            Err(_) => return job.ended(None),
+            Err(_) => return job.ended(None, TurnChanges::default()),
         }
     }
     let scope = job.take_scope()?;
@@ -358,11 +358,14 @@ async fn deactivate<A: Actor>(
         live.actor.on_deactivate(&mut turn, reason).await;
         Ok(())
     };
-    let ended = with_timeout(shared.start_timeout, pin!(scope.wrap(end))).await;
-    let state = ended.ok().and_then(|()| turn.unknown_fields.encode(&turn.state).ok());
+    if with_timeout(shared.start_timeout, pin!(scope.wrap(end))).await.is_err() {
+        return job.ended(None, TurnChanges::default());
+    }
+    let state = turn.unknown_fields.encode(&turn.state).ok();
     let stored = data(&job).unwrap_or_else(|| shared.default_state.clone());
     let unstored = std::mem::take(&mut *live.unstored.lock().expect("no panic while locked"));
-    job.ended(state.filter(|state| *state != stored && unstored.as_loaded(&stored) != Some(state)))
+    let changed = state.filter(|state| *state != stored && unstored.as_loaded(&stored) != Some(state));
+    job.ended(changed, turn.changes)
 }
 
 /// Returns true for the methods that timers and reminders can call.

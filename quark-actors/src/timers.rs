@@ -1,7 +1,8 @@
 //! Timers: turns that a live actor takes at regular intervals.
 
-use std::cmp::Ordering;
-use std::collections::BinaryHeap;
+use std::collections::BTreeMap;
+use std::collections::btree_map::OccupiedEntry;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
@@ -56,7 +57,7 @@ pub(crate) struct Timers(Vec<Running>);
 struct Running {
     method: Text,
     timer: Timer,
-    due: Duration,
+    next: TickKey,
     /// A tick is in the mailbox. Further ticks are skipped meanwhile.
     waits: bool,
 }
@@ -76,11 +77,17 @@ impl Timers {
     }
 }
 
-/// The next tick of each timer of a type.
-pub(crate) struct TickQueue<H: Host>(Mutex<BinaryHeap<Tick<H>>>);
+/// The next tick of each timer of a type. Not a heap, because a timer that each call resets must not leave entries behind.
+pub(crate) struct TickQueue<H: Host>(Mutex<BTreeMap<TickKey, Tick<H>>>);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct TickKey {
+    due: Duration,
+    /// Orders the ticks that are due at the same time.
+    number: u64,
+}
 
 struct Tick<H: Host> {
-    due: Duration,
     activation: Weak<Activation<H>>,
     method: Text,
 }
@@ -92,47 +99,31 @@ impl<H: Host> Default for TickQueue<H> {
 }
 
 impl<H: Host> TickQueue<H> {
-    fn lock(&self) -> MutexGuard<'_, BinaryHeap<Tick<H>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<TickKey, Tick<H>>> {
         self.0.lock().expect("no panic while locked")
     }
 
-    fn take_due(&self, now: Duration) -> Option<Tick<H>> {
-        let mut ticks = self.lock();
-        let is_due = ticks.peek().is_some_and(|tick| tick.due <= now);
-        if is_due { ticks.pop() } else { None }
+    fn insert(&self, due: Duration, tick: Tick<H>) -> TickKey {
+        static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
+        let key = TickKey { due, number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed) };
+        self.lock().insert(key, tick);
+        key
+    }
+
+    fn take_due(&self, now: Duration) -> Option<(TickKey, Tick<H>)> {
+        self.lock().first_entry().filter(|first| first.key().due <= now).map(OccupiedEntry::remove_entry)
     }
 }
-
-/// The earliest tick is the greatest, because a `BinaryHeap` returns that first.
-impl<H: Host> Ord for Tick<H> {
-    fn cmp(&self, other: &Self) -> Ordering {
-        other.due.cmp(&self.due)
-    }
-}
-
-impl<H: Host> PartialOrd for Tick<H> {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl<H: Host> PartialEq for Tick<H> {
-    fn eq(&self, other: &Self) -> bool {
-        self.due == other.due
-    }
-}
-
-impl<H: Host> Eq for Tick<H> {}
 
 impl<H: Host> Type<H> {
     /// Adds the ticks that are due to the mailboxes of their actors. Returns the time of the next one.
     pub(crate) fn begin_ticks(&self, now: Duration) -> Option<Duration> {
-        while let Some(tick) = self.ticks.take_due(now) {
+        while let Some((key, tick)) = self.ticks.take_due(now) {
             if let Some(activation) = tick.activation.upgrade() {
-                activation.tick(&tick.method, tick.due, now);
+                activation.tick(&tick.method, key, now);
             }
         }
-        self.ticks.lock().peek().map(|tick| tick.due)
+        self.ticks.lock().first_key_value().map(|(key, _)| key.due)
     }
 }
 
@@ -145,35 +136,42 @@ impl<H: Host> Activation<H> {
     ) {
         for (method, timer) in changes {
             let timers = state.timers.get_or_insert_default();
-            timers.0.retain(|running| running.method != method);
+            for replaced in timers.0.extract_if(.., |running| running.method == method) {
+                self.actor_type().ticks.lock().remove(&replaced.next);
+            }
             if let Some(timer) = timer {
-                let due = self.actor_type().now() + timer.every;
-                timers.0.push(Running { method: method.clone(), timer, due, waits: false });
-                self.queue_tick(method, due);
+                let next = self.queue_tick(method.clone(), self.actor_type().now() + timer.every);
+                timers.0.push(Running { method, timer, next, waits: false });
             }
         }
         state.timers.take_if(|timers| timers.0.is_empty());
     }
 
-    fn queue_tick(self: &Arc<Self>, method: Text, due: Duration) {
-        self.actor_type().ticks.lock().push(Tick { due, activation: Arc::downgrade(self), method });
+    /// Cancels all timers of the actor.
+    pub(crate) fn cancel_timers(&self, state: &mut ActivationState<H>) {
+        for running in state.timers.take().into_iter().flat_map(|timers| timers.0) {
+            self.actor_type().ticks.lock().remove(&running.next);
+        }
+    }
+
+    fn queue_tick(self: &Arc<Self>, method: Text, due: Duration) -> TickKey {
+        let key = self.actor_type().ticks.insert(due, Tick { activation: Arc::downgrade(self), method });
         self.actor_type().wake_at(due);
+        key
     }
 
     /// Adds a tick to the mailbox unless one is already there, and schedules the next tick.
-    fn tick(self: &Arc<Self>, method: &Text, due: Duration, now: Duration) {
+    fn tick(self: &Arc<Self>, method: &Text, key: TickKey, now: Duration) {
         let mut state = self.lock();
         let is_alive = matches!(state.lifecycle.phase(), Phase::Idle | Phase::Turn);
         let timer = state.timers.as_mut().and_then(|timers| timers.find(method));
         // Ignores the tick if its timer was cancelled or reset, or the actor has ended.
-        let Some(running) = timer.filter(|running| running.due == due && is_alive) else { return };
-        running.due = next_time(due, running.timer.every, now);
-        let (next, waits) = (running.due, std::mem::replace(&mut running.waits, true));
-        if !waits {
+        let Some(running) = timer.filter(|running| running.next == key && is_alive) else { return };
+        running.next = self.queue_tick(method.clone(), next_time(key.due, running.timer.every, now));
+        if !std::mem::replace(&mut running.waits, true) {
             state.lifecycle.push(MailboxEntry::Tick(method.clone(), self.actor_type().alarm.work()));
         }
         drop(state);
-        self.queue_tick(method.clone(), next);
         self.run_next();
     }
 }
@@ -188,6 +186,34 @@ fn next_time(due: Duration, every: Duration, now: Duration) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ActorType;
+    use crate::host::{Job, Options};
+
+    struct NoHost;
+
+    impl Host for NoHost {
+        type Object = ();
+        type Ticket = ();
+
+        fn run(&self, _job: Job<Self>) {}
+
+        fn refuse(&self, (): (), _error: Error) {}
+    }
+
+    #[test]
+    fn reset_and_cancelled_timers_leave_nothing_in_the_queue() {
+        let actor_type = ActorType::new("T", Options::default(), NoHost);
+        let activation = Activation::new(actor_type.0.clone(), "1".into());
+        let mut state = activation.lock();
+        let hourly = |method: &str| (method.into(), Some(Timer::every(Duration::from_secs(3600))));
+        for _ in 0..100 {
+            activation
+                .change_timers(&mut state, vec![hourly("a"), hourly("b"), hourly("c"), ("c".into(), None)]);
+        }
+        assert_eq!(actor_type.0.ticks.lock().len(), 2);
+        activation.cancel_timers(&mut state);
+        assert!(actor_type.0.ticks.lock().is_empty());
+    }
 
     #[test]
     fn missed_times_are_left_out() {

@@ -6,7 +6,7 @@ use crate::host::Then;
 use crate::reminders::{ReminderOp, Schedule};
 use crate::timers::Timer;
 
-/// Changes to apply after a successful turn or start of an actor.
+/// Changes to apply after a successful turn, activation or deactivation.
 #[derive(Default)]
 pub struct TurnChanges {
     pub(crate) then: Option<Then>,

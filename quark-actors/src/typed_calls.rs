@@ -57,7 +57,7 @@ impl ActorRef {
     /// Calls a method that answers in parts; see [`Beside::send`](crate::Beside::send).
     ///
     /// # Errors
-    /// `HANDLER_FAILED` if the arguments cannot be encoded, and immediate errors of the call. Later errors come with
+    /// `INVALID_ARGUMENT` if the arguments cannot be encoded, and immediate errors of the call. Later errors come with
     /// the first part.
     pub fn parts<T: DeserializeOwned>(&self, method: &str, arguments: impl Serialize) -> Result<Parts<T>> {
         let actor = (self.actor_type.clone(), self.id.clone());
@@ -111,7 +111,8 @@ impl<T: DeserializeOwned + 'static> Parts<T> {
 
 /// Encodes the arguments of a call. The empty tuple, `null` in JSON, becomes an empty payload.
 pub(crate) fn encode_arguments(arguments: &impl Serialize) -> Result<Bytes> {
-    let encoded = encode("arguments", arguments)?;
+    let invalid = |error: Error| Error::new(ErrorKind::InvalidArgument, error.message());
+    let encoded = encode("arguments", arguments).map_err(invalid)?;
     Ok(if encoded == "null" { Bytes::new() } else { encoded })
 }
 

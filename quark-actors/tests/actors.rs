@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use quark_actors::host::Options;
 use quark_actors::{
-    ActorRef, Beside, EndReason, ErrorKind, OnFailure, Result, Silo, SiloBuilder, Turn, WithActors as _,
-    actor,
+    ActorRef, Beside, Delivered, EndReason, ErrorKind, OnFailure, Result, Silo, SiloBuilder, Turn,
+    WithActors as _, actor,
 };
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +32,9 @@ impl Cart {
     async fn on_activate(&self, basket: &mut Turn<Basket>) -> Result<()> {
         if basket.id() == "broken" {
             return Err("no database".into());
+        }
+        if basket.id() == "brief" {
+            basket.deactivate();
         }
         self.0.activated.fetch_add(1, Ordering::Relaxed);
         Ok(())
@@ -361,4 +364,29 @@ async fn an_idle_actor_does_not_wait_for_the_timeout_of_a_younger_one() {
         tokio::time::sleep(Duration::from_secs(pause)).await;
     }
     assert_eq!(*seen.ended.lock().unwrap(), [EndReason::Idle]);
+}
+
+#[tokio::test]
+async fn an_idle_timeout_of_zero_lets_a_turn_finish() {
+    let options = Options { idle: Duration::ZERO, ..Options::default() };
+    let silo = silo("a", "zero").actor_with(options, |_| Cart(Arc::default())).start().await.unwrap();
+    Cart::at(&silo, "ann").wait(20).await.unwrap();
+}
+
+#[tokio::test]
+async fn arguments_that_cannot_be_encoded_are_invalid_and_not_delivered() {
+    let (silo, _) = one("encoding").await;
+    let by_pairs = BTreeMap::from([((1, 2), 3)]);
+    let error = ActorRef::new(&silo, "Cart", "ann").call::<u32>("add", (by_pairs,)).await.unwrap_err();
+    assert_eq!((error.kind(), error.delivered()), (ErrorKind::InvalidArgument, Delivered::No), "{error}");
+}
+
+#[tokio::test]
+async fn a_deactivation_that_the_start_asks_for_follows_the_first_turn() {
+    let (silo, seen) = one("brief").await;
+    let cart = Cart::at(&silo, "brief");
+    for total in 1..=2 {
+        assert_eq!(cart.add("apple".to_owned(), 1).await.unwrap(), total);
+    }
+    assert_eq!(seen.activated.load(Ordering::Relaxed), 2);
 }

@@ -6,7 +6,9 @@ use std::time::{Duration, SystemTime};
 
 use quark_actors::host::Options;
 use quark_actors::storage::{ActorKey, MemoryStore, Store};
-use quark_actors::{Clock, ErrorKind, LoopbackNetwork, Result, Schedule, Silo, Turn, WithActors as _, actor};
+use quark_actors::{
+    Clock, EndReason, ErrorKind, LoopbackNetwork, Result, Schedule, Silo, Turn, WithActors as _, actor,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -27,6 +29,12 @@ impl Diary {
             count.remind("_note", Schedule::after(SECOND).arguments(("from the start",)))?;
         }
         Ok(())
+    }
+
+    async fn on_deactivate(&self, count: &mut Turn<u32>, _reason: EndReason) {
+        if count.id() == "late" && **count == 0 {
+            count.remind("_note", Schedule::after(HOUR).arguments(("from the end",))).unwrap();
+        }
     }
 
     async fn order(
@@ -216,6 +224,25 @@ async fn the_start_of_an_actor_can_order_reminders() {
     assert_eq!(Diary::at(&silo, "early").count().await.unwrap(), 0);
     world.clock.advance(60 * SECOND).await;
     assert_eq!(world.calls(), said(&[("from the start", 1)]));
+}
+
+#[tokio::test]
+async fn the_deactivation_of_an_actor_can_set_reminders() {
+    let world = World::new("end");
+    let silo = world.silo("a").await;
+    assert_eq!(Diary::at(&silo, "late").count().await.unwrap(), 0);
+    world.clock.advance(2 * HOUR).await;
+    assert_eq!(world.calls(), said(&[("from the end", (Options::default().idle + HOUR).as_secs())]));
+}
+
+#[tokio::test]
+async fn a_reminder_without_a_delay_does_not_wait_for_the_next_poll() {
+    let world = World::new("at-once");
+    let silo = world.silo("a").await;
+    world.clock.advance(SECOND).await;
+    Diary::at(&silo, "1").order("at once".into(), 0, None).await.unwrap();
+    world.clock.advance(SECOND / 2).await;
+    assert_eq!(world.calls(), said(&[("at once", 1)]));
 }
 
 #[tokio::test]

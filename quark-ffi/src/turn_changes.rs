@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_actors::host::Then;
+use quark_actors::host::{Then, TurnChanges};
 use quark_actors::{Schedule, Timer};
 use quark_core::{Error, ErrorKind, Result, host};
 use tokio::sync::oneshot;
@@ -32,6 +32,17 @@ impl quark_turn_t {
             ErrorKind::InvalidArgument,
             format!("turn: {problem}, where {function} does not work"),
         ))
+    }
+
+    /// Returns the changes to apply if the turn succeeds.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` in an interleaved method, which can change nothing.
+    fn pending_changes(&mut self, function: &str) -> Result<&mut TurnChanges> {
+        if let TurnKind::Request { .. } = self.kind {
+            self.check_changeable(function)?;
+        }
+        Ok(&mut self.changes)
     }
 
     /// Applies the outcome of the latest save: a success updates `saved`, a failure resets `state` to `saved`.
@@ -172,7 +183,8 @@ pub unsafe extern "C" fn quark_turn_set_timer(
                 return Err(Error::invalid("every_us", every_us, "must be 1 or more"));
             }
             let timer = Timer::every(Duration::from_micros(every_us));
-            turn.changes.set_timer(method, if keep_alive { timer.keep_alive() } else { timer })
+            turn.pending_changes("quark_turn_set_timer")?
+                .set_timer(method, if keep_alive { timer.keep_alive() } else { timer })
         })
     }
 }
@@ -187,7 +199,8 @@ pub unsafe extern "C" fn quark_turn_cancel_timer(
     // SAFETY: quark.h requires NULL or a live turn, NULL or a string, and NULL or a writable pointer.
     unsafe {
         change(turn, error, |turn| {
-            turn.changes.cancel_timer(pointer::text(method_name, "method_name")?);
+            turn.pending_changes("quark_turn_cancel_timer")?
+                .cancel_timer(pointer::text(method_name, "method_name")?);
             Ok(())
         })
     }
@@ -223,7 +236,7 @@ pub unsafe extern "C" fn quark_turn_remind(
             if let Some(name) = name {
                 schedule = schedule.name(name);
             }
-            turn.changes.remind(method, schedule)
+            turn.pending_changes("quark_turn_remind")?.remind(method, schedule)
         })
     }
 }
@@ -240,7 +253,7 @@ pub unsafe extern "C" fn quark_turn_cancel_reminder(
         change(turn, error, |turn| {
             let name = pointer::text(name, "name")?;
             turn.job.check_reminders()?;
-            turn.changes.cancel_reminder(name);
+            turn.pending_changes("quark_turn_cancel_reminder")?.cancel_reminder(name);
             Ok(())
         })
     }
@@ -252,7 +265,7 @@ pub unsafe extern "C" fn quark_turn_deactivate(turn: *mut quark_turn_t) -> quark
     // SAFETY: quark.h requires NULL or a live turn.
     unsafe {
         change(turn, ptr::null_mut(), |turn| {
-            turn.changes.end(Then::Deactivate);
+            turn.pending_changes("quark_turn_deactivate")?.end(Then::Deactivate);
             Ok(())
         })
     }
@@ -264,7 +277,7 @@ pub unsafe extern "C" fn quark_turn_delete(turn: *mut quark_turn_t) -> quark_sta
     // SAFETY: quark.h requires NULL or a live turn.
     unsafe {
         change(turn, ptr::null_mut(), |turn| {
-            turn.changes.end(Then::Delete);
+            turn.pending_changes("quark_turn_delete")?.end(Then::Delete);
             Ok(())
         })
     }

@@ -41,7 +41,7 @@ impl quark_turn_t {
                 };
                 job.done(answer, state, changes)
             }
-            TurnKind::End(_) => job.ended(state),
+            TurnKind::End(_) => job.ended(state, changes),
         };
         run(next);
     }

@@ -334,7 +334,7 @@ impl Job {
         let job = self.take()?;
         let next = match (object, &self.reason) {
             (Some(object), _) if self.is_start => job.started(object, self.take_changes(end)),
-            (_, Some(_)) => job.ended(state),
+            (_, Some(_)) => job.ended(state, self.take_changes(end)),
             _ => {
                 let request = self.request.as_ref().map(|request| request.clone_ref(py));
                 let answer = move |stored: quark_core::Result<()>| {

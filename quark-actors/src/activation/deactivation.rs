@@ -6,12 +6,19 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::{Activation, MailboxEntry, give_back};
-use crate::host::{Host, Job};
+use crate::host::{Host, Job, Then};
 use crate::lifecycle::EndReason;
+use crate::load_and_save::RecordChange;
+use crate::turn_changes::TurnChanges;
 
 impl<H: Host> Activation<H> {
     /// Completes a deactivation. `encoded` is the final state, if it changed.
-    pub(crate) fn ended(self: &Arc<Self>, generation: u32, encoded: Option<Bytes>) -> Option<Job<H>> {
+    pub(crate) fn ended(
+        self: &Arc<Self>,
+        generation: u32,
+        encoded: Option<Bytes>,
+        changes: TurnChanges,
+    ) -> Option<Job<H>> {
         let mut state = self.current(generation)?;
         // Waits for a running save, so that the next activation reads its result. If the save fails, the state is written
         // again below.
@@ -22,14 +29,17 @@ impl<H: Host> Activation<H> {
             self.actor_type.spawn(async move {
                 let _ = saving.await;
                 drop(end);
-                if let Some(job) = this.ended(generation, encoded) {
+                if let Some(job) = this.ended(generation, encoded, changes) {
                     job.run();
                 }
             });
             return None;
         }
-        let ops = state.take_reminder_ops(Vec::new(), true);
-        let change = self.change(&state, encoded, ops).or_else(|| state.stored.final_write());
+        let ops = state.take_reminder_ops(changes.reminders, true);
+        let change = match changes.then {
+            Some(Then::Delete) => Some(RecordChange::Delete),
+            _ => self.change(&state, encoded, ops).or_else(|| state.stored.final_write()),
+        };
         let change = change.filter(|_| !state.lifecycle.is_deleted());
         drop(state);
         let this = self.clone();
@@ -53,7 +63,7 @@ impl<H: Host> Activation<H> {
             state.stored.forget();
         }
         let no_more_turns = state.lifecycle.remove(|waiting| !matches!(waiting, MailboxEntry::Request(_)));
-        state.timers = None;
+        self.cancel_timers(&mut state);
         let returned = if leaves { state.lifecycle.take_waiting() } else { Vec::new() };
         let is_paused = state.lifecycle.is_paused(self.actor_type.now());
         let refused = if is_paused { state.lifecycle.take_waiting() } else { Vec::new() };

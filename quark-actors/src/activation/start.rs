@@ -20,6 +20,7 @@ impl<H: Host> Activation<H> {
         let mut state = self.current(generation)?;
         self.change_timers(&mut state, changes.timers);
         state.reminders = PendingReminders::of_start(changes.reminders);
+        state.after_first_turn = changes.then;
         state.object = Some(Arc::new(object));
         state.lifecycle.started();
         state.cancel = None;

@@ -18,13 +18,16 @@ impl<H: Host> Activation<H> {
         generation: u32,
         answer: impl FnOnce(Result<()>) + Send + 'static,
         encoded: Option<Bytes>,
-        changes: TurnChanges,
+        mut changes: TurnChanges,
     ) -> Option<Job<H>> {
-        let TurnChanges { then, timers, reminders } = changes;
         let Some(mut state) = self.current(generation) else {
             answer(Err(self.abandoned_error()));
             return None;
         };
+        if let Some(then) = state.after_first_turn.take() {
+            changes.end(then);
+        }
+        let TurnChanges { then, timers, reminders } = changes;
         let change = match then {
             Some(Then::Delete) => Some(RecordChange::Delete),
             _ => {

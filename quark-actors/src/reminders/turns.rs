@@ -101,7 +101,7 @@ impl<H: Host> Activation<H> {
         let now = self.store_time(reminders).await?;
         let changes = ops.into_changes(now, &self.actor_type().options.encoding);
         let next = changes.iter().filter_map(|change| match change {
-            ReminderChange::Set(reminder) => reminder.due.duration_since(now).ok(),
+            ReminderChange::Set(reminder) => Some(reminder.due.duration_since(now).unwrap_or_default()),
             ReminderChange::Cancel(_) => None,
         });
         let next = next.min();

@@ -80,6 +80,8 @@ static void on_request(void *actor, quark_turn_t *turn) {
         quark_bytes_view_t state = {NULL, 0};
         quark_turn_state(turn, &state, NULL);
         FAILS(quark_turn_set_state(turn, state, &error), QUARK_INVALID_ARGUMENT, "interleaved");
+        FAILS(quark_turn_set_timer(turn, "add", 1000, false, &error), QUARK_INVALID_ARGUMENT, "interleaved");
+        CHECK(quark_turn_delete(turn) == QUARK_INVALID_ARGUMENT);
         quark_turn_reply(turn, state);
     } else if (strcmp(method, "fail") == 0) {
         counter->value = 1000;

@@ -201,7 +201,7 @@ class Turn:
             self._view.show(*self._last)
 
     def _undo(self, job: "Job", actor: Any, error: BaseException) -> None:
-        """Ends a failed turn: as a refusal if it changed the state, else normally. The method may catch the error."""
+        """Ends a failed turn as a refusal, because the method may catch the error."""
         has_changed = actor._quark_runner.undo_turn(actor)
         message = _handlers._describe(error)
-        self._proceed(job.fail(message, None, True, True) if has_changed else job.finish())
+        self._proceed(job.fail(message, None, has_changed, True))

@@ -197,8 +197,7 @@ class Runner:
             actor._quark_turn = NO_TURN
             following = job.finish(actor)  # The first turn stores the changes made during activation.
         elif method is self._on_deactivate:
-            state, _ = self.leave_turn(actor)
-            following = job.finish(None, None, state)
+            following = job.finish(None, None, *self.leave_turn(actor))
         else:
             before = actor._quark_stored
             state, end = self.leave_turn(actor)
