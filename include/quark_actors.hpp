@@ -318,7 +318,11 @@ protected:
     /// Calls a C function that changes the turn. The first error is kept, and fails the method when it ends.
     template <class F>
     void change(F &&function) {
-        if (Result<void> changed = checked(function); !changed && !problem_) problem_ = changed.error();
+        if (Result<void> changed = checked(function); !changed) keep_problem(changed.error());
+    }
+    /// Keeps the first error of a change, with which the method fails when it ends.
+    void keep_problem(const Error &problem) {
+        if (!problem_) problem_ = problem;
     }
 
 private:
@@ -380,8 +384,8 @@ protected:
     void remind_every(std::string_view method, std::chrono::milliseconds after, std::chrono::milliseconds every,
                       std::string_view name, Given &&...arguments) {
         Result<std::string> encoded = Encoding::encode_arguments(std::tuple<std::decay_t<Given>...>(arguments...));
+        if (!encoded) return keep_problem(encoded.error());
         change([&](auto **error) {
-            if (!encoded) return *error = nullptr, encoded.error().code();
             const std::string own(name);
             const auto ms = [](auto time) { return static_cast<std::uint64_t>(std::max<std::int64_t>(time.count(), 0)); };
             return quark_turn_remind(turn(), std::string(method).c_str(), BytesView(*encoded).get(), ms(after), ms(every),
@@ -748,6 +752,7 @@ private:
             typename Encoding::Rest rest;
             Actor<State, Encoding> &base = actor;
             if (Result<void> read = base.read(turn, stored, rest); !read) {
+                span.end_with(read);
                 return static_cast<void>(quark_turn_refuse(owned.release(), read.error().message().c_str(), {nullptr, 0}));
             }
             const State &seen = stored;
@@ -761,7 +766,9 @@ private:
                     return function(seen, std::move(given)...);
                 }
             };
-            Result<Value> result = result_or_thrown<Value>([&] { return std::apply(call, std::move(arguments)); });
+            std::optional<Result<Value>> ended;
+            span.run([&] { ended.emplace(result_or_thrown<Value>([&] { return std::apply(call, std::move(arguments)); })); });
+            Result<Value> &result = *ended;
             Result<std::string> encoded = std::string();
             if (!result) {
                 encoded = result.error();
@@ -775,6 +782,8 @@ private:
                 quark_turn_refuse(owned.release(), encoded.error().message().c_str(), encoded.error().data().get());
             }
         });
+        // The span is still open only if the method has thrown.
+        if (span) span.end_with(Result<void>(Error(QUARK_HANDLER_FAILED, "the method threw an exception")));
     }
 
     template <class Value>

@@ -121,6 +121,14 @@ bool read_integer(const Value &from, T &to, Problem &problem) {
     return is_fine || problem.is("must fit " + std::to_string(sizeof(T) * 8) + (std::is_signed_v<T> ? "" : " unsigned") + " bits, not " + from.dump());
 }
 
+/// Reads a floating-point number if it is within the range of its type.
+template <class T>
+bool read_float(const Value &from, T &to, Problem &problem) {
+    if (!from.is_number()) return problem.wants("a number", from);
+    to = from.get<T>();
+    return std::isfinite(to) || problem.is("must fit a float of " + std::to_string(sizeof(T) * 8) + " bits, not " + from.dump());
+}
+
 template <class T>
 bool read_key(const std::string &from, T &to, Problem &problem) {
     if constexpr (std::is_integral_v<T>) {
@@ -185,7 +193,7 @@ bool read(const Value &from, T &to, Problem &problem) {
     } else if constexpr (std::is_integral_v<T>) {
         return read_integer(from, to, problem);
     } else if constexpr (std::is_floating_point_v<T>) {
-        return from.is_number() ? (to = from.get<T>(), true) : problem.wants("a number", from);
+        return read_float(from, to, problem);
     } else if constexpr (std::is_same_v<T, std::string>) {
         return from.is_string() ? (to = from.get_ref<const std::string &>(), true) : problem.wants("a string", from);
     } else if constexpr (IsOptional<T>::value) {

@@ -270,6 +270,9 @@ int main() {
     CHECK(fine(raw("add", R"(["apple"])")).text() == "7");
     says(raw("add", R"([1, 2])"), QUARK_INVALID_ARGUMENT, "Cart.add: item: must be a string, not 1");
     says(raw("add", R"(["apple", 5000000000])"), QUARK_INVALID_ARGUMENT, "quantity: must fit 32 bits, not 5000000000");
+    float small = 0;
+    quark::Json::Rest rest;
+    says(quark::Json::decode_state(quark::BytesView("1e300"), small, rest), QUARK_HANDLER_FAILED, "must fit a float of 32 bits");
     says(raw("add", R"(["apple", 1, 2])"), QUARK_INVALID_ARGUMENT, "takes 2 arguments, not 3");
     says(raw("add", R"({"quantity": 1})"), QUARK_INVALID_ARGUMENT, "item: is missing");
     says(raw("add", R"({"": ["apple"], "colour": 1})"), QUARK_INVALID_ARGUMENT, "has no parameter colour");

@@ -50,11 +50,17 @@ static std::optional<quark::Context> kept;
 class Echo : public quark::Actor<std::string> {
 public:
     static constexpr const char *type_name = "Echo";
-    static auto methods() { return quark::methods(quark::method("say", &Echo::say), quark::method("ask", &Echo::ask)); }
+    static auto methods() {
+        return quark::methods(quark::method("say", &Echo::say), quark::method("ask", &Echo::ask), quark::interleaved("relay", &Echo::relay));
+    }
 
     std::string say(std::string text) const { return text; }
     quark::Result<std::string> ask(std::string to) {
         return quark::ActorRef<Echo>(*started, to).try_call(&Echo::say, "hello");
+    }
+    static std::string relay(const std::string &, std::string text) {
+        (void)started->try_call("Any", "1", "say");
+        throw std::runtime_error(text);
     }
 };
 
@@ -106,5 +112,8 @@ int main() {
     CHECK(is_thrown);
     check_spans({"12 call fail 13 HANDLER_FAILED", "13 request fail 14 HANDLER_FAILED"});
     kept.reset();
+    // An interleaved method runs in its span too, and its exception fails the span.
+    CHECK(!quark::ActorRef<Echo>(*silo, "ann").try_call(&Echo::relay, "broken"));
+    check_spans({"0 call relay 15 HANDLER_FAILED", "15 request relay 16 HANDLER_FAILED", "16 call say 17", "17 request say 18"});
     CHECK(silo->try_stop());
 }
