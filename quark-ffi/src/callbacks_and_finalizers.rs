@@ -80,6 +80,8 @@ const CLOSED: usize = 1 << (usize::BITS - 1);
 
 #[derive(Default)]
 struct FinalizerState {
+    /// The number of threads that run finalizers. A token that comes after the close starts a second run.
+    runs: usize,
     finished: bool,
     user_data: Vec<Arc<UserData>>,
     waiters: Vec<Box<dyn FnOnce(Result<()>) + Send>>,
@@ -203,13 +205,19 @@ impl CallbackHost {
 
     /// Runs the finalizers and wakes everything that waits for them.
     pub(crate) fn run_finalizers(&self) {
-        let user_data = std::mem::take(&mut self.finalizers().user_data);
+        let mut finalizers = self.finalizers();
+        finalizers.runs += 1;
+        let user_data = std::mem::take(&mut finalizers.user_data);
+        drop(finalizers);
         drop(user_data);
-        let waiters = {
-            let mut finalizers = self.finalizers();
-            finalizers.finished = true;
-            std::mem::take(&mut finalizers.waiters)
-        };
+        let mut finalizers = self.finalizers();
+        finalizers.runs -= 1;
+        if finalizers.runs > 0 {
+            return;
+        }
+        finalizers.finished = true;
+        let waiters = std::mem::take(&mut finalizers.waiters);
+        drop(finalizers);
         waiters.into_iter().for_each(|done| done(Ok(())));
     }
 

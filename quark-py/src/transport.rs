@@ -42,6 +42,15 @@ impl Transport {
     }
 }
 
+impl Drop for Transport {
+    fn drop(&mut self) {
+        // A forked child must not stop it: its locks may be held by threads of the parent.
+        if interpreter_state::is_forked() {
+            std::mem::forget(self.started.clone());
+        }
+    }
+}
+
 #[pymethods]
 impl Transport {
     #[new]
