@@ -87,7 +87,11 @@ fn on_each(which: &Which, filter: Option<&str>) -> Result<()> {
     report.iter().for_each(|line| println!("{line}"));
     println!("\n{total}");
     total.write(SUMMARY)?;
-    if total.failed > 0 { Err(Failure::new("there were failures")) } else { Ok(()) }
+    match total.failed {
+        0 if total.passed == 0 && !report.is_empty() => Err(Failure::new("no test ran")),
+        0 => Ok(()),
+        _ => Err(Failure::new("there were failures")),
+    }
 }
 
 fn debug_wheel(builder: &Venv) -> Result<PathBuf> {

@@ -328,11 +328,11 @@ pub(super) fn table(runs: &[Results]) -> String {
     };
     let mut text = format!("| goal | bound |{columns}\n|---|---|{}\n", "---|".repeat(1 + runs.len()));
     for goal in GOALS {
-        text += &goal.row(goal.what, &runs.iter().filter_map(|all| goal.measured(all)).collect::<Vec<_>>());
+        text += &goal.row(goal.what, &runs.iter().map(|all| goal.measured(all)).collect::<Vec<_>>());
         if let Baseline::Calibration(calibration) = goal.baseline {
             let what = format!("– where {} has {}", calibration.peer, calibration.reference);
-            text += &goal
-                .row(&what, &runs.iter().filter_map(|all| goal.scaled(calibration, all)).collect::<Vec<_>>());
+            text +=
+                &goal.row(&what, &runs.iter().map(|all| goal.scaled(calibration, all)).collect::<Vec<_>>());
         }
     }
     text + "\n" + NOT_MEASURED_NOTE + "\n"
@@ -376,22 +376,26 @@ impl Goal {
     }
 
     /// Returns a row of the table, or an empty string if the figure was not measured.
-    fn row(&self, what: &str, measured: &[f64]) -> String {
+    fn row(&self, what: &str, measured: &[Option<f64>]) -> String {
         let (sign, bound) = match self.bound {
             AtLeast(bound) => ("≥", bound),
             AtMost(bound) => ("≤", bound),
         };
         let times = if matches!(self.baseline, Baseline::Peer(_)) { " ×" } else { "" };
-        let runs_with = |part: f64| measured.iter().filter(|value| self.reached(**value) >= part).count();
+        let runs_with =
+            |part: f64| measured.iter().flatten().filter(|value| self.reached(**value) >= part).count();
         let met = runs_with(1.0);
         let verdict = match (measured.len(), met) {
-            (0, _) => return String::new(),
+            _ if measured.iter().all(Option::is_none) => return String::new(),
             (1, 1) => " yes |\n".to_owned(),
             (1, _) => " **no** |\n".to_owned(),
             (runs, met) if met == runs => format!(" {met} of {runs} |\n"),
             (runs, met) => format!(" **{met} of {runs}**; {NEAR_MISS} of it: {} |\n", runs_with(NEAR_MISS)),
         };
-        let values: String = measured.iter().map(|value| format!(" {value:.2}{times} |")).collect();
+        let cell = |value: &Option<f64>| {
+            value.map_or(" failed |".to_owned(), |value| format!(" {value:.2}{times} |"))
+        };
+        let values: String = measured.iter().map(cell).collect();
         format!("| {what} | {sign} {bound}{times} |{values}{verdict}")
     }
 }
@@ -419,6 +423,8 @@ mod tests {
             three,
             format!("| {name} | ≥ 1 × | 1.10 × | 0.90 × | 1.00 × | **2 of 3**; 0.8 of it: 3 |")
         );
+        let incomplete = first_row(&[Results::default(), run(100)]);
+        assert_eq!(incomplete, format!("| {name} | ≥ 1 × | failed | 1.00 × | **1 of 2**; 0.8 of it: 1 |"));
     }
 
     #[test]
