@@ -218,6 +218,8 @@ async def main():
             await asyncio.wait_for(future, 10)
         except quark.QuarkError as error:
             assert error.delivered in ("unknown", "yes")
+        else:
+            raise AssertionError("the call was answered")
         for task in asyncio.all_tasks() - {asyncio.current_task()}:
             task.cancel()
 

@@ -43,10 +43,10 @@ if child == 0:
     verbs += [lambda: blocking.Client(membership=url).start()]
     for caller in (silo, client):
         verbs += [
-            lambda: caller.call("T", "1", ""),
-            lambda: caller.notify("T", "1", ""),
-            lambda: caller.send(quark.Envelope(actor_type="T", actor_id="1")),
-            lambda: caller.owner("T", "1"),
+            lambda caller=caller: caller.call("T", "1", ""),
+            lambda caller=caller: caller.notify("T", "1", ""),
+            lambda caller=caller: caller.send(quark.Envelope(actor_type="T", actor_id="1")),
+            lambda caller=caller: caller.owner("T", "1"),
             caller.silos,
             caller.start,
         ]

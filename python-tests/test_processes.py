@@ -160,7 +160,7 @@ with blocking.Silo("host", membership="memory://a", handlers={{"T": forking}}) a
     )
 
 
-def test_row_25_a_running_child_does_not_keep_ports_and_links_of_its_parent_open():
+def test_row_25_a_running_child_does_not_keep_the_port_of_its_parent_open():
     """The child inherits all descriptors, yet the parent's port is free again after its silo has stopped."""
     ends_well(
         START

@@ -94,6 +94,8 @@ async def test_the_standard_health_service_answers(silo):
         served, unknown = watch(b""), watch(b"\x0a\x05other")
         assert await served.read() == b"\x08\x01"
         assert await unknown.read() == b"\x08\x03"
+        await check(b"", timeout=20)  # A round trip, so that an end of the watch would have arrived.
+        assert not unknown.done()
         leaving = asyncio.ensure_future(silo.stop())
         assert await asyncio.wait_for(served.read(), 20) == b"\x08\x02"
         await leaving

@@ -266,13 +266,11 @@ mod contract {
     async fn a_suspicion_of_a_live_silo_changes_nothing(mut cluster: Cluster) {
         let a = cluster.member("a").await;
         let b = cluster.member("b").await;
-        let mut views = a.watch();
         let suspected = sees(&a, &["a", "b"]).await.silo("b").unwrap().clone();
-        views.mark_unchanged();
         (0..10).for_each(|_| a.suspect(&suspected));
         let c = cluster.member("c").await;
         let view = sees(&a, &["a", "b", "c"]).await;
-        assert_eq!(view.version(), views.borrow().version());
+        assert_eq!(view.silo("b").unwrap().incarnation, suspected.incarnation);
         drop((b, c));
     }
 }
@@ -345,7 +343,7 @@ mod gossip {
     /// Two silos that cannot reach a third one evict it. The third one learns of this and rejoins as a later
     /// incarnation.
     #[tokio::test]
-    async fn what_two_silos_say_they_put_out_begins_another_life() {
+    async fn a_silo_that_two_peers_evicted_rejoins_as_a_new_incarnation() {
         let mut cluster = Cluster::new(Kind::Gossip);
         let (a, b, c) = (cluster.member("a").await, cluster.member("b").await, cluster.member("c").await);
         for silo in [&a, &b, &c] {

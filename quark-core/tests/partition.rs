@@ -357,7 +357,7 @@ fn stopped(meeting: Meeting, test: &str) {
 }
 
 #[test]
-fn row_2_a_stopped_silo_is_evicted_and_serves_only_in_another_life() {
+fn row_2_a_stopped_silo_is_evicted_and_serves_only_as_a_new_incarnation() {
     stopped(Meeting::Redis, "row_2");
 }
 

@@ -482,7 +482,7 @@ async fn row_14_a_slow_redis_evicts_no_silo() {
 }
 
 #[tokio::test]
-async fn a_silo_that_is_told_that_it_is_out_stops_serving_and_joins_again_in_a_later_life() {
+async fn a_silo_that_learns_of_its_eviction_stops_serving_and_rejoins_as_a_new_incarnation() {
     let mut cluster = Cluster::new(Kind::Redis);
     let (a, b) = (cluster.member("a").await, cluster.member("b").await);
     sees(&a, &["a", "b"]).await;

@@ -59,11 +59,9 @@ async fn unusable_files_change_nothing(over: Transports) {
     let a = Host::start("a", certificates.silo("a")).await;
     let b = Host::start("b", certificates.silo("b")).await;
     let (certificate, key) = certificates.folder().files(&silo_identity("b"));
-    let stranger = Certificates::new(over).files(&silo_identity("b"), DAY);
     let half_written = std::fs::read_to_string(&certificate).unwrap().split_at(100).0.to_owned();
     let not_the_key = std::fs::read_to_string(certificates.files(&silo_identity("x"), DAY).1).unwrap();
     let (good_certificate, good_key) = (std::fs::read(&certificate).unwrap(), std::fs::read(&key).unwrap());
-    drop(stranger);
     for (file, text) in
         [(&certificate, half_written.as_str()), (&certificate, ""), (&key, not_the_key.as_str())]
     {
