@@ -270,13 +270,13 @@ class Arguments {
 public:
     std::string text(std::string_view name, std::string_view value) {
         const bool usable = value.find('\0') == value.npos;
-        judge(name, usable ? std::nullopt : std::optional(invalid(name, '"' + shown(value) + '"', "has a NUL inside")));
+        keep_first_problem(name, usable ? std::nullopt : std::optional(invalid(name, '"' + shown(value) + '"', "has a NUL inside")));
         return std::string(value);
     }
 
     std::uint64_t ms(std::string_view name, std::chrono::milliseconds time) {
         const std::string given = std::to_string(time.count()) + "ms";
-        judge(name, time.count() > 0 ? std::nullopt : std::optional(invalid(name, given, "must be more than 0")));
+        keep_first_problem(name, time.count() > 0 ? std::nullopt : std::optional(invalid(name, given, "must be more than 0")));
         return static_cast<std::uint64_t>(time.count());
     }
 
@@ -298,7 +298,7 @@ private:
         return shown;
     }
 
-    void judge(std::string_view name, std::optional<Error> problem) {
+    void keep_first_problem(std::string_view name, std::optional<Error> problem) {
         if (problem) problems_.emplace(name, *std::move(problem));
     }
 

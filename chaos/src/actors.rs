@@ -15,7 +15,7 @@ use quark_core::Caller;
 use tokio::task::JoinSet;
 
 use crate::Result;
-use crate::load::{CallMode, Planned};
+use crate::load::{CallMode, PlannedCall};
 use crate::node::Node;
 use crate::program::Arguments;
 use crate::record::{Record, now};
@@ -90,10 +90,10 @@ impl Settings {
     }
 
     /// Plans a call that appends its id to the actor's state.
-    fn append(&self, id: &str) -> Planned {
+    fn append(&self, id: &str) -> PlannedCall {
         let is_long = fastrand::u32(0..LONG_TURNS) == 0;
         let takes = if is_long { self.long_turn.as_millis() as u64 } else { fastrand::u64(0..=SHORT_TURN) };
-        Planned {
+        PlannedCall {
             payload: format!(r#"["{id}", {takes}]"#).into(),
             size: id.len(),
             timeout: self.timeout,
@@ -103,14 +103,14 @@ impl Settings {
 }
 
 /// An actor whose state is a list of calls.
-struct Ledger {
+struct CallHistory {
     record: Arc<Record>,
     /// The silo's id and life, written as `SILO LIFE` in the ledger.
     silo: String,
 }
 
-#[actor(state = Vec<String>)]
-impl Ledger {
+#[actor(name = "Ledger", state = Vec<String>)]
+impl CallHistory {
     async fn append(
         &self,
         calls: &mut Turn<Vec<String>>,
@@ -131,21 +131,21 @@ impl Ledger {
         Ok(calls.clone())
     }
 
-    fn begin(&self, call: &str, actor: &str) -> Running<'_> {
+    fn begin(&self, call: &str, actor: &str) -> RunningTurn<'_> {
         self.record.write(&format!("ran {call} {actor} {} {} 0", self.silo, now()));
-        Running { ledger: self, call: call.to_owned() }
+        RunningTurn { ledger: self, call: call.to_owned() }
     }
 }
 
 /// Records the end of a turn on drop, so that cancelled turns are recorded too.
-struct Running<'a> {
-    ledger: &'a Ledger,
+struct RunningTurn<'a> {
+    ledger: &'a CallHistory,
     call: String,
 }
 
-impl Drop for Running<'_> {
+impl Drop for RunningTurn<'_> {
     fn drop(&mut self) {
-        let Ledger { record, silo } = self.ledger;
+        let CallHistory { record, silo } = self.ledger;
         record.write(&format!("done {} {silo} {}", self.call, now()));
     }
 }
@@ -172,7 +172,8 @@ async fn start_silo(given: &Arguments<'_>, settings: &Settings) -> Result<Node> 
     }
     let (record, silo) = (given.record.clone(), format!("{} {}", given.id, given.life));
     let builder = Node::silo_builder(given.id, &given.node_config)?;
-    let builder = builder.actor_with(options, move |_| Ledger { record: record.clone(), silo: silo.clone() });
+    let builder =
+        builder.actor_with(options, move |_| CallHistory { record: record.clone(), silo: silo.clone() });
     Ok(Node::Silo(builder.start().await?))
 }
 
@@ -181,7 +182,7 @@ async fn read_all(caller: &Caller, actors: u32, record: &Record) -> Result<()> {
     let mut reads = JoinSet::new();
     for actor in 0..actors {
         let actor = format!("a{actor}");
-        let ledger = Ledger::at(caller, actor.as_str());
+        let ledger = CallHistory::at(caller, actor.as_str());
         reads.spawn(async move { (ledger.read().await, actor) });
     }
     while let Some(read) = reads.join_next().await {

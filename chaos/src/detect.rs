@@ -22,13 +22,13 @@ use crate::process::fresh_folder;
 use crate::site::MembershipKind;
 
 pub(crate) use calm::hog;
-use cluster::Cluster;
+use cluster::DetectionCluster;
 pub(crate) use cluster::until;
 use figures::{Figure, table};
 pub(crate) use queries::QueryChannel;
 
 /// The parameters of a run.
-pub(crate) struct RunConfig {
+pub(crate) struct DetectConfig {
     pub(crate) redis: String,
     pub(crate) folder: PathBuf,
     /// The duration of the `false-eviction` trial.
@@ -89,7 +89,7 @@ impl Trial {
     }
 }
 
-pub(crate) async fn run(config: &RunConfig) -> Result<()> {
+pub(crate) async fn run(config: &DetectConfig) -> Result<()> {
     let mut problems = Vec::new();
     let mut columns = Vec::new();
     for membership in &config.memberships {
@@ -111,11 +111,15 @@ pub(crate) async fn run(config: &RunConfig) -> Result<()> {
 }
 
 /// Returns the figures, and an error if the measurement did not finish.
-async fn measure(config: &RunConfig, trial: Trial, membership: MembershipKind) -> (Vec<Figure>, Result<()>) {
+async fn measure(
+    config: &DetectConfig,
+    trial: Trial,
+    membership: MembershipKind,
+) -> (Vec<Figure>, Result<()>) {
     let folder = config.folder.join(membership.name()).join(trial.name());
     let started = async {
         fresh_folder(&folder)?;
-        Cluster::start(membership, &config.redis, &folder).await
+        DetectionCluster::start(membership, &config.redis, &folder).await
     };
     let mut cluster = match started.await {
         Ok(cluster) => cluster,

@@ -17,7 +17,7 @@ use crate::Result;
 use crate::actors::{Settings, Storage};
 use crate::cluster::{Cluster, Layout, Programs};
 use crate::ledger::Ledger;
-use crate::plan::{self, Planned};
+use crate::plan::{self, PlannedFault};
 use crate::process::fresh_folder;
 use crate::redis::Redis;
 use crate::report::{self, Outcome};
@@ -35,7 +35,7 @@ const LONG_TURN: Duration = Duration::from_millis(300);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The parameters of a run.
-pub(crate) struct RunConfig {
+pub(crate) struct FaultsConfig {
     pub(crate) programs: Programs,
     /// The storage for actor state. `None` in runs with handlers.
     pub(crate) storage: Option<Storage>,
@@ -48,7 +48,7 @@ pub(crate) struct RunConfig {
     pub(crate) transport: Option<String>,
 }
 
-pub(crate) async fn run(config: &RunConfig) -> Result<()> {
+pub(crate) async fn run(config: &FaultsConfig) -> Result<()> {
     let folder = config.folder.join(config.seed.to_string());
     println!("seed {} (the same faults again: --seed {})", config.seed, config.seed);
     let mut outcomes = Vec::new();
@@ -73,7 +73,7 @@ pub(crate) async fn run(config: &RunConfig) -> Result<()> {
     Err(format!("{broken} rules broken; ledgers and logs are in {}", folder.display()).into())
 }
 
-impl RunConfig {
+impl FaultsConfig {
     /// Returns the processes of a cluster. C programs have no actors.
     fn layout(&self, folder: &Path) -> Layout {
         let Some(storage) = self.storage else {
@@ -109,10 +109,10 @@ impl RunConfig {
 }
 
 async fn one_cluster(
-    config: &RunConfig,
+    config: &FaultsConfig,
     membership: MembershipKind,
     layout: &Layout,
-    planned: &[Planned],
+    planned: &[PlannedFault],
     folder: &Path,
 ) -> Result<Outcome> {
     let transport = config.transport.as_deref();
@@ -136,10 +136,10 @@ async fn one_cluster(
 
 /// Starts the faults in the order of the plan. Each fault waits until its silos have recovered from earlier faults
 /// and it can start without exceeding [`MOST_AT_ONCE`].
-async fn inject_all(cluster: &Rc<Cluster>, planned: &[Planned]) {
+async fn inject_all(cluster: &Rc<Cluster>, planned: &[PlannedFault]) {
     let places = Arc::new(Semaphore::new(MOST_AT_ONCE as usize));
     let mut running = JoinSet::new();
-    for Planned { after, fault } in planned {
+    for PlannedFault { after, fault } in planned {
         tokio::time::sleep(*after).await;
         let silos = fault.silos();
         let count = u32::try_from(silos.len()).expect("a fault has few silos");

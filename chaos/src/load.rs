@@ -34,10 +34,10 @@ pub(crate) struct Load {
 }
 
 /// Plans the call with this id.
-pub(crate) type Plan = Box<dyn Fn(&str) -> Planned + Send + Sync>;
+pub(crate) type Plan = Box<dyn Fn(&str) -> PlannedCall + Send + Sync>;
 
 /// A call that is about to be made.
-pub(crate) struct Planned {
+pub(crate) struct PlannedCall {
     pub(crate) payload: Vec<u8>,
     /// The size that the reply must report.
     pub(crate) size: usize,
@@ -113,7 +113,7 @@ impl Load {
     }
 
     fn make(self: &Arc<Self>, actor: &str, id: String) {
-        let Planned { payload, size, timeout, mode } = (self.plan)(&id);
+        let PlannedCall { payload, size, timeout, mode } = (self.plan)(&id);
         let kind = if mode == CallMode::OneWay { "notify" } else { "call" };
         let view = self.caller.view_version();
         self.record.write(&format!("begin {id} {kind} {} {size} {} {view}", timeout.as_millis(), now()));
@@ -154,7 +154,7 @@ impl Load {
 }
 
 /// Plans a call to a handler.
-pub(crate) fn handler_call(id: &str) -> Planned {
+pub(crate) fn handler_call(id: &str) -> PlannedCall {
     let mut size = 64;
     let mode = match fastrand::u8(0..100) {
         0..10 => CallMode::OneWay,
@@ -169,5 +169,10 @@ pub(crate) fn handler_call(id: &str) -> Planned {
     };
     let mut payload = format!("{id} ").into_bytes();
     payload.resize(size.max(payload.len()), b'.');
-    Planned { size: payload.len(), payload, timeout: Duration::from_millis(fastrand::u64(1000..=5000)), mode }
+    PlannedCall {
+        size: payload.len(),
+        payload,
+        timeout: Duration::from_millis(fastrand::u64(1000..=5000)),
+        mode,
+    }
 }

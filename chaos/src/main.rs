@@ -78,7 +78,7 @@ fn main() -> ExitCode {
                 ref storage @ ..,
             ] => {
                 let storage = storage.first().map(|name| Storage::named(name)).transpose()?;
-                let config = faults::RunConfig {
+                let config = faults::FaultsConfig {
                     programs: programs(c, python, script, storage.is_some())?,
                     storage,
                     redis: redis.to_owned(),
@@ -91,7 +91,7 @@ fn main() -> ExitCode {
                 until_interrupted(faults::run(&config)).await
             }
             ["restarts", c, python, script, redis, folder, silos, rounds, pause, storage] => {
-                let config = restarts::RunConfig {
+                let config = restarts::RestartsConfig {
                     programs: programs(c, python, script, true)?,
                     redis: redis.to_owned(),
                     folder: folder.into(),
@@ -106,7 +106,7 @@ fn main() -> ExitCode {
                 until_interrupted(soak::run(&programs(c, python, script, false)?, minutes.parse()?)).await
             }
             ["mixed", redis, folder, earlier, seconds, membership, transport] => {
-                let config = mixed::RunConfig {
+                let config = mixed::MixedConfig {
                     earlier: earlier.to_owned(),
                     redis: redis.to_owned(),
                     folder: folder.into(),
@@ -119,7 +119,7 @@ fn main() -> ExitCode {
             ["observed", ..] => observed::run(&words[1..]).await,
             ["hog"] => detect::hog(),
             ["detect", redis, folder, minutes, membership, figure] => {
-                let config = detect::RunConfig {
+                let config = detect::DetectConfig {
                     redis: redis.to_owned(),
                     folder: folder.into(),
                     minutes: minutes.parse()?,

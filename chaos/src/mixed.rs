@@ -32,7 +32,7 @@ const MIN_RELIABLE_TIMEOUT_MS: u64 = 4_000;
 const ACTORS: u32 = 200;
 
 /// The parameters of a run.
-pub(crate) struct RunConfig {
+pub(crate) struct MixedConfig {
     /// The path of the earlier version of this program.
     pub(crate) earlier: String,
     /// The URL of a Redis.
@@ -62,13 +62,13 @@ impl Version {
     }
 }
 
-pub(crate) async fn run(config: &RunConfig) -> Result<()> {
+pub(crate) async fn run(config: &MixedConfig) -> Result<()> {
     let mut outcomes = Vec::new();
     for membership in &config.memberships {
         println!("== membership by {}", membership.name());
         let folder = config.folder.join(membership.name());
         fresh_folder(&folder)?;
-        let mut cluster = Cluster::start(config, *membership, folder).await?;
+        let mut cluster = MixedCluster::start(config, *membership, folder).await?;
         let began = Instant::now();
         while cluster.steps.is_empty() || began.elapsed() < config.lasting {
             if let Err(error) = cluster.upgrade_and_roll_back().await {
@@ -89,8 +89,8 @@ pub(crate) async fn run(config: &RunConfig) -> Result<()> {
 /// The time at which each process was told to stop calling, by `id:life`.
 type Quieted = HashMap<String, u64>;
 
-struct Cluster<'a> {
-    config: &'a RunConfig,
+struct MixedCluster<'a> {
+    config: &'a MixedConfig,
     silos: Vec<Process>,
     /// One client of each version. They make calls all the time.
     clients: Vec<Process>,
@@ -105,8 +105,8 @@ struct Cluster<'a> {
     folder: PathBuf,
 }
 
-impl<'a> Cluster<'a> {
-    async fn start(config: &'a RunConfig, membership: MembershipKind, folder: PathBuf) -> Result<Self> {
+impl<'a> MixedCluster<'a> {
+    async fn start(config: &'a MixedConfig, membership: MembershipKind, folder: PathBuf) -> Result<Self> {
         let security = Security::new(&folder, config.transport.as_deref())?;
         let gossip = free_endpoints(SILOS.len())?;
         let describe = |id: String, version: Version, role: Option<&str>| {
@@ -305,7 +305,7 @@ fn kind(step: &str) -> &'static str {
     if step.ends_with("leaves") { "leave" } else { "join" }
 }
 
-impl RunConfig {
+impl MixedConfig {
     fn program(&self, version: Version) -> String {
         match version {
             Version::Earlier => self.earlier.clone(),

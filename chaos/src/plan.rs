@@ -30,7 +30,7 @@ pub(crate) enum Fault {
 
 /// A fault, and its delay after the start of the previous fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Planned {
+pub(crate) struct PlannedFault {
     pub(crate) after: Duration,
     pub(crate) fault: Fault,
 }
@@ -85,7 +85,13 @@ impl fmt::Display for Fault {
 }
 
 /// Plans `count` faults for this many silos. The first `leaves` faults are planned leaves.
-pub(crate) fn plan(seed: u64, count: usize, leaves: usize, silos: usize, has_redis: bool) -> Vec<Planned> {
+pub(crate) fn plan(
+    seed: u64,
+    count: usize,
+    leaves: usize,
+    silos: usize,
+    has_redis: bool,
+) -> Vec<PlannedFault> {
     let mut random = Rng::with_seed(seed);
     let mut before: Vec<usize> = Vec::new();
     let mut planned = Vec::with_capacity(count);
@@ -100,7 +106,7 @@ pub(crate) fn plan(seed: u64, count: usize, leaves: usize, silos: usize, has_red
             false => choose(&mut random, &free, has_redis),
         };
         before = fault.silos().to_vec();
-        planned.push(Planned { after: between(&mut random, 1.0, 3.0), fault });
+        planned.push(PlannedFault { after: between(&mut random, 1.0, 3.0), fault });
     }
     planned
 }

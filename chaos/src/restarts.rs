@@ -25,13 +25,13 @@ const RATE: u32 = 40;
 /// The clients. The last one gets membership changes with a delay.
 const CLIENTS: [&str; 3] = ["rust-client", "python-client", "rust-late"];
 const LATE_BY: Duration = Duration::from_secs(2);
-/// A tmpfs for SQLite, so that disk stalls do not count towards [`RunConfig::longest_pause`].
+/// A tmpfs for SQLite, so that disk stalls do not count towards [`RestartsConfig::longest_pause`].
 const MEMORY: &str = "/dev/shm";
 /// At any time one silo is starting, one is leaving, and one is draining its calls.
 const LEAST_SILOS: usize = 3;
 
 /// The parameters of a run.
-pub(crate) struct RunConfig {
+pub(crate) struct RestartsConfig {
     pub(crate) programs: Programs,
     /// The URL of a Redis.
     pub(crate) redis: String,
@@ -45,7 +45,7 @@ pub(crate) struct RunConfig {
     pub(crate) storages: Vec<Storage>,
 }
 
-pub(crate) async fn run(config: &RunConfig) -> Result<()> {
+pub(crate) async fn run(config: &RestartsConfig) -> Result<()> {
     if config.silos < LEAST_SILOS {
         return Err(format!("restarts need at least {LEAST_SILOS} silos").into());
     }
@@ -59,7 +59,7 @@ pub(crate) async fn run(config: &RunConfig) -> Result<()> {
             config.silos,
             storage.name()
         );
-        let mut cluster = Cluster::start(config, *storage, &folder).await?;
+        let mut cluster = RollingCluster::start(config, *storage, &folder).await?;
         let ended = cluster.restart_all(config.rounds).await;
         outcomes.push(cluster.end(config, *storage, ended).await?);
     }
@@ -74,7 +74,7 @@ pub(crate) async fn run(config: &RunConfig) -> Result<()> {
     }
 }
 
-struct Cluster {
+struct RollingCluster {
     silos: Vec<Process>,
     clients: Vec<Process>,
     folder: PathBuf,
@@ -98,8 +98,8 @@ impl Drop for StatesFolder {
     }
 }
 
-impl Cluster {
-    async fn start(config: &RunConfig, storage: Storage, folder: &Path) -> Result<Self> {
+impl RollingCluster {
+    async fn start(config: &RestartsConfig, storage: Storage, folder: &Path) -> Result<Self> {
         let name = format!("restarts-{}-{}", std::process::id(), storage.name());
         let states = StatesFolder::new(&name)?;
         let settings = Settings {
@@ -158,7 +158,7 @@ impl Cluster {
     }
 
     /// Drains all calls, reads the states, shuts down all processes and checks the ledgers.
-    async fn end(mut self, config: &RunConfig, storage: Storage, ended: Result<()>) -> Result<Outcome> {
+    async fn end(mut self, config: &RestartsConfig, storage: Storage, ended: Result<()>) -> Result<Outcome> {
         let mut problems: Vec<String> = ended.err().map(|error| error.to_string()).into_iter().collect();
         let mut note = |result: Result<()>| problems.extend(result.err().map(|error| error.to_string()));
         for process in self.silos.iter_mut().chain(&mut self.clients) {

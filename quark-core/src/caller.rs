@@ -100,7 +100,7 @@ impl Caller {
     }
 
     /// Makes many calls at once, more cheaply than one by one. `endings` receives the key and the result of each call
-    /// exactly once. Calls to the same actor keep their order.
+    /// exactly once. Calls to the same actor keep their order, as long as it stays on one silo that does not fail.
     ///
     /// ```no_run
     /// # fn example(silo: quark_core::Silo, ids: Vec<String>) {

@@ -81,7 +81,7 @@ impl CallbackLoop {
             return count;
         }
         if !self.due().is_empty() {
-            self.mailbox.wake();
+            self.mailbox.request_wake();
         }
         count
     }

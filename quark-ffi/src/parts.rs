@@ -178,7 +178,7 @@ pub unsafe extern "C" fn quark_request_send_part(
             let parts = request.request.parts()?;
             // Checked before sending, because a retry by the program would duplicate the part.
             host::check_may_block()?;
-            if parts.push(payload)? { Ok(()) } else { host::run(async move { parts.room().await }) }
+            if parts.push(payload)? { Ok(()) } else { host::run(async move { parts.writable().await }) }
         })
     }
 }
@@ -206,7 +206,7 @@ pub unsafe extern "C" fn quark_request_send_part_async(
             Ok((true, _)) => completion.complete(Ok(Bytes::new())),
             Ok((false, parts)) => {
                 host::handle()?.spawn(async move {
-                    completion.complete(parts.room().await.map(|()| Bytes::new()));
+                    completion.complete(parts.writable().await.map(|()| Bytes::new()));
                 });
             }
         }

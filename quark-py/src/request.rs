@@ -199,7 +199,7 @@ impl Request {
         bridge: Option<&Bound<'py, Bridge>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let parts = self.with(CoreRequest::parts).or_raise(py)?;
-        run(py, bridge, async move { parts.room().await.map(|()| ReturnValue::Nothing) })
+        run(py, bridge, async move { parts.writable().await.map(|()| ReturnValue::Nothing) })
     }
 
     /// Waits until the caller stops reading parts.

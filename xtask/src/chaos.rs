@@ -56,7 +56,7 @@ fn restarts(mut args: Args) -> Result<()> {
     if args.flag("--inner") {
         let url = std::env::var_os("QUARK_TEST_REDIS")
             .ok_or_else(|| Failure::new("QUARK_TEST_REDIS is not set"))?;
-        let mut restarts = Built::ready()?.command("restarts", ACTORS);
+        let mut restarts = ChaosPrograms::ready()?.command("restarts", ACTORS);
         return process::run(restarts.arg(url).arg(target().join("restarts")).args(args.rest()));
     }
     let silos = args.number("--silos")?.unwrap_or(4);
@@ -78,13 +78,13 @@ pub(crate) fn soak(mut args: Args) -> Result<()> {
 }
 
 /// The built programs of a run.
-struct Built {
+struct ChaosPrograms {
     binaries: PathBuf,
     c_program: PathBuf,
     python: Venv,
 }
 
-impl Built {
+impl ChaosPrograms {
     fn ready() -> Result<Self> {
         let binaries = target().join("debug");
         // Python actors need msgspec, which is among the test dependencies.
@@ -100,8 +100,8 @@ impl Built {
     }
 }
 
-fn build() -> Result<Built> {
-    let built = Built::ready()?;
+fn build() -> Result<ChaosPrograms> {
+    let built = ChaosPrograms::ready()?;
     step("Rust: the library for C, the Rust program", || {
         process::run(&mut cargo(&["build", "--locked", "--package", "quark-ffi", "--package", "quark-chaos"]))
     })?;

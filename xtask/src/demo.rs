@@ -10,7 +10,7 @@ use crate::process::{self, Result, cargo, compile_c, step, target};
 use crate::python::{Needs, Profile, Venv};
 
 /// The built programs of the demo.
-struct Built {
+struct DemoPrograms {
     /// The folder with `libquark.so` and the Rust programs.
     binaries: PathBuf,
     /// The silo in C.
@@ -33,16 +33,16 @@ pub(crate) fn check() -> Result<()> {
     let (python, binaries) = (Venv::ready(Needs::Build)?, target().join("debug"));
     python.install_wheel(Profile::Debug)?;
     let c_silo = build_c(&binaries)?;
-    step("demo", || show(&Built { binaries, c_silo, python }, None))
+    step("demo", || show(&DemoPrograms { binaries, c_silo, python }, None))
 }
 
-fn build(profile: Profile) -> Result<Built> {
+fn build(profile: Profile) -> Result<DemoPrograms> {
     // Steps that need the network or may lack a tool come before compilation.
     let python = Venv::ready(Needs::Build)?;
     let binaries = build_rust(profile)?;
     let c_silo = build_c(&binaries)?;
     python.install_wheel(profile)?;
-    Ok(Built { binaries, c_silo, python })
+    Ok(DemoPrograms { binaries, c_silo, python })
 }
 
 fn build_rust(profile: Profile) -> Result<PathBuf> {
@@ -63,7 +63,7 @@ fn build_c(binaries: &Path) -> Result<PathBuf> {
 }
 
 /// Runs the demo: `quark-demo` starts all other programs.
-fn show(built: &Built, membership: Option<&str>) -> Result<()> {
+fn show(built: &DemoPrograms, membership: Option<&str>) -> Result<()> {
     let mut demo = process::command(built.binaries.join("quark-demo"));
     demo.arg("run").arg(&built.c_silo).arg(built.python.python());
     demo.arg(process::root().join("examples/demo/silo.py")).args(membership);

@@ -118,7 +118,7 @@ fn fuzz(binary: &Path, name: &str, seconds: u64) -> bool {
         }
     };
     let said = String::from_utf8_lossy(&output.stderr);
-    let figures = Figures::read(&said);
+    let figures = FuzzStatistics::read(&said);
     let held = output.status.success() && figures.runs > 0;
     let verdict = if held { "passed" } else { "FAILED" };
     // Printed in one piece, because targets run in parallel.
@@ -141,7 +141,7 @@ fn reason(said: &str) -> String {
 
 /// The statistics that libFuzzer prints for a run.
 #[derive(Default)]
-struct Figures {
+struct FuzzStatistics {
     runs: u64,
     runs_per_s: u64,
     /// Coverage points reached.
@@ -150,7 +150,7 @@ struct Figures {
     corpus: u64,
 }
 
-impl Figures {
+impl FuzzStatistics {
     fn read(said: &str) -> Self {
         let mut figures = Self::default();
         for line in said.lines() {
@@ -173,7 +173,7 @@ impl Figures {
     }
 }
 
-impl std::fmt::Display for Figures {
+impl std::fmt::Display for FuzzStatistics {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} | {} | {} | {}", self.runs, self.runs_per_s, self.coverage, self.corpus)
     }
@@ -181,13 +181,13 @@ impl std::fmt::Display for Figures {
 
 #[cfg(test)]
 mod tests {
-    use super::Figures;
+    use super::FuzzStatistics;
 
     #[test]
     fn the_figures_of_a_run_are_read() {
         let said = "INFO: Seed: 1\n#2\tINITED cov: 15 ft: 16 corp: 1/1b exec/s: 0 rss: 36Mb\n\
                     #4096\tDONE   cov: 20 ft: 21 corp: 12/30b lim: 4 exec/s: 99 rss: 36Mb\nDone 4096 runs in 1 second(s)\n\
                     stat::number_of_executed_units: 4097\nstat::average_exec_per_sec:     2048\n";
-        assert_eq!(Figures::read(said).to_string(), "4097 | 2048 | 20 | 12");
+        assert_eq!(FuzzStatistics::read(said).to_string(), "4097 | 2048 | 20 | 12");
     }
 }

@@ -9,13 +9,13 @@ use crate::python::{Needs, Profile, Venv};
 /// Sample programs that use only the public API.
 const SAMPLES: &str = "python-tests/typing";
 
-type Check = fn(&Venv) -> Result<()>;
+type TypeCheck = fn(&Venv) -> Result<()>;
 
 /// Runs all checks, even if one fails.
 pub(crate) fn check() -> Result<()> {
     let venv = Venv::ready(Needs::Types)?;
     venv.install_wheel(Profile::Debug)?;
-    let checks: [(&str, Check); 4] = [
+    let checks: [(&str, TypeCheck); 4] = [
         ("mypy", mypy),
         ("stubtest", stubtest),
         ("pyright", pyright),

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use crate::Result;
 use crate::detect::calls::{Call, Calls};
-use crate::detect::cluster::{Cluster, Departure, SILOS, callers_of_all};
+use crate::detect::cluster::{Departure, DetectionCluster, SILOS, callers_of_all};
 use crate::detect::figures::{Figure, Measure, shown};
 use crate::detect::leave::failures;
 use crate::detect::watch::passed;
@@ -47,7 +47,10 @@ struct Timeline {
     isolations: usize,
 }
 
-pub(crate) async fn false_evictions(cluster: &mut Cluster, minutes: u64) -> (Vec<Figure>, Result<()>) {
+pub(crate) async fn false_evictions(
+    cluster: &mut DetectionCluster,
+    minutes: u64,
+) -> (Vec<Figure>, Result<()>) {
     let timeline = match disturb(cluster, minutes).await {
         Ok(timeline) => timeline,
         Err(error) => return (Vec::new(), Err(error)),
@@ -58,7 +61,7 @@ pub(crate) async fn false_evictions(cluster: &mut Cluster, minutes: u64) -> (Vec
     (vec![Figure { fault, what: "living silos that left a view", measure }], Ok(()))
 }
 
-async fn disturb(cluster: &mut Cluster, minutes: u64) -> Result<Timeline> {
+async fn disturb(cluster: &mut DetectionCluster, minutes: u64) -> Result<Timeline> {
     cluster.calm().await?;
     let calls = Calls::begin(callers_of_all(cluster.members())?, EVERY);
     let began = now();
@@ -126,7 +129,7 @@ impl fmt::Display for Spike {
 }
 
 /// Delays one silo after another.
-async fn delay_until(cluster: &Cluster, end: Instant) -> Result<Vec<Spike>> {
+async fn delay_until(cluster: &DetectionCluster, end: Instant) -> Result<Vec<Spike>> {
     let mut spikes: Vec<Spike> = Vec::new();
     loop {
         sleep(between(2.0, 4.0)).await;

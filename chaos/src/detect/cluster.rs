@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::Result;
 use crate::detect::calls::Caller;
-use crate::detect::queries::{Answer, PendingQuery, QueryChannel};
+use crate::detect::queries::{PendingQuery, QueryAnswer, QueryChannel};
 use crate::node::ACTOR_TYPE;
 use crate::process::{Description, Process};
 use crate::site::{MembershipKind, Site};
@@ -71,14 +71,14 @@ impl Member {
 }
 
 /// A running cluster.
-pub(crate) struct Cluster {
+pub(crate) struct DetectionCluster {
     /// The silos, followed by the client.
     members: Vec<Member>,
     /// Must be dropped after the processes in it, so it is the last field.
     pub(crate) site: Site,
 }
 
-impl Cluster {
+impl DetectionCluster {
     pub(crate) async fn start(membership: MembershipKind, redis: &str, folder: &Path) -> Result<Self> {
         let site = Site::new(membership, redis, None, SILOS, 1)?;
         let program = std::env::current_exe()?.to_str().ok_or("a path that is no UTF-8")?.to_owned();
@@ -123,7 +123,7 @@ impl Cluster {
     }
 
     /// Asks all members the same question.
-    pub(crate) async fn ask_all(&self, question: &str) -> Result<Vec<Answer>> {
+    pub(crate) async fn ask_all(&self, question: &str) -> Result<Vec<QueryAnswer>> {
         let asked: Vec<PendingQuery> =
             self.members.iter().map(|member| member.ask(question)).collect::<Result<_>>()?;
         let mut answers = Vec::new();
@@ -190,8 +190,8 @@ impl Cluster {
 /// Repeats an operation for each silo, each time with a converged cluster and at a random moment between
 /// heartbeats. Stops at the first error.
 pub(crate) async fn with_each<T>(
-    cluster: &mut Cluster,
-    mut what: impl AsyncFnMut(&mut Cluster, usize) -> Result<T>,
+    cluster: &mut DetectionCluster,
+    mut what: impl AsyncFnMut(&mut DetectionCluster, usize) -> Result<T>,
 ) -> (Vec<T>, Result<()>) {
     let mut done = Vec::new();
     for silo in 0..SILOS {
@@ -235,8 +235,8 @@ impl Departure {
 }
 
 /// Returns `true` if all members see the same incarnations of all silos.
-fn is_whole(answers: &[Answer]) -> bool {
-    let complete = |answer: &Answer| answer.found.split_whitespace().count() == SILOS;
+fn is_whole(answers: &[QueryAnswer]) -> bool {
+    let complete = |answer: &QueryAnswer| answer.found.split_whitespace().count() == SILOS;
     answers.iter().all(|answer| complete(answer) && answer.found == answers[0].found)
 }
 
@@ -263,7 +263,8 @@ mod tests {
 
     #[test]
     fn a_cluster_is_whole_when_all_members_see_the_same_instances_of_all_silos() {
-        let see = |views: [&str; 2]| is_whole(&views.map(|found| Answer { at: 0, found: found.to_owned() }));
+        let see =
+            |views: [&str; 2]| is_whole(&views.map(|found| QueryAnswer { at: 0, found: found.to_owned() }));
         assert!(see(["a/1 b/1 c/1 d/1 e/1"; 2]));
         assert!(!see(["a/1 b/1 c/1 d/1"; 2]));
         assert!(!see(["a/1 b/1 c/1 d/1 e/1", "a/1 b/1 c/1 d/1 e/2"]));

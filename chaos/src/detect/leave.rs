@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use crate::Result;
 use crate::detect::calls::{Call, Calls, Ending};
-use crate::detect::cluster::{Cluster, callers_of_all, with_each};
+use crate::detect::cluster::{DetectionCluster, callers_of_all, with_each};
 use crate::detect::figures::{Figure, Measure, shown};
 use crate::detect::watch::{Answered, EVERY, Watch, figures_of_new_owners};
 use crate::record::now;
@@ -18,7 +18,7 @@ const GOAL: Duration = Duration::from_secs(1);
 /// The duration of the load before the silo leaves, and again after it has left.
 const AROUND: Duration = Duration::from_secs(1);
 
-pub(crate) async fn planned_leave(cluster: &mut Cluster) -> (Vec<Figure>, Result<()>) {
+pub(crate) async fn planned_leave(cluster: &mut DetectionCluster) -> (Vec<Figure>, Result<()>) {
     let (leaves, ended) = with_each(cluster, leave).await;
     let sum = |count: fn(&Leave) -> usize| leaves.iter().map(count).sum::<usize>();
     let failed = sum(|leave| leave.failures.values().sum());
@@ -38,7 +38,7 @@ struct Leave {
     failures: BTreeMap<String, usize>,
 }
 
-async fn leave(cluster: &mut Cluster, silo: usize) -> Result<Leave> {
+async fn leave(cluster: &mut DetectionCluster, silo: usize) -> Result<Leave> {
     let watch = Watch::begin(cluster, silo, &[silo]).await?;
     let load = Calls::begin(callers_of_all(cluster.others(&[silo]))?, EVERY);
     sleep(AROUND).await;

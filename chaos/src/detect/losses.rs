@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::Result;
-use crate::detect::cluster::{Cluster, SILOS, until, with_each};
+use crate::detect::cluster::{DetectionCluster, SILOS, until, with_each};
 use crate::detect::figures::{Figure, Measure, shown};
 use crate::detect::watch::{Answered, LIMIT, Watch, figures_of_new_owners, passed};
 use crate::record::now;
@@ -13,7 +13,7 @@ const KILLED_GOAL: Duration = Duration::from_secs(5);
 /// The goal for a silo that is stopped or cut off.
 const SILENT_GOAL: Duration = Duration::from_secs(15);
 
-pub(crate) async fn killed(cluster: &mut Cluster) -> (Vec<Figure>, Result<()>) {
+pub(crate) async fn killed(cluster: &mut DetectionCluster) -> (Vec<Figure>, Result<()>) {
     let (losses, ended) = with_each(cluster, async |cluster, silo| {
         let watch = Watch::begin(cluster, silo, &[silo]).await?;
         let at = now();
@@ -29,7 +29,7 @@ pub(crate) async fn killed(cluster: &mut Cluster) -> (Vec<Figure>, Result<()>) {
 }
 
 /// Kills two, three and all but one silo at once, starting with each silo in turn.
-pub(crate) async fn killed_together(cluster: &mut Cluster) -> (Vec<Figure>, Result<()>) {
+pub(crate) async fn killed_together(cluster: &mut DetectionCluster) -> (Vec<Figure>, Result<()>) {
     let mut figures = Vec::new();
     for (count, fault) in [
         (2, "two silos killed at once"),
@@ -66,7 +66,7 @@ pub(crate) async fn killed_together(cluster: &mut Cluster) -> (Vec<Figure>, Resu
     (figures, Ok(()))
 }
 
-pub(crate) async fn stopped(cluster: &mut Cluster) -> (Vec<Figure>, Result<()>) {
+pub(crate) async fn stopped(cluster: &mut DetectionCluster) -> (Vec<Figure>, Result<()>) {
     const FAULT: &str = "stopped silo";
     let (losses, ended) = with_each(cluster, async |cluster, silo| {
         let watch = Watch::begin(cluster, silo, &[silo]).await?;
@@ -87,7 +87,7 @@ pub(crate) async fn stopped(cluster: &mut Cluster) -> (Vec<Figure>, Result<()>) 
     (figures, ended)
 }
 
-pub(crate) async fn cut_off(cluster: &mut Cluster) -> (Vec<Figure>, Result<()>) {
+pub(crate) async fn cut_off(cluster: &mut DetectionCluster) -> (Vec<Figure>, Result<()>) {
     const FAULT: &str = "cut-off silo";
     let (losses, ended) = with_each(cluster, async |cluster, silo| {
         let watch = Watch::begin(cluster, silo, &[silo]).await?;
@@ -113,7 +113,7 @@ pub(crate) async fn cut_off(cluster: &mut Cluster) -> (Vec<Figure>, Result<()>) 
 }
 
 /// The time until a silo reports that it is isolated.
-async fn isolated(cluster: &Cluster, silo: usize, since: u64) -> Result<Option<Duration>> {
+async fn isolated(cluster: &DetectionCluster, silo: usize, since: u64) -> Result<Option<Duration>> {
     let said = until(LIMIT, async || {
         let answer = cluster.members()[silo].ask("health")?.answer().await?;
         Ok((answer.found == "isolated").then_some(answer.at))
@@ -122,7 +122,7 @@ async fn isolated(cluster: &Cluster, silo: usize, since: u64) -> Result<Option<D
 }
 
 /// The time until all members see all silos again and the silo answers for its actors.
-async fn back(cluster: &Cluster, watch: &Watch, since: u64) -> Result<Option<Duration>> {
+async fn back(cluster: &DetectionCluster, watch: &Watch, since: u64) -> Result<Option<Duration>> {
     let whole = cluster.whole(LIMIT).await?.map(|at| passed(since, at));
     let answers = watch.answered_by_it(since).await?.all();
     Ok(whole.zip(answers).map(|(whole, answers)| whole.max(answers)))
@@ -132,7 +132,7 @@ fn without_goal(fault: &'static str, what: &'static str, times: Vec<Option<Durat
     Figure { fault, what, measure: Measure::Times { goal: None, times } }
 }
 
-fn tell(cluster: &Cluster, silo: usize, fault: &str, answered: Answered, rest: &str) {
+fn tell(cluster: &DetectionCluster, silo: usize, fault: &str, answered: Answered, rest: &str) {
     let id = cluster.members()[silo].id();
     let (silos, client) = (shown(answered.silos), shown(answered.client));
     println!("  {id} {fault}: new owners answer silos after {silos}, the client after {client}{rest}");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::Result;
-use crate::detect::cluster::{Cluster, NAME, until, with_each};
+use crate::detect::cluster::{DetectionCluster, NAME, until, with_each};
 use crate::detect::figures::{Figure, Measure, shown};
 use crate::detect::watch::{LIMIT, passed};
 use crate::record::now;
@@ -16,7 +16,7 @@ const GOAL: Duration = Duration::from_secs(10);
 /// Evictions are counted until this long after the row is restored.
 const AFTERWARDS: Duration = Duration::from_secs(1);
 
-pub(crate) async fn lost_row(cluster: &mut Cluster) -> (Vec<Figure>, Result<()>) {
+pub(crate) async fn lost_row(cluster: &mut DetectionCluster) -> (Vec<Figure>, Result<()>) {
     let (losses, ended) = with_each(cluster, async |cluster, silo| {
         let mut redis = cluster.site.redis().lock().await.connect()?;
         let id = cluster.silo(silo).id().to_owned();

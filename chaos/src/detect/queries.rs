@@ -16,7 +16,7 @@ const LIMIT: Duration = Duration::from_secs(15);
 
 /// An answer, with its timestamp in milliseconds on the monotonic clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Answer {
+pub(crate) struct QueryAnswer {
     pub(crate) at: u64,
     pub(crate) found: String,
 }
@@ -26,12 +26,12 @@ pub(crate) struct Answer {
 pub(crate) struct QueryChannel(mpsc::UnboundedSender<Command>);
 
 enum Command {
-    Query(String, oneshot::Sender<Answer>),
+    Query(String, oneshot::Sender<QueryAnswer>),
     Leave,
 }
 
 /// A query that has been sent.
-pub(crate) struct PendingQuery(oneshot::Receiver<Answer>);
+pub(crate) struct PendingQuery(oneshot::Receiver<QueryAnswer>);
 
 impl QueryChannel {
     /// Must be called within a `LocalSet`, on which the connection runs until the program ends.
@@ -56,7 +56,7 @@ impl QueryChannel {
 }
 
 impl PendingQuery {
-    pub(crate) async fn answer(self) -> Result<Answer> {
+    pub(crate) async fn answer(self) -> Result<QueryAnswer> {
         match timeout(LIMIT, self.0).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(_)) => Err("a program ended before it had answered".into()),
@@ -68,7 +68,7 @@ impl PendingQuery {
 async fn run_channel(pipes: Pipes, mut commands: mpsc::UnboundedReceiver<Command>) {
     let Pipes { input, mut output } = pipes;
     let mut input = Some(input);
-    let mut waiting = HashMap::<u64, oneshot::Sender<Answer>>::new();
+    let mut waiting = HashMap::<u64, oneshot::Sender<QueryAnswer>>::new();
     for tag in 0_u64.. {
         let command = tokio::select! {
             line = output.next_line() => {
@@ -94,11 +94,11 @@ async fn run_channel(pipes: Pipes, mut commands: mpsc::UnboundedReceiver<Command
     }
 }
 
-fn parse(line: &str) -> Option<(u64, Answer)> {
+fn parse(line: &str) -> Option<(u64, QueryAnswer)> {
     let mut parts = line.splitn(3, ' ');
     let tag = parts.next()?.parse().ok()?;
     let at = parts.next()?.parse().ok()?;
-    Some((tag, Answer { at, found: parts.next()?.to_owned() }))
+    Some((tag, QueryAnswer { at, found: parts.next()?.to_owned() }))
 }
 
 #[cfg(test)]
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn an_answer_has_its_tag_its_time_and_the_rest() {
-        let answer = |at, found: &str| Answer { at, found: found.to_owned() };
+        let answer = |at, found: &str| QueryAnswer { at, found: found.to_owned() };
         assert_eq!(parse("7 1234 ok rust-2"), Some((7, answer(1234, "ok rust-2"))));
         assert_eq!(parse("7 1234 "), Some((7, answer(1234, ""))), "nothing was found");
         for bad in ["", "7", "7 1234", "x 1 y", "7 x y"] {

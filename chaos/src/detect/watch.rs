@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::Result;
 use crate::detect::calls::{Call, Caller, Calls, Ending};
-use crate::detect::cluster::{Cluster, Member, SILOS, until};
+use crate::detect::cluster::{DetectionCluster, Member, SILOS, until};
 use crate::detect::figures::{Figure, Measure, most};
 use crate::record::now;
 
@@ -32,7 +32,7 @@ pub(crate) struct Answered {
 impl Watch {
     /// Starts the calls and waits until the silo has answered each member. The silos in `lost`, one of which is
     /// `silo`, make no calls.
-    pub(crate) async fn begin(cluster: &Cluster, silo: usize, lost: &[usize]) -> Result<Self> {
+    pub(crate) async fn begin(cluster: &DetectionCluster, silo: usize, lost: &[usize]) -> Result<Self> {
         // Each member calls a different actor, so that not all called actors move to the same new owner.
         let actors = cluster.actors_of(silo, SILOS).await?;
         let caller = |(member, actor): (&Member, String)| {
@@ -48,7 +48,7 @@ impl Watch {
     }
 
     /// Lists the members whose last call was not answered by the silo, with the results of these calls.
-    fn describe_unanswered(&self, cluster: &Cluster) -> String {
+    fn describe_unanswered(&self, cluster: &DetectionCluster) -> String {
         let last = self.calls.last_endings();
         let unanswered = cluster.others(&self.lost).zip(last).filter_map(|(member, ending)| match ending {
             Some(Ending::AnsweredBy(by)) if by == self.silo => None,

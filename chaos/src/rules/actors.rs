@@ -14,7 +14,7 @@ const RECOVERY: u64 = 20_000;
 pub(crate) fn check(ledger: &Ledger, interference: &Interference) -> Vec<Broken> {
     let begins = ledger.begins.iter().map(|begin| (begin.call, begin)).collect();
     let ends = ledger.ends.iter().map(|end| (end.call, end)).collect();
-    let mut checker = Checker { ledger, begins, ends, broken: Vec::new() };
+    let mut checker = ActorChecker { ledger, begins, ends, broken: Vec::new() };
     for state in &ledger.states {
         checker.check_state(state);
     }
@@ -75,14 +75,14 @@ fn described(ledger: &Ledger, end: &End) -> String {
     format!("{}, delivered {:?}, at {}", ledger.names.text(end.outcome), end.delivered, end.at)
 }
 
-struct Checker<'a> {
+struct ActorChecker<'a> {
     ledger: &'a Ledger,
     begins: HashMap<CallId, &'a Begin>,
     ends: HashMap<CallId, &'a End>,
     broken: Vec<Broken>,
 }
 
-impl Checker<'_> {
+impl ActorChecker<'_> {
     fn report(&mut self, rule: Rule, call: CallId, detail: String) {
         self.broken.push(Broken::new(rule, self.ledger, call, detail));
     }

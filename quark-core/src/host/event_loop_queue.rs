@@ -85,7 +85,7 @@ impl<T: Send + 'static> Mailbox<T> {
     }
 
     /// Wakes the loop without a new item, because it has items left to handle or may drive the runtime now.
-    pub fn wake(&self) {
+    pub fn request_wake(&self) {
         // Signals even if a wake-up is pending, because a pending wake-up has no effect if its items have been taken in
         // the meantime.
         self.wakeup_pending.store(true, Ordering::SeqCst);
@@ -215,7 +215,7 @@ mod tests {
         let mut taken = Vec::new();
         for max in [2, 2, 2] {
             assert_eq!((&mailbox.reader).read(&mut [0]).unwrap(), 1, "the descriptor is readable");
-            mailbox.wake();
+            mailbox.request_wake();
             taken.extend(mailbox.take_at_most(max));
         }
         assert_eq!(taken, [0, 1, 2, 3, 4]);
@@ -238,13 +238,13 @@ mod tests {
         });
         assert!(!is_quiet(), "the remaining items cause a wake-up");
         assert_eq!(mailbox.take(), [2, 3]);
-        mailbox.wake();
+        mailbox.request_wake();
         assert!(!is_quiet(), "an explicit wake works without items");
         assert!(mailbox.take().is_empty());
         wakeups::run(|| {
             mailbox.push(4);
             assert_eq!(mailbox.take_first(|_| true), [4]);
-            mailbox.wake();
+            mailbox.request_wake();
         });
         assert!(!is_quiet(), "an explicit wake works while another wake-up is pending");
     }

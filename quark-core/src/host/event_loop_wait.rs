@@ -231,7 +231,7 @@ struct WakeLoop<T>(Arc<Mailbox<T>>);
 
 impl<T: Send + 'static> Wake for WakeLoop<T> {
     fn wake(&self) {
-        self.0.wake();
+        self.0.request_wake();
     }
 }
 

@@ -30,13 +30,13 @@ pub(crate) fn program_stack_size() -> usize {
 fn default_stack_size() -> usize {
     /// Larger than `pthread_attr_t` on any supported system.
     #[repr(C, align(16))]
-    struct Attributes([u8; 256]);
+    struct PthreadAttr([u8; 256]);
     unsafe extern "C" {
-        fn pthread_attr_init(attributes: *mut Attributes) -> i32;
-        fn pthread_attr_getstacksize(attributes: *const Attributes, size: *mut usize) -> i32;
-        fn pthread_attr_destroy(attributes: *mut Attributes) -> i32;
+        fn pthread_attr_init(attributes: *mut PthreadAttr) -> i32;
+        fn pthread_attr_getstacksize(attributes: *const PthreadAttr, size: *mut usize) -> i32;
+        fn pthread_attr_destroy(attributes: *mut PthreadAttr) -> i32;
     }
-    let (mut attributes, mut size) = (Attributes([0; 256]), 0);
+    let (mut attributes, mut size) = (PthreadAttr([0; 256]), 0);
     // SAFETY: both buffers are large enough, and only initialized attributes are read and destroyed.
     unsafe {
         if pthread_attr_init(&raw mut attributes) == 0 {

@@ -239,9 +239,9 @@ impl AnswerInParts {
             self.route.answer(first);
             return Ok(true);
         }
-        let has_room = state.parts.has_room();
+        let has_capacity = state.parts.has_capacity();
         self.answer_poll(state);
-        Ok(has_room)
+        Ok(has_capacity)
     }
 
     /// Completes when the caller stops reading, or stops waiting for the first part.
@@ -408,7 +408,7 @@ pub struct PartSender(pub(crate) Arc<AnswerInParts>);
 
 impl PartSender {
     /// Sends a part without waiting. Returns false if the caller reads more slowly than the handler sends: await
-    /// [`room`](Self::room) before sending the next part.
+    /// [`writable`](Self::writable) before sending the next part.
     ///
     /// # Errors
     /// `CANCELLED` if the caller has stopped reading; `PAYLOAD_TOO_LARGE`; `INVALID_ARGUMENT` after the reply.
@@ -420,7 +420,7 @@ impl PartSender {
     ///
     /// # Errors
     /// `CANCELLED` if the caller has stopped reading.
-    pub async fn room(&self) -> Result<()> {
+    pub async fn writable(&self) -> Result<()> {
         let mut changes = self.0.changed.subscribe();
         loop {
             {
@@ -428,7 +428,7 @@ impl PartSender {
                 if state.is_closed {
                     return Err(closed());
                 }
-                if state.parts.has_room() {
+                if state.parts.has_capacity() {
                     return Ok(());
                 }
             }
@@ -443,7 +443,7 @@ impl PartSender {
     pub async fn send(&self, part: impl Into<Bytes>) -> Result<()> {
         match self.push(part)? {
             true => Ok(()),
-            false => self.room().await,
+            false => self.writable().await,
         }
     }
 

@@ -43,7 +43,7 @@ impl OutgoingParts {
     }
 
     /// Returns true if the sender need not wait.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.bytes < WINDOW_BYTES && self.parts.len() < WINDOW_PARTS
     }
 
@@ -94,16 +94,16 @@ mod tests {
     #[test]
     fn the_sender_waits_for_a_slow_reader() {
         let mut parts = OutgoingParts::default();
-        while parts.has_room() {
+        while parts.has_capacity() {
             parts.push(Bytes::from(vec![0; 1000]));
         }
         let waiting = parts.count();
         assert!(waiting * 1000 >= 256 << 10 && waiting * 1000 < (256 << 10) + 1000);
         assert!(
-            matches!(parts.next(0, usize::MAX), PollOutcome::Parts(_)) && !parts.has_room(),
+            matches!(parts.next(0, usize::MAX), PollOutcome::Parts(_)) && !parts.has_capacity(),
             "asked for, but not confirmed"
         );
-        assert!(matches!(parts.next(1, usize::MAX), PollOutcome::Parts(_)) && parts.has_room());
+        assert!(matches!(parts.next(1, usize::MAX), PollOutcome::Parts(_)) && parts.has_capacity());
         assert_eq!(parts.next(0, usize::MAX), PollOutcome::Unknown);
         assert_eq!(parts.next(waiting + 1, usize::MAX), PollOutcome::Unknown);
     }
@@ -121,7 +121,7 @@ mod tests {
             let mut step = |kind: u8, is_lost: bool, last: bool| {
                 match kind {
                     0 | 1 if !parts.has_ended() => match sizes.next() {
-                        Some(size) if parts.has_room() || last => {
+                        Some(size) if parts.has_capacity() || last => {
                             let part = Bytes::from(vec![sent.len() as u8; size]);
                             sent.push(part.clone());
                             parts.push(part);

@@ -79,9 +79,9 @@ impl ReplyRoute {
 }
 
 /// The right to respond to one request. If it is dropped unused, the call fails. `None` after use.
-pub(crate) struct Responder(Option<Unanswered>);
+pub(crate) struct Responder(Option<PendingReply>);
 
-struct Unanswered {
+struct PendingReply {
     reply_route: ReplyRoute,
     /// The response without its payload.
     head: PooledEnvelope,
@@ -90,12 +90,12 @@ struct Unanswered {
 
 impl Responder {
     pub(super) fn new(reply_route: ReplyRoute, head: PooledEnvelope, admission: Option<Admission>) -> Self {
-        Self(Some(Unanswered { reply_route, head, admission }))
+        Self(Some(PendingReply { reply_route, head, admission }))
     }
 
     /// Registers a callback that runs if the caller gives up.
     pub(crate) fn on_abandoned(&self, then: Box<dyn FnOnce() + Send>) {
-        if let Some(Unanswered { reply_route, head, .. }) = &self.0 {
+        if let Some(PendingReply { reply_route, head, .. }) = &self.0 {
             reply_route.sink.on_abandoned(reply_route.token, &head.message_id, then);
         }
     }
@@ -105,7 +105,7 @@ impl Responder {
     /// # Errors
     /// `PAYLOAD_TOO_LARGE`, which the caller gets too.
     pub(crate) fn respond(mut self, result: Result<Bytes>) -> Result<()> {
-        let Some(Unanswered { reply_route, mut head, admission }) = self.0.take() else { return Ok(()) };
+        let Some(PendingReply { reply_route, mut head, admission }) = self.0.take() else { return Ok(()) };
         let limit = reply_route.sink.max_payload();
         let refused = match &result {
             Ok(payload) if payload.len() > limit => {
@@ -128,7 +128,7 @@ impl Responder {
     pub(crate) fn pass_back(mut self, response: Result<PooledEnvelope>) {
         match response {
             Ok(mut returned) if returned.returned => {
-                let Some(Unanswered { reply_route, head, .. }) = self.0.take() else { return };
+                let Some(PendingReply { reply_route, head, .. }) = self.0.take() else { return };
                 let sink = reply_route.sink;
                 if !sink.takes_returns() {
                     let mut head = head;

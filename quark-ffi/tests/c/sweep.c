@@ -52,7 +52,7 @@ static bool names(const char *message, const char *name) {
 
 /* Checks a status. `message` is NULL if the function gives none. The message may name `setting` instead of the
  * argument. */
-static void judge(quark_status_t status, const char *message, enum expectation wanted, const char *setting, const char *codes) {
+static void check_status(quark_status_t status, const char *message, enum expectation wanted, const char *setting, const char *codes) {
     const char *name = quark_status_name(status);
     bool refused = status == QUARK_INVALID_ARGUMENT;
     if (wanted == FINE || wanted == ENDS) {
@@ -110,7 +110,7 @@ static void on_reply_aside(void *user_data, quark_bytes_t *reply, quark_error_t 
 /* Waits for the outcome of the last call. */
 static void wait_for_ending(enum expectation wanted, const char *codes) {
     wait_for(&ended, ++called);
-    judge(last_code, last_message, wanted == ENDS ? REFUSED : wanted == STOPPED ? STOPPED : ANY, NULL, codes);
+    check_status(last_code, last_message, wanted == ENDS ? REFUSED : wanted == STOPPED ? STOPPED : ANY, NULL, codes);
 }
 
 static void on_event(void *user_data, int32_t kind, const quark_silo_info_t *silo) {
@@ -482,7 +482,7 @@ static void start_with(const quark_config_t *config, enum expectation wanted, co
     quark_silo_t *silo = NULL;
     quark_error_t *error = NULL;
     quark_status_t status = quark_silo_start(config, &silo, &error);
-    judge(status, quark_error_message(error), wanted, setting, "UNAUTHENTICATED INCOMPATIBLE");
+    check_status(status, quark_error_message(error), wanted, setting, "UNAUTHENTICATED INCOMPATIBLE");
     if (status == QUARK_OK) {
         quark_bytes_t *reply = NULL;
         status = quark_silo_call(silo, "T", "1", "echo", QUARK_BYTES("x"), 0, &reply, &error);

@@ -530,7 +530,7 @@ fn check_returned(
     if function.returns == "quark_status_t" && function.name != "quark_error_code" {
         let codes = codes(function, functions);
         let at_once = if is_async(function) && wanted == "STOPPED" { "FINE" } else { wanted };
-        let mut text = format!("        judge(got, {message}, {at_once}, NULL, \"{codes}\");\n");
+        let mut text = format!("        check_status(got, {message}, {at_once}, NULL, \"{codes}\");\n");
         if is_async(function) {
             let codes = codes_of_calls(functions);
             writeln!(text, "        if (got == QUARK_OK) wait_for_ending({wanted}, \"{codes}\");")

@@ -1,3 +1,5 @@
+//! Unit tests of the pool of callback threads.
+
 use super::super::blocked_callbacks::{MAX_BLOCKED, run_blocking};
 use super::*;
 use std::sync::mpsc;

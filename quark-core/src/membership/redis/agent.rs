@@ -42,13 +42,13 @@ pub(super) const COMMAND_CAPACITY: usize = 256;
 /// The part named in [`Health::Degraded`].
 const STORE_PART: &str = "membership store";
 
-type ResultSender = oneshot::Sender<Result<(), StoreError>>;
+type StoreResultSender = oneshot::Sender<Result<(), StoreError>>;
 
 /// A request from the provider's handle.
 pub(super) enum RedisAgentCommand {
-    Announce(SiloUpdate, ResultSender),
-    Refresh(ResultSender),
-    Stop(ResultSender),
+    Announce(SiloUpdate, StoreResultSender),
+    Refresh(StoreResultSender),
+    Stop(StoreResultSender),
     Suspect(SiloId, u64),
 }
 

@@ -183,7 +183,7 @@ impl Drop for HandshakeGuard {
     }
 }
 
-type ServerConnection = h3::server::Connection<h3_quinn::Connection, Bytes>;
+type Http3Connection = h3::server::Connection<h3_quinn::Connection, Bytes>;
 type UnresolvedRequest = RequestResolver<h3_quinn::Connection, Bytes>;
 
 /// An incoming connection.
@@ -202,7 +202,7 @@ struct IncomingConnection {
 
 impl IncomingConnection {
     /// Completes the handshake and determines the peer's identity.
-    async fn prepare(&self, incoming: quinn::Incoming) -> Result<(ServerConnection, Connection, Proof)> {
+    async fn prepare(&self, incoming: quinn::Incoming) -> Result<(Http3Connection, Connection, Proof)> {
         let unreachable =
             |error: &dyn std::fmt::Display| Error::new(ErrorKind::Unreachable, error.to_string());
         let config = Arc::new(config(&self.quic).await?);
@@ -222,7 +222,7 @@ impl IncomingConnection {
 
     /// Serves requests until the connection ends or, once the carrier is closing, until all of them are
     /// answered.
-    async fn serve(&self, mut http: ServerConnection, connection: &Connection, proof: Proof) {
+    async fn serve(&self, mut http: Http3Connection, connection: &Connection, proof: Proof) {
         let mut closing = self.closing.clone();
         let mut requests = JoinSet::new();
         loop {
