@@ -262,17 +262,6 @@ impl<H: Host> Activation<H> {
         Error::new(ErrorKind::ActivationFailed, message)
     }
 
-    /// Fails entries that were removed from the mailbox.
-    pub(crate) fn refuse(&self, waiting: Vec<MailboxEntry<H>>, error: &Error) {
-        for one in waiting {
-            match one {
-                MailboxEntry::Request(request) => request.refuse(error.clone()),
-                MailboxEntry::Ticket(_, ticket) => self.host().refuse(ticket, error.clone()),
-                MailboxEntry::Tick(..) => {}
-            }
-        }
-    }
-
     pub(crate) fn interleaved_ended(self: &Arc<Self>, generation: u32) -> Option<Job<H>> {
         let mut state = self.current(generation)?;
         state.lifecycle.interleaved_ended();
@@ -288,18 +277,6 @@ impl<H: Host> Activation<H> {
         }
     }
 
-    pub(crate) fn ask_turn(self: Arc<Self>, generation: u32, ticket: H::Ticket) {
-        let mut state = self.lock();
-        let has_object = matches!(state.lifecycle.phase(), Phase::Idle | Phase::Turn);
-        if state.generation != generation || !has_object {
-            drop(state);
-            return self.host().refuse(ticket, self.gone_error());
-        }
-        state.lifecycle.push(MailboxEntry::Ticket(generation, ticket));
-        drop(state);
-        self.run_next();
-    }
-
     pub(crate) fn set_cancel(&self, generation: u32, cancel: Cancel) {
         if let Some(mut state) = self.current(generation) {
             state.cancel = Some(cancel);
@@ -309,13 +286,5 @@ impl<H: Host> Activation<H> {
     /// Locks the actor if its object is still of this generation.
     pub(crate) fn current(&self, generation: u32) -> Option<MutexGuard<'_, ActivationState<H>>> {
         Some(self.lock()).filter(|state| state.generation == generation)
-    }
-}
-
-fn give_back<H: Host>(returned: Vec<MailboxEntry<H>>) {
-    for waiting in returned {
-        if let MailboxEntry::Request(request) = waiting {
-            request.give_back();
-        }
     }
 }

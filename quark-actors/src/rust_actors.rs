@@ -1,5 +1,6 @@
 //! Runs actors written in Rust on the silo's tokio runtime.
 
+mod activate_and_deactivate_hooks;
 pub(crate) mod actor_trait;
 mod commit_and_rollback;
 pub(crate) mod interleaved_methods;
@@ -20,16 +21,16 @@ use futures_util::FutureExt as _;
 use quark_core::host::{RequestScope, Starters};
 use quark_core::{Caller, Error, ErrorKind, Request, Result, SiloBuilder, Text};
 
+use self::activate_and_deactivate_hooks::{activate, deactivate};
 use self::actor_trait::Actor;
-use self::commit_and_rollback::end_turn;
-use self::interleaved_methods::{Beside, TakeTurn, TurnFn};
-use self::method_errors::{MethodError, caller_error, panicked, with_timeout};
+use self::commit_and_rollback::{Unstored, end_turn};
+use self::interleaved_methods::{TurnFn, run_interleaved};
+use self::method_errors::{panicked, with_timeout};
 use self::turn::{SaveState, Saves, Turn};
 use self::unknown_fields::UnknownFields;
 use crate::activation::Activation;
 use crate::actor_type::ActorType;
-use crate::host::{Failure, Host, Job, Options, StoredState, TurnChanges, Turns, Work};
-use crate::lifecycle::EndReason;
+use crate::host::{Host, Job, Options, StoredState, TurnChanges, Work};
 use crate::reminders::ReminderOp;
 
 /// Adds actors to a silo.
@@ -155,23 +156,6 @@ struct Live<A: Actor> {
     unstored: Mutex<Unstored>,
 }
 
-/// Baselines other than the stored bytes, for detecting and rolling back a turn's changes. Boxed, because most actors have
-/// none.
-#[derive(Default)]
-struct Unstored {
-    /// The stored bytes that were read, and the same state as this program encodes it, if that differs.
-    loaded: Option<Box<(Bytes, Bytes)>>,
-    /// The state after activation, until a turn succeeds.
-    started: Option<Box<Bytes>>,
-}
-
-impl Unstored {
-    /// Returns the `stored` state as this program encodes it, if that differs.
-    fn as_loaded(&self, stored: &Bytes) -> Option<&Bytes> {
-        self.loaded.as_deref().filter(|(read, _)| read == stored).map(|(_, encoded)| encoded)
-    }
-}
-
 impl<A: Actor> Live<A> {
     fn begin_turn(&self, shared: &Shared<A>, job: &RustJob<A>) -> Option<Turn<A::State>> {
         let state = self.state.lock().expect("no panic while locked").take()?;
@@ -254,35 +238,6 @@ async fn run<A: Actor>(shared: &Shared<A>, mut job: RustJob<A>) -> Option<RustJo
     }
 }
 
-async fn activate<A: Actor>(shared: &Shared<A>, mut job: RustJob<A>) -> Option<RustJob<A>> {
-    let actor = match std::panic::catch_unwind(AssertUnwindSafe(|| (shared.new)(job.actor_id()))) {
-        Ok(actor) => actor,
-        Err(panic) => return job.failed(drop, Failure::new(panicked(&*panic).into_inner(), true)),
-    };
-    let state = match shared.read(&actor, job.state()) {
-        Ok(state) => state,
-        Err(error) => return job.failed(drop, Failure::new(error, true)),
-    };
-    let stored = job.state().filter(|stored| stored.schema == shared.schema).map(|stored| stored.data);
-    let unknown = stored.as_ref().map(|stored| UnknownFields::of(stored, &state)).unwrap_or_default();
-    let loaded = stored.and_then(|stored| Some((stored, unknown.encode(&state).ok()?)));
-    let loaded = loaded.filter(|(stored, own)| stored != own).map(Box::new);
-    let (mut turn, scope) = (shared.turn(&job, state, unknown)?, job.take_scope()?);
-    let start = async { actor.on_activate(&mut turn).await.map_err(MethodError::Refused) };
-    let ended = with_timeout(shared.start_timeout, pin!(scope.wrap(start))).await;
-    if let Err(error) = ended {
-        return job.failed(drop, Failure::new(error.into_inner(), true));
-    }
-    let started = turn.unknown_fields.encode(&turn.state).ok().map(Box::new);
-    let live = Live {
-        actor,
-        state: Mutex::new(Some(turn.state)),
-        unknown_fields: turn.unknown_fields,
-        unstored: Mutex::new(Unstored { loaded, started }),
-    };
-    job.started(live, turn.changes)
-}
-
 async fn tick<A: Actor>(
     shared: &Shared<A>,
     mut job: RustJob<A>,
@@ -299,85 +254,10 @@ async fn tick<A: Actor>(
     })
 }
 
-async fn run_interleaved<A: Actor>(
-    shared: &Shared<A>,
-    job: RustJob<A>,
-    live: &Live<A>,
-    request: Request,
-) -> Option<RustJob<A>> {
-    let (id, caller) = (job.actor_id().clone(), shared.caller.get()?.clone());
-    let stored = match shared.read(&live.actor, job.state()) {
-        Ok(stored) => stored,
-        Err(error) => {
-            return job.failed(|error| answer(request, Err(error)), Failure::new(error, false));
-        }
-    };
-    let turns = Arc::new(job.turns());
-    let not_stored = Arc::new(Mutex::new(None));
-    let parts = request.parts();
-    let reader = parts.as_ref().ok().cloned();
-    let beside = Beside { stored, id, caller, turns, not_stored: not_stored.clone(), parts };
-    let scope = RequestScope::of(&request);
-    let method = live.actor.interleaved(beside, request.method_name(), request.payload());
-    let left = async {
-        match reader {
-            Some(reader) => reader.closed().await,
-            None => std::future::pending().await,
-        }
-    };
-    let ended = tokio::select! {
-        ended = AssertUnwindSafe(scope.wrap(method)).catch_unwind() => ended,
-        () = left => Ok(Ok(Bytes::new())),
-    };
-    match ended.unwrap_or_else(|panic| Err(panicked(&*panic))) {
-        Ok(reply) => job.done(|done| answer(request, done.map(|()| reply)), None, TurnChanges::default()),
-        Err(error) => {
-            let own = not_stored.lock().expect("no panic while locked").take();
-            let error = caller_error(error, own.as_ref());
-            job.failed(|error| answer(request, Err(error)), Failure::new(error, false))
-        }
-    }
-}
-
-async fn deactivate<A: Actor>(
-    shared: &Shared<A>,
-    mut job: RustJob<A>,
-    live: &Live<A>,
-    reason: EndReason,
-) -> Option<RustJob<A>> {
-    let mut turn = live.begin_turn(shared, &job)?;
-    if reason == EndReason::Failed {
-        // The object may have the changes of a turn that could not be stored.
-        match shared.read(&live.actor, job.state()) {
-            Ok(stored) => turn.state = stored,
-            Err(_) => return job.ended(None, TurnChanges::default()),
-        }
-    }
-    let scope = job.take_scope()?;
-    let end = async {
-        live.actor.on_deactivate(&mut turn, reason).await;
-        Ok(())
-    };
-    if with_timeout(shared.start_timeout, pin!(scope.wrap(end))).await.is_err() {
-        return job.ended(None, TurnChanges::default());
-    }
-    let state = turn.unknown_fields.encode(&turn.state).ok();
-    let stored = data(&job).unwrap_or_else(|| shared.default_state.clone());
-    let unstored = std::mem::take(&mut *live.unstored.lock().expect("no panic while locked"));
-    let changed = state.filter(|state| *state != stored && unstored.as_loaded(&stored) != Some(state));
-    job.ended(changed, turn.changes)
-}
-
 /// Returns true for the methods that timers and reminders can call.
 fn is_turn<A: Actor>(method: &str) -> bool {
     let is_public = A::METHODS.iter().any(|(name, _)| *name == method) && !A::INTERLEAVED.contains(&method);
     is_public || A::PRIVATE.contains(&method)
-}
-
-impl<A: Actor> TakeTurn<A::State> for Turns<RustHost<A>> {
-    fn take(&self, change: TurnFn<A::State>) {
-        self.ask(change);
-    }
 }
 
 fn data<A: Actor>(job: &RustJob<A>) -> Option<Bytes> {

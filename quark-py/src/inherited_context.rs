@@ -3,7 +3,7 @@
 use pyo3::prelude::*;
 use quark_core::host::RequestScope;
 
-use crate::actor_host::Job;
+use crate::actor_job::Job;
 use crate::request::Request;
 
 /// The context of an actor's activation or deactivation, of a timer's turn, or of a turn that an interleaved

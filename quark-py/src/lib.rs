@@ -6,7 +6,8 @@
 //! serve both: they take a bridge, or None to block.
 
 mod actor_host;
-mod actor_options;
+mod actor_job;
+mod actor_options_and_supervisor;
 mod args;
 mod async_or_blocking;
 mod asyncio_bridge;
@@ -45,7 +46,7 @@ use pyo3::prelude::*;
 #[pymodule]
 fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("__version__", env!("CARGO_PKG_VERSION"))?;
-    module.add_class::<actor_host::Job>()?;
+    module.add_class::<actor_job::Job>()?;
     module.add_class::<asyncio_bridge::Bridge>()?;
     module.add_class::<asyncio_bridge::CancelHandle>()?;
     module.add_class::<caller::Caller>()?;

@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::{Activation, MailboxEntry, give_back};
+use super::mailbox::give_back;
+use super::{Activation, MailboxEntry};
 use crate::host::{Host, Job, Then};
 use crate::lifecycle::EndReason;
 use crate::load_and_save::RecordChange;

@@ -4,7 +4,8 @@ use std::sync::{Arc, MutexGuard};
 
 use quark_core::host;
 
-use super::{Activation, ActivationState, MailboxEntry, give_back};
+use super::mailbox::give_back;
+use super::{Activation, ActivationState, MailboxEntry};
 use crate::host::{Host, StoredState};
 use crate::lifecycle::{EndReason, Phase};
 

@@ -1,4 +1,4 @@
-//! An actor's mailbox: its entries, and the checks that admit a request (backoff, reentrancy, size limits).
+//! An actor's mailbox: its entries, the checks that admit them (backoff, reentrancy, size limits), and their refusal.
 
 use std::sync::Arc;
 
@@ -70,5 +70,36 @@ impl<H: Host> Activation<H> {
             state.lifecycle.push(MailboxEntry::Request(request));
         }
         Ok(())
+    }
+
+    pub(crate) fn ask_turn(self: Arc<Self>, generation: u32, ticket: H::Ticket) {
+        let mut state = self.lock();
+        let has_object = matches!(state.lifecycle.phase(), Phase::Idle | Phase::Turn);
+        if state.generation != generation || !has_object {
+            drop(state);
+            return self.host().refuse(ticket, self.gone_error());
+        }
+        state.lifecycle.push(MailboxEntry::Ticket(generation, ticket));
+        drop(state);
+        self.run_next();
+    }
+
+    /// Fails entries that were removed from the mailbox.
+    pub(crate) fn refuse(&self, waiting: Vec<MailboxEntry<H>>, error: &Error) {
+        for one in waiting {
+            match one {
+                MailboxEntry::Request(request) => request.refuse(error.clone()),
+                MailboxEntry::Ticket(_, ticket) => self.host().refuse(ticket, error.clone()),
+                MailboxEntry::Tick(..) => {}
+            }
+        }
+    }
+}
+
+pub(super) fn give_back<H: Host>(returned: Vec<MailboxEntry<H>>) {
+    for waiting in returned {
+        if let MailboxEntry::Request(request) = waiting {
+            request.give_back();
+        }
     }
 }

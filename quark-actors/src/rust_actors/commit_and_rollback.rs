@@ -6,8 +6,25 @@ use quark_core::Result;
 use super::actor_trait::Actor;
 use super::method_errors::{MethodError, caller_error};
 use super::turn::Turn;
-use super::{Live, RustJob, Shared, Unstored, data, decode};
+use super::{Live, RustJob, Shared, data, decode};
 use crate::host::Failure;
+
+/// Baselines other than the stored bytes, for detecting and rolling back a turn's changes. Boxed, because most actors have
+/// none.
+#[derive(Default)]
+pub(super) struct Unstored {
+    /// The stored bytes that were read, and the same state as this program encodes it, if that differs.
+    pub(super) loaded: Option<Box<(Bytes, Bytes)>>,
+    /// The state after activation, until a turn succeeds.
+    pub(super) started: Option<Box<Bytes>>,
+}
+
+impl Unstored {
+    /// Returns the `stored` state as this program encodes it, if that differs.
+    pub(super) fn as_loaded(&self, stored: &Bytes) -> Option<&Bytes> {
+        self.loaded.as_deref().filter(|(read, _)| read == stored).map(|(_, encoded)| encoded)
+    }
+}
 
 /// Ends a turn: stores the changed state, or rolls it back.
 pub(super) fn end_turn<A: Actor>(

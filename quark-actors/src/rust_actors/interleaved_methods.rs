@@ -1,13 +1,21 @@
-//! [`Beside`], the context of interleaved methods in Rust.
+//! Runs interleaved methods in Rust. [`Beside`] is their context.
 
 use std::ops::Deref;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex};
 
-use quark_core::{Caller, Error, ErrorKind, PartSender, Result, Text};
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use quark_core::host::RequestScope;
+use quark_core::{Caller, Error, ErrorKind, PartSender, Request, Result, Text};
 use serde::Serialize;
 use tokio::sync::oneshot;
 
+use super::actor_trait::Actor;
+use super::method_errors::{caller_error, panicked};
 use super::turn::Turn;
+use super::{Live, RustHost, RustJob, Shared, answer};
+use crate::host::{Failure, TurnChanges, Turns};
 use crate::typed_calls::encode;
 
 /// The context of an interleaved method: a copy of the last stored state, and a way to request turns.
@@ -26,6 +34,12 @@ pub struct Beside<S> {
 pub(crate) trait TakeTurn<S>: Send + Sync {
     /// Queues a change, which runs as a turn and reports its own result.
     fn take(&self, change: TurnFn<S>);
+}
+
+impl<A: Actor> TakeTurn<A::State> for Turns<RustHost<A>> {
+    fn take(&self, change: TurnFn<A::State>) {
+        self.ask(change);
+    }
 }
 
 /// A closure that an interleaved method runs as a turn. It receives an error if the turn is denied, and returns the callback
@@ -82,5 +96,45 @@ impl<S> Deref for Beside<S> {
     type Target = S;
     fn deref(&self) -> &S {
         &self.stored
+    }
+}
+
+pub(super) async fn run_interleaved<A: Actor>(
+    shared: &Shared<A>,
+    job: RustJob<A>,
+    live: &Live<A>,
+    request: Request,
+) -> Option<RustJob<A>> {
+    let (id, caller) = (job.actor_id().clone(), shared.caller.get()?.clone());
+    let stored = match shared.read(&live.actor, job.state()) {
+        Ok(stored) => stored,
+        Err(error) => {
+            return job.failed(|error| answer(request, Err(error)), Failure::new(error, false));
+        }
+    };
+    let turns = Arc::new(job.turns());
+    let not_stored = Arc::new(Mutex::new(None));
+    let parts = request.parts();
+    let reader = parts.as_ref().ok().cloned();
+    let beside = Beside { stored, id, caller, turns, not_stored: not_stored.clone(), parts };
+    let scope = RequestScope::of(&request);
+    let method = live.actor.interleaved(beside, request.method_name(), request.payload());
+    let left = async {
+        match reader {
+            Some(reader) => reader.closed().await,
+            None => std::future::pending().await,
+        }
+    };
+    let ended = tokio::select! {
+        ended = AssertUnwindSafe(scope.wrap(method)).catch_unwind() => ended,
+        () = left => Ok(Ok(Bytes::new())),
+    };
+    match ended.unwrap_or_else(|panic| Err(panicked(&*panic))) {
+        Ok(reply) => job.done(|done| answer(request, done.map(|()| reply)), None, TurnChanges::default()),
+        Err(error) => {
+            let own = not_stored.lock().expect("no panic while locked").take();
+            let error = caller_error(error, own.as_ref());
+            job.failed(|error| answer(request, Err(error)), Failure::new(error, false))
+        }
     }
 }

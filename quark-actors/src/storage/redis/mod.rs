@@ -5,13 +5,14 @@ mod keys_and_records;
 mod listing;
 mod lua_scripts;
 mod reminders;
+mod states;
 
 use std::sync::Arc;
 
-use quark_core::{BoxFuture, RedisClient, RedisCommand, RedisUrl, RedisValue, Result, Text};
+use quark_core::{BoxFuture, RedisClient, RedisUrl, Result, Text};
 
 use self::connection::LazyConnection;
-use super::{ActorKey, Record, ReminderStore, Store, StoreOptions, Tag, unavailable};
+use super::{ActorKey, Record, ReminderStore, Store, StoreOptions, Tag};
 
 #[derive(Clone)]
 pub(super) struct RedisStateStore(Arc<Inner>);
@@ -52,46 +53,13 @@ impl RedisStateStore {
     }
 }
 
-impl Inner {
-    /// Begins the command of a script that replaces or deletes the record with the tag `over`.
-    fn script(&self, script: &str, actor: &ActorKey, over: &str, accepted: &str) -> RedisCommand {
-        let command = RedisCommand::new("EVAL").arg(script).arg("5");
-        let command = command.arg(keys_and_records::record_key(&self.cluster, actor));
-        let keys = ["actors", "due", "rem", "reminders"];
-        let keys = keys.map(|name| keys_and_records::partition_key(&self.cluster, actor.partition(), name));
-        let command = keys.iter().fold(command, RedisCommand::arg);
-        command.arg(over).arg(accepted).arg(keys_and_records::index_entry(actor))
-    }
-
-    fn load_command(&self, actor: &ActorKey) -> RedisCommand {
-        RedisCommand::new("HMGET")
-            .arg(keys_and_records::record_key(&self.cluster, actor))
-            .arg("meta")
-            .arg("data")
-    }
-
-    /// Reads the result of [`load_command`](Self::load_command).
-    fn record(&self, actor: &ActorKey, value: &RedisValue) -> Result<Option<Record>> {
-        let RedisValue::List(fields) = value else { return Ok(None) };
-        let [RedisValue::Bytes(meta), RedisValue::Bytes(data)] = &fields[..] else { return Ok(None) };
-        let record = keys_and_records::parse_record(meta, data.clone());
-        record.map(Some).ok_or_else(|| {
-            let key = keys_and_records::record_key(&self.cluster, actor);
-            unavailable(&self.url, &format!("has an unreadable record in the key {key}"))
-        })
-    }
-}
-
 impl Store for RedisStateStore {
     fn id(&self) -> BoxFuture<'static, Result<String>> {
         self.run(|store| async move { store.connection.store_id().await })
     }
 
     fn load(&self, actor: ActorKey) -> BoxFuture<'static, Result<Option<Record>>> {
-        self.run(|store| async move {
-            let values = store.read(|| vec![store.load_command(&actor)]).await?;
-            store.record(&actor, &values[0])
-        })
+        self.run(|store| async move { store.load(actor).await })
     }
 
     fn save(&self, actor: ActorKey, over: Option<Tag>, record: Record) -> BoxFuture<'static, Result<bool>> {
@@ -99,16 +67,7 @@ impl Store for RedisStateStore {
     }
 
     fn delete(&self, actor: ActorKey, over: Tag) -> BoxFuture<'static, Result<bool>> {
-        self.run(move |store| async move {
-            let over = over.0.to_string();
-            // In ASCII, `;` follows `:`, so this range covers all the actor's reminders.
-            let names = reminders::entry(&actor, "");
-            let (first, end) = (format!("[{names}"), format!("({};", names.trim_end_matches(':')));
-            let delete = |accepted: &str| {
-                store.script(lua_scripts::DELETE, &actor, &over, accepted).arg(&first).arg(&end)
-            };
-            store.write(delete, &over, "").await
-        })
+        self.run(move |store| async move { store.delete(actor, over).await })
     }
 
     fn list(

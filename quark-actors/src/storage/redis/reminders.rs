@@ -10,8 +10,8 @@ use super::listing::entries;
 use super::{Inner, RedisStateStore, keys_and_records, lua_scripts};
 use crate::storage::partitions_and_escaping::{escape, unescape};
 use crate::storage::{
-    ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Tag, check_size, from_millis,
-    to_millis, unavailable,
+    ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Tag, from_millis, to_millis,
+    unavailable,
 };
 
 /// The maximum number of commands in one pipeline: one for each reminder or partition that is read.
@@ -151,21 +151,7 @@ impl ReminderStore for RedisStateStore {
         record: Record,
         changes: Vec<ReminderChange>,
     ) -> BoxFuture<'static, Result<bool>> {
-        self.run(move |store| async move {
-            check_size(&actor, &record, store.max_state)?;
-            let over = over.map(|tag| tag.0.to_string()).unwrap_or_default();
-            let save = |accepted: &str| {
-                let command = if changes.is_empty() && !over.is_empty() {
-                    let command = RedisCommand::new("EVAL").arg(lua_scripts::REPLACE).arg("1");
-                    command.arg(keys_and_records::record_key(&store.cluster, &actor)).arg(&over).arg(accepted)
-                } else {
-                    store.script(lua_scripts::SAVE, &actor, &over, accepted)
-                };
-                let command = command.arg(keys_and_records::meta(&record)).arg(&record.data);
-                changes.iter().fold(command, |command, one| change(command, &actor, one))
-            };
-            store.write(save, &over, &record.tag.0.to_string()).await
-        })
+        self.run(move |store| async move { store.save(actor, over, record, changes).await })
     }
 
     fn load_reminder(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<Reminder>>> {

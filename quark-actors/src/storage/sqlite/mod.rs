@@ -1,7 +1,4 @@
 //! The store in a SQLite file, which several processes on one machine can share.
-//!
-//! Two threads have a connection each, so that reads never wait for a commit. A forked child has neither thread, so it can
-//! neither use nor close the connections.
 
 mod database;
 mod file_system;
@@ -15,15 +12,15 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use quark_core::host::start_thread;
-use quark_core::{BoxFuture, Error, ErrorKind, Result, Text};
-use tokio::sync::{mpsc, oneshot};
+use quark_core::{BoxFuture, Error, Result, Text};
+use tokio::sync::mpsc;
 
 use self::database::{Database, DatabaseFile};
-use self::states::{Operation, Write};
+use self::states::Operation;
 use self::threads_and_batching::{MAX_BATCH, QueuedWrite, Read, run_reads, run_writes};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
-    StoreOptions, Tag, check_size,
+    StoreOptions, Tag,
 };
 
 pub(super) struct SqliteStore {
@@ -52,54 +49,6 @@ impl SqliteStore {
         let (max_state, process) = (options.max_state, std::process::id());
         Ok(Self { writes, reads, cluster: cluster.into(), max_state, process })
     }
-
-    /// Runs a query on the reading thread.
-    fn read<T: Send + 'static>(
-        &self,
-        query: impl FnOnce(&mut Database) -> Result<T> + Send + 'static,
-    ) -> BoxFuture<'static, Result<T>> {
-        let (reads, process) = (self.reads.clone(), self.process);
-        Box::pin(async move {
-            check_process(process)?;
-            let (answer, answered) = oneshot::channel();
-            let read: Read = Box::new(|database| {
-                if !answer.is_closed() {
-                    let _ = answer.send(query(database));
-                }
-            });
-            reads.send(read).await.map_err(|_| ended())?;
-            answered.await.map_err(|_| ended())?
-        })
-    }
-
-    /// Passes a write to the writing thread.
-    fn write(&self, actor: ActorKey, operation: Operation) -> BoxFuture<'static, Result<bool>> {
-        let (writes, process, max_state) = (self.writes.clone(), self.process, self.max_state);
-        Box::pin(async move {
-            check_process(process)?;
-            if let Operation::Save(_, record, _) = &operation {
-                check_size(&actor, record, max_state)?;
-            }
-            let (answer, answered) = oneshot::channel();
-            writes.send((Write { actor, operation }, answer)).await.map_err(|_| ended())?;
-            answered.await.map_err(|_| ended())?
-        })
-    }
-}
-
-/// # Errors
-/// `NOT_RUNNING` in a forked child.
-fn check_process(process: u32) -> Result<()> {
-    if process == std::process::id() {
-        return Ok(());
-    }
-    let message = "the store was opened before this process was forked; open it in the child";
-    Err(Error::new(ErrorKind::NotRunning, message))
-}
-
-/// The error if a thread of the store has panicked.
-fn ended() -> Error {
-    Error::new(ErrorKind::Internal, "the thread of the store has ended")
 }
 
 impl Store for SqliteStore {

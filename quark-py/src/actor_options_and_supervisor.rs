@@ -1,4 +1,4 @@
-//! Reads the settings of an actor class.
+//! Reads the settings of an actor class, and calls its supervisor function.
 
 use std::sync::Arc;
 

@@ -1,0 +1,331 @@
+//! The class `Job`, with which Python reads one step of an actor, saves its state, sets timers and reminders, and ends it.
+
+use std::sync::Mutex;
+
+use pyo3::exceptions::{PyRuntimeError, PyTypeError};
+use pyo3::prelude::*;
+use pyo3::types::PyBytes;
+use quark_actors::host::{Failure, Job as CoreJob, StoredState, Then, TurnChanges, Turns, Work};
+use quark_actors::{Schedule, Timer};
+use quark_core::host::RequestScope;
+use quark_core::{Error, ErrorKind};
+
+use crate::actor_host::{ActorTask, PythonHost};
+use crate::args;
+use crate::async_or_blocking::{ResultSink, ReturnValue, begin};
+use crate::asyncio_bridge::{Bridge, CancelHandle, LoopEvent};
+use crate::errors::OrRaise as _;
+use crate::inherited_context::Scope;
+use crate::request::Request;
+
+/// One step of an actor: its activation, a method call, a turn or its deactivation.
+#[pyclass(frozen, module = "quark")]
+pub(crate) struct Job {
+    /// `None` once the step has ended.
+    job: Mutex<Option<CoreJob<PythonHost>>>,
+    turns: Option<Turns<PythonHost>>,
+    /// The context that outgoing calls inherit. `None` for a method call, which uses its request's context.
+    scope: Option<RequestScope>,
+    /// The request, if the step is a method call.
+    #[pyo3(get)]
+    request: Option<Py<Request>>,
+    /// True if the called method is interleaved.
+    #[pyo3(get)]
+    interleaved: bool,
+    /// The reason for a deactivation or, with a ticket, for denying the turn.
+    #[pyo3(get)]
+    reason: Option<String>,
+    /// The object given to `ask_turn`.
+    #[pyo3(get)]
+    ticket: Option<Py<PyAny>>,
+    /// The method to call because its timer is due.
+    #[pyo3(get)]
+    timer: Option<String>,
+    is_start: bool,
+    /// The changes to apply if the step succeeds.
+    changes: Mutex<TurnChanges>,
+    /// The state that an interleaved method saw last, kept because the method may outlive its actor.
+    seen: Mutex<Option<StoredState>>,
+}
+
+impl Job {
+    pub(crate) fn new(py: Python<'_>, task: ActorTask) -> Self {
+        let mut this = Self {
+            job: Mutex::default(),
+            turns: None,
+            scope: None,
+            request: None,
+            interleaved: false,
+            reason: None,
+            ticket: None,
+            timer: None,
+            is_start: false,
+            changes: Mutex::default(),
+            seen: Mutex::default(),
+        };
+        let mut job = match task {
+            ActorTask::Job(job) => job,
+            ActorTask::Refused(ticket, error) => {
+                return Self { ticket: Some(ticket), reason: Some(error.message().to_owned()), ..this };
+            }
+        };
+        this.scope = job.take_scope();
+        let due = job.due_call().cloned();
+        match job.take_work() {
+            Some(Work::Turn(request)) => this.request = Py::new(py, Request::of_actor(request, due)).ok(),
+            Some(Work::Interleaved(request)) => {
+                this.request = Py::new(py, Request::new(request)).ok();
+                (this.interleaved, this.turns) = (true, Some(job.turns()));
+                this.seen = Mutex::new(job.state());
+            }
+            Some(Work::Granted(ticket)) => this.ticket = Some(ticket),
+            Some(Work::Timer(method)) => this.timer = Some(method.to_string()),
+            Some(Work::End(reason)) => this.reason = Some(reason.as_str().to_owned()),
+            Some(Work::Start) | None => this.is_start = true,
+        }
+        this.job = Mutex::new(Some(job));
+        this
+    }
+
+    /// Returns the context that outgoing calls inherit; `None` once the step has ended.
+    pub(crate) fn scope(&self) -> Option<RequestScope> {
+        self.with(|_| self.scope.clone()).flatten()
+    }
+
+    fn take(&self) -> PyResult<CoreJob<PythonHost>> {
+        let job = self.job.lock().expect("no panic while locked").take();
+        job.ok_or_else(|| PyRuntimeError::new_err("this step has ended"))
+    }
+
+    /// Returns the changes to apply after the step, including a requested deactivation or deletion.
+    fn take_changes(&self, end: Option<&str>) -> TurnChanges {
+        let mut changes = std::mem::take(&mut *self.changes.lock().expect("no panic while locked"));
+        match end {
+            Some("delete") => changes.end(Then::Delete),
+            Some(_) => changes.end(Then::Deactivate),
+            None => {}
+        }
+        changes
+    }
+
+    fn next(py: Python<'_>, job: Option<CoreJob<PythonHost>>) -> Option<Self> {
+        job.map(|job| Self::new(py, ActorTask::Job(job)))
+    }
+
+    fn with<T>(&self, read: impl FnOnce(&CoreJob<PythonHost>) -> T) -> Option<T> {
+        self.job.lock().expect("no panic while locked").as_ref().map(read)
+    }
+
+    fn fail_with(&self, py: Python<'_>, failure: Failure) -> PyResult<Option<Self>> {
+        let answer = |error| {
+            if let Some(request) = &self.request {
+                request.get().refuse(error);
+            }
+        };
+        let job = self.take()?;
+        Ok(Self::next(py, job.failed(answer, failure)))
+    }
+}
+
+/// Returns the function that completes an operation with the result of a save.
+fn stored(completion: ResultSink) -> impl FnOnce(quark_core::Result<()>) + Send + 'static {
+    move |stored| completion.complete(stored.map(|()| ReturnValue::Nothing))
+}
+
+#[pymethods]
+impl Job {
+    /// The actor's id.
+    #[getter]
+    fn actor_id(&self) -> Option<String> {
+        self.with(|job| job.actor_id().to_string())
+    }
+
+    /// The live actor; None if it has to be created.
+    #[getter]
+    fn object(&self, py: Python<'_>) -> Option<Py<PyAny>> {
+        self.with(|job| job.object().map(|object| object.clone_ref(py))).flatten()
+    }
+
+    /// Schema and data of the last stored state; None if there is none.
+    #[getter]
+    fn state<'py>(&self, py: Python<'py>) -> Option<(u32, Bound<'py, PyBytes>)> {
+        let mut stored = self.with(CoreJob::state).flatten();
+        if self.interleaved {
+            let mut seen = self.seen.lock().expect("no panic while locked");
+            match self.with(CoreJob::is_orphaned) {
+                Some(false) => seen.clone_from(&stored),
+                _ => stored.clone_from(&seen),
+            }
+        }
+        stored.map(|stored| (stored.schema, PyBytes::new(py, &stored.data)))
+    }
+
+    /// Sets the function that cancels the step's task. The function runs on the event loop when the silo leaves,
+    /// or when the step times out with requests queued.
+    fn on_cancel(&self, bridge: &Bound<'_, Bridge>, cancel: Py<PyAny>) {
+        let mailbox = bridge.get().mailbox();
+        self.with(|job| job.on_cancel(move || mailbox.push(LoopEvent::CancelTask(cancel))));
+    }
+
+    /// Returns the context for calls made in an activation, a deactivation, a timer's turn, or a turn taken
+    /// by the interleaved method that handles `request`.
+    #[pyo3(name = "scope")]
+    fn new_scope(slf: Py<Self>, request: Option<Py<Request>>) -> Scope {
+        Scope::new(slf, request)
+    }
+
+    /// Ends the step. Returns the actor's next job, to be run at once.
+    #[pyo3(signature = (object = None, reply = None, state = None, end = None))]
+    fn finish(
+        &self,
+        py: Python<'_>,
+        object: Option<Py<PyAny>>,
+        reply: Option<&Bound<'_, PyAny>>,
+        state: Option<&[u8]>,
+        end: Option<&str>,
+    ) -> PyResult<Option<Self>> {
+        let reply = reply.map(|reply| args::payload("reply", reply)).transpose()?.unwrap_or_default();
+        let state = state.map(|state| state.to_vec().into());
+        let job = self.take()?;
+        let next = match (object, &self.reason) {
+            (Some(object), _) if self.is_start => job.started(object, self.take_changes(end)),
+            (_, Some(_)) => job.ended(state, self.take_changes(end)),
+            _ => {
+                let request = self.request.as_ref().map(|request| request.clone_ref(py));
+                let answer = move |stored: quark_core::Result<()>| {
+                    let Some(request) = request else { return };
+                    match stored {
+                        Ok(()) => request.get().reply(reply),
+                        Err(error) => request.get().refuse(error),
+                    }
+                };
+                job.done(answer, state, self.take_changes(end))
+            }
+        };
+        Ok(Self::next(py, next))
+    }
+
+    /// Ends the turn that an interleaved method took, and waits until its state is stored. The actor's next
+    /// job is scheduled, not returned.
+    #[pyo3(signature = (bridge, state, end))]
+    fn finish_turn<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        state: Option<&[u8]>,
+        end: Option<&str>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let (job, state) = (self.take()?, state.map(|state| state.to_vec().into()));
+        let changes = self.take_changes(end);
+        begin(py, bridge, |completion| {
+            if let Some(next) = job.done(stored(completion), state, changes) {
+                next.run();
+            }
+            CancelHandle::from_iter([])
+        })
+    }
+
+    /// Stores the state during a turn, and waits until it is stored.
+    fn save<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        state: &[u8],
+    ) -> PyResult<Bound<'py, PyAny>> {
+        begin(py, bridge, |completion| {
+            match &*self.job.lock().expect("no panic while locked") {
+                Some(job) => {
+                    let mut changes = self.changes.lock().expect("no panic while locked");
+                    job.save(state.to_vec().into(), &mut changes, stored(completion));
+                }
+                None => completion.complete(Err(Error::new(ErrorKind::NotRunning, "this step has ended"))),
+            }
+            CancelHandle::from_iter([])
+        })
+    }
+
+    /// Ends a step that failed. `code` is the error code, by default `HANDLER_FAILED`.
+    #[pyo3(signature = (message, data = None, changed = false, refusal = false, code = None))]
+    fn fail(
+        &self,
+        py: Python<'_>,
+        message: String,
+        data: Option<&[u8]>,
+        changed: bool,
+        refusal: bool,
+        code: Option<i32>,
+    ) -> PyResult<Option<Self>> {
+        let kind = code.and_then(ErrorKind::from_number).unwrap_or(ErrorKind::HandlerFailed);
+        let error = Error::new(kind, message).with_data(data.unwrap_or_default().to_vec());
+        self.fail_with(py, Failure { error, changed, is_refusal: refusal })
+    }
+
+    /// Ends a step whose arguments cannot be used. Nothing ran.
+    fn reject(&self, py: Python<'_>, message: String) -> PyResult<Option<Self>> {
+        self.fail_with(py, Failure::refusal(Error::new(ErrorKind::InvalidArgument, message)))
+    }
+
+    /// Sets a method's timer. Takes effect only if the turn succeeds.
+    fn set_timer(
+        &self,
+        py: Python<'_>,
+        method: String,
+        every: &Bound<'_, PyAny>,
+        keep_alive: &Bound<'_, PyAny>,
+    ) -> PyResult<()> {
+        let Some(every) = args::timeout("every", every)? else {
+            return Err(args::wrong_type("every", every, "a number of seconds"));
+        };
+        let mut timer = Timer::every(every);
+        if args::flag("keep_alive", keep_alive)? {
+            timer = timer.keep_alive();
+        }
+        self.changes.lock().expect("no panic while locked").set_timer(method, timer).or_raise(py)
+    }
+
+    fn cancel_timer(&self, method: String) {
+        self.changes.lock().expect("no panic while locked").cancel_timer(method);
+    }
+
+    /// Schedules a reminder, which is stored with the turn.
+    fn remind(
+        &self,
+        py: Python<'_>,
+        method: String,
+        after: Option<&Bound<'_, PyAny>>,
+        every: Option<&Bound<'_, PyAny>>,
+        arguments: &[u8],
+        name: Option<&Bound<'_, PyAny>>,
+    ) -> PyResult<()> {
+        self.with(CoreJob::check_reminders).unwrap_or(Ok(())).or_raise(py)?;
+        let after = after.map(|after| args::time_span("after", after)).transpose()?;
+        let every = every.map(|every| args::time_span("every", every)).transpose()?;
+        let schedule = match (after, every) {
+            (Some(after), Some(every)) => Schedule::after(after).and_every(every),
+            (Some(after), None) => Schedule::after(after),
+            (None, Some(every)) => Schedule::every(every),
+            (None, None) => return Err(PyTypeError::new_err("remind() needs after=, every= or both")),
+        };
+        let schedule = schedule.encoded_arguments(arguments.to_vec());
+        let schedule = match name {
+            Some(name) => schedule.name(args::text("name", name)?),
+            None => schedule,
+        };
+        self.changes.lock().expect("no panic while locked").remind(method, schedule).or_raise(py)
+    }
+
+    fn cancel_reminder(&self, name: String) {
+        self.changes.lock().expect("no panic while locked").cancel_reminder(name);
+    }
+
+    fn has_reminders(&self) -> bool {
+        self.changes.lock().expect("no panic while locked").has_reminders()
+    }
+
+    /// Requests a turn for an interleaved method. The turn arrives as a job with this ticket.
+    fn ask_turn(&self, ticket: Py<PyAny>) {
+        if let Some(turns) = &self.turns {
+            turns.ask(ticket);
+        }
+    }
+}
