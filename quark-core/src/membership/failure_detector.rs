@@ -9,6 +9,7 @@
 //! others are *native*.
 
 mod member;
+mod own_eviction;
 mod removed_silos;
 mod rows;
 mod suspicion;
@@ -20,7 +21,7 @@ use std::time::Duration;
 
 use self::member::Member;
 use self::removed_silos::Departed;
-use crate::silo_info::{SiloInfo, SiloStatus};
+use crate::silo_info::SiloInfo;
 use crate::types::names::SiloId;
 
 /// The result of reading a silo's row.
@@ -103,18 +104,6 @@ impl FailureDetector {
         self.local.is_some()
     }
 
-    /// Returns true if the local silo's current incarnation has ended.
-    pub(super) fn is_evicted(&self) -> bool {
-        self.is_evicted
-    }
-
-    /// Continues as a new incarnation of the local silo.
-    pub(super) fn rejoined(&mut self, info: SiloInfo) {
-        self.is_evicted = false;
-        self.replacement = None;
-        self.set_local(info);
-    }
-
     /// Returns true if [`silos`](Self::silos) changed since the last call.
     pub(super) fn take_changed(&mut self) -> bool {
         std::mem::take(&mut self.changed)
@@ -142,14 +131,6 @@ impl FailureDetector {
         self.is_local(id) || self.members.get(id).is_some_and(|member| !member.info.is_original())
     }
 
-    /// Returns true if the local silo is responsible for the original silos: it has the smallest id of all active
-    /// native silos.
-    pub(super) fn is_elected(&self) -> bool {
-        let native = self.silos().filter(|info| !info.is_original() && info.status == SiloStatus::Active);
-        self.can_vote()
-            && native.map(|info| &info.silo_id).min().is_some_and(|smallest| self.is_local(smallest))
-    }
-
     /// Replaces the local silo's details.
     pub(super) fn set_local(&mut self, info: SiloInfo) {
         self.local = Some(Arc::new(info));
@@ -172,7 +153,7 @@ impl FailureDetector {
         }
     }
 
-    fn is_local(&self, id: &SiloId) -> bool {
+    pub(super) fn is_local(&self, id: &SiloId) -> bool {
         self.local.as_ref().is_some_and(|local| local.silo_id == *id)
     }
 

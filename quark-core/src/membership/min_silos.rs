@@ -1,11 +1,13 @@
 //! Implements `min_silos`: a silo has the status `Joining`, which keeps it out of all rings, until its view has
 //! contained that many silos for the first time.
 
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
+
+use tokio::task::JoinSet;
 
 use super::weight_and_drain::SiloUpdate;
-use super::{MembershipUrl, Provider, View, ViewPublisher};
-use crate::silo_info::SiloStatus;
+use super::{Membership, MembershipUrl, Provider, View, ViewPublisher};
+use crate::silo_info::{SiloInfo, SiloStatus};
 use crate::telemetry::MEMBERSHIP;
 use crate::types::backoff::Backoff;
 use crate::types::error::{Error, Result};
@@ -21,14 +23,39 @@ pub(super) fn check_attainable(min_silos: usize, url: &MembershipUrl) -> Result<
     Ok(())
 }
 
+/// Makes a starting silo `Joining` if it needs other silos.
+pub(super) fn set_initial_status(min_silos: usize, info: &mut SiloInfo) {
+    if min_silos > 1 {
+        info.status = SiloStatus::Joining;
+    }
+}
+
+impl Membership {
+    /// Spawns the task that activates the local silo. If there are enough silos already, waits for the activation, for
+    /// `start_timeout` at most.
+    pub(super) async fn begin_waiting_for_min_silos(&self, provider: &Arc<dyn Provider>) -> JoinSet<()> {
+        let mut waiting = JoinSet::new();
+        if self.min_silos > 1 {
+            // Reported before the task is spawned, because the caller may read the health as soon as this returns.
+            let waits = report_waiting(self.min_silos, available_silos(&self.view()), &self.views);
+            let work = activate_with_min_silos(self.min_silos, self.views.clone(), Arc::downgrade(provider));
+            waiting.spawn(work);
+            if !waits {
+                let _ = tokio::time::timeout(self.start_timeout, waiting.join_next()).await;
+            }
+        }
+        waiting
+    }
+}
+
 /// The number of silos in a view, without those that are leaving.
-pub(super) fn available_silos(view: &View) -> usize {
+fn available_silos(view: &View) -> usize {
     view.silos().filter(|silo| matches!(silo.status, SiloStatus::Joining | SiloStatus::Active)).count()
 }
 
 /// Reports in the health that the local silo is waiting for more silos. Returns false, and reports nothing, if there
 /// are enough.
-pub(super) fn report_waiting(min_silos: usize, available: usize, views: &ViewPublisher) -> bool {
+fn report_waiting(min_silos: usize, available: usize, views: &ViewPublisher) -> bool {
     let waits = available < min_silos;
     if waits {
         let reason = format!("this silo waits for {min_silos} silos before it serves, and sees {available}");
@@ -38,11 +65,7 @@ pub(super) fn report_waiting(min_silos: usize, available: usize, views: &ViewPub
 }
 
 /// Waits for the other silos, then makes the local silo active.
-pub(super) async fn activate_with_min_silos(
-    min_silos: usize,
-    views: ViewPublisher,
-    provider: Weak<dyn Provider>,
-) {
+async fn activate_with_min_silos(min_silos: usize, views: ViewPublisher, provider: Weak<dyn Provider>) {
     let mut receiver = views.views.subscribe();
     loop {
         let available = available_silos(&receiver.borrow_and_update());

@@ -51,8 +51,8 @@ use self::http2_prober::Http2Prober;
 use self::redis::redis_membership;
 use crate::metrics::Durations;
 use crate::process::fork::RunningGuard;
+use crate::silo_info::SiloInfo;
 use crate::silo_info::probe_result::Prober;
-use crate::silo_info::{SiloInfo, SiloStatus};
 use crate::types::error::{Error, ErrorKind, Result};
 use crate::types::health::Health;
 use crate::types::names::{SiloId, check_zone_and_labels};
@@ -171,9 +171,7 @@ impl Membership {
         }
         let silo = match &mut role {
             Role::Member(info) => {
-                if self.min_silos > 1 {
-                    info.status = SiloStatus::Joining;
-                }
+                min_silos::set_initial_status(self.min_silos, info);
                 Some(info.silo_id.clone())
             }
             Role::Observer(_) => None,
@@ -181,24 +179,10 @@ impl Membership {
         let provider = self.provider()?;
         let incarnation = provider.start(role, self.views.clone(), self.prober.clone()).await?;
         self.views.incarnation.fetch_max(incarnation, Ordering::AcqRel);
-        let mut waiting = JoinSet::new();
-        if silo.is_some() && self.min_silos > 1 {
-            // Reported before the task is spawned, because the caller may read the health as soon as this returns.
-            let waits = min_silos::report_waiting(
-                self.min_silos,
-                min_silos::available_silos(&self.view()),
-                &self.views,
-            );
-            let work = min_silos::activate_with_min_silos(
-                self.min_silos,
-                self.views.clone(),
-                Arc::downgrade(&provider),
-            );
-            waiting.spawn(work);
-            if !waits {
-                let _ = tokio::time::timeout(self.start_timeout, waiting.join_next()).await;
-            }
-        }
+        let waiting = match silo {
+            Some(_) => self.begin_waiting_for_min_silos(&provider).await,
+            None => JoinSet::new(),
+        };
         *self.session() = Some(MembershipSession {
             silo,
             drain_updates: None,

@@ -1,5 +1,7 @@
 //! The shared table of pending calls: adds a lock, a capacity limit and a deadline task to [`CallTable`].
 
+mod errors_at_stop;
+mod replies_to_self;
 mod timeouts;
 
 use std::pin::Pin;
@@ -9,16 +11,13 @@ use std::task::{Context, Poll};
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::Instant;
 
-use super::abandoned_requests::OnAbandoned;
 use super::call_result::Completion;
 use super::call_table::{CallRecord, CallTable, Route, Ticket};
 use super::engine::Engine;
 use super::outbox::{CancelOutcome, Outbox, SentRanges, cancelled_error};
-use crate::requests::request::Request;
-use crate::requests::responder::{ReplyRoute, ReplySink};
 use crate::types::envelope::Envelope;
 use crate::types::envelope_pool::PooledEnvelope;
-use crate::types::error::{Error, ErrorKind, Result, not_running};
+use crate::types::error::{Error, Result, not_running};
 use crate::types::names::SiloId;
 use crate::wakeups;
 
@@ -116,17 +115,6 @@ impl PendingCalls {
         done
     }
 
-    /// Creates a request from this silo to itself. Without a ticket, it is one-way.
-    pub(crate) fn request_to_self(
-        self: &Arc<Self>,
-        envelope: PooledEnvelope,
-        deadline: Instant,
-        ticket: Option<Ticket>,
-    ) -> Request {
-        let reply_route = ReplyRoute::with_token(self.clone(), ticket.map_or(0, Ticket::to_bits));
-        Request::new(envelope, deadline, reply_route, ticket.is_some())
-    }
-
     /// Records the new queue position of a call's request. Returns `false` if the call has ended.
     pub(crate) fn reroute(&self, ticket: Ticket, route: Option<Route>) -> bool {
         self.lock().table.reroute(ticket, route)
@@ -179,18 +167,6 @@ impl PendingCalls {
         self.end(Some(call), Err(error))
     }
 
-    /// Fails a call that was added while the silo was stopping.
-    pub(crate) fn fail_after_stop(&self, ticket: Ticket) {
-        let Some(mut call) = self.lock().table.remove(ticket) else { return };
-        let error = match self.cancel_request(&mut call) {
-            CancelOutcome::Unsent => not_running(),
-            CancelOutcome::Sent => {
-                Error::new(ErrorKind::ConnectionLost, "the silo stopped before the reply came")
-            }
-        };
-        self.end(Some(call), Err(error));
-    }
-
     /// Removes a call whose caller is gone and cancels its request. No result is delivered.
     pub(crate) fn forget(&self, ticket: Ticket) {
         let call = self.lock().table.remove(ticket);
@@ -201,7 +177,7 @@ impl PendingCalls {
     }
 
     /// Withdraws or cancels the request of a call that has been removed from the table, and runs the call's
-    /// [`OnAbandoned`] callbacks.
+    /// [`OnAbandoned`](super::abandoned_requests::OnAbandoned) callbacks.
     fn cancel_request(&self, call: &mut CallRecord) -> CancelOutcome {
         call.take_watchers().into_iter().for_each(|then| then());
         let Some(Route { outbox, position }) = &call.route else { return CancelOutcome::Sent };
@@ -218,19 +194,6 @@ impl PendingCalls {
     pub(crate) fn fail_sent(&self, outbox: &Arc<Outbox>, sent: &SentRanges, error: &Error) -> usize {
         let calls = self.lock().table.remove_sent(outbox, sent);
         self.end_all(calls, |_| error.clone())
-    }
-
-    /// Fails every pending call because the silo stops. Links must be closed first, so that calls already sent have
-    /// failed with `CONNECTION_LOST`.
-    pub(crate) fn fail_all(&self) {
-        let calls = self.lock().table.remove_all();
-        self.end_all(calls, |call| match &call.route {
-            Some(_) => not_running(),
-            // The handler may have run.
-            None => {
-                Error::new(ErrorKind::ConnectionLost, "the silo stopped before its own handler had replied")
-            }
-        });
     }
 
     fn end(&self, call: Option<CallRecord>, result: Result<PooledEnvelope>) -> bool {
@@ -281,70 +244,6 @@ impl Drop for FreedPermits<'_> {
     fn drop(&mut self) {
         self.release();
     }
-}
-
-/// Receives the response to a call from this silo to itself.
-impl ReplySink for PendingCalls {
-    fn silo(&self) -> &SiloId {
-        &self.local
-    }
-
-    fn answer(self: Arc<Self>, token: u64, mut response: PooledEnvelope) {
-        if response.returned
-            && let Some(engine) = self.engine.upgrade()
-        {
-            let refusal = Error::new(ErrorKind::NotOwner, response.error_message.as_str());
-            response.take_back();
-            return engine.resend_returned(Ticket::from_bits(token), response, refusal);
-        }
-        let call = self.lock().table.remove(Ticket::from_bits(token));
-        self.end(call, Ok(response));
-    }
-
-    fn takes_returns(&self) -> bool {
-        true
-    }
-
-    fn is_anonymous(&self) -> bool {
-        false
-    }
-
-    fn give_back(self: Arc<Self>, request: Request, error: Error) {
-        match self.engine.upgrade() {
-            Some(engine) if request.is_one_way() => engine.forward_returned(request),
-            Some(engine) => {
-                let (token, mut envelope) = request.into_returned(&error);
-                envelope.take_back();
-                engine.resend_returned(Ticket::from_bits(token), envelope, error);
-            }
-            None => request.refuse(error),
-        }
-    }
-
-    fn max_payload(&self) -> usize {
-        self.max_payload
-    }
-
-    fn repeats_names(&self) -> bool {
-        false
-    }
-
-    fn is_abandoned(&self, token: u64, _message_id: &str) -> bool {
-        self.lock().table.call_mut(Ticket::from_bits(token)).is_none()
-    }
-
-    fn on_abandoned(&self, token: u64, _message_id: &str, then: OnAbandoned) {
-        let mut state = self.lock();
-        if let Some(call) = state.table.call_mut(Ticket::from_bits(token)) {
-            call.watch(then);
-        } else {
-            drop(state);
-            then();
-        }
-    }
-
-    // The callbacks are dropped with the call.
-    fn unwatch(&self, _message_id: &str) {}
 }
 
 /// Waits for the end of a call. Dropping it abandons the call.

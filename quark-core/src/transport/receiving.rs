@@ -1,7 +1,9 @@
 //! Reads links: completes calls with responses, passes requests to the
 //! [`RequestReceiver`](super::RequestReceiver) and handles control messages.
 
+mod control_message_handling;
 mod request_defaults;
+mod request_refusals;
 
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
@@ -13,7 +15,6 @@ use futures_util::Stream as _;
 use tokio::time::Instant;
 
 use super::carrier::{Inbound, Incoming};
-use super::control_messages;
 use super::engine::Engine;
 use super::link::{Link, PeerKind};
 use super::message_ids::check_received_id;
@@ -222,77 +223,6 @@ impl LinkReader<'_> {
         }
         Ok(())
     }
-
-    fn receive_request(&mut self, mut envelope: PooledEnvelope) -> Result<()> {
-        // A plain peer does not set `kind`, but another silo needs it if the request is forwarded.
-        envelope.kind = EnvelopeKind::Request;
-        let limit = self.engine.config().max_payload;
-        let mut refusal = self.link.origins().check(&envelope).err();
-        if envelope.parts_bytes > 0 || envelope.payload.len() > limit {
-            match take_payload(self.link, &mut self.request_parts, &envelope, &envelope.payload, limit)? {
-                Ok(payload) => envelope.payload = payload,
-                Err(length) => refusal = Some(payload_too_large("payload", length as usize, limit)),
-            }
-        }
-        if self.is_outdated {
-            self.link.check_unread_limit()?;
-            refusal =
-                Some(Error::new(ErrorKind::Unreachable, "came on a link that a later one has replaced"));
-        } else if self.link.is_overloaded() {
-            self.link.check_unread_limit()?;
-            refusal = Some(Error::new(ErrorKind::Overloaded, "the caller reads its answers too slowly"));
-        }
-        let request = self.engine.request_from(self.link, envelope, self.now);
-        match refusal {
-            Some(error) => self.engine.refuse(request, error),
-            None => self.arrived.push(request),
-        }
-        Ok(())
-    }
-
-    fn receive_control(&mut self, message: &Envelope) -> Result<Option<LinkEpoch>> {
-        self.link.check_unread_limit()?;
-        let (link, id) = (self.link, message.message_id.as_str());
-        let peer = || self.engine.peer(link.peer().as_str());
-        match message.method_name.as_str() {
-            control_messages::REQUEST_PART | control_messages::RESPONSE_PART => {
-                let parts = match message.method_name.as_str() {
-                    control_messages::REQUEST_PART => &mut self.request_parts,
-                    _ => &mut self.response_parts,
-                };
-                parts.add(id, &message.payload, message.parts_bytes, self.engine.config().max_payload)?;
-                link.send_control(control_messages::message(control_messages::PART_SEEN, ""));
-            }
-            control_messages::PART_SEEN => link.part_seen(),
-            control_messages::CANCEL => {
-                self.request_parts.forget(id);
-                link.abandon(id);
-            }
-            control_messages::EPOCH => match LinkEpoch::parse(id) {
-                Some(epoch) => return Ok(Some(epoch)),
-                None => self.count_unknown(),
-            },
-            control_messages::FENCE => {
-                link.send_control(control_messages::message(control_messages::FENCE_PASSED, id));
-            }
-            control_messages::FENCE_PASSED => {
-                if let Some(peer) = peer() {
-                    peer.fence_passed(link);
-                }
-            }
-            control_messages::LEAVING => {
-                link.detach();
-                link.send_control(control_messages::message(control_messages::LEAVING_SEEN, id));
-                if let Some(peer) = peer() {
-                    peer.notify();
-                }
-                self.engine.peer_leaves(link.peer());
-            }
-            control_messages::LEAVING_SEEN => link.set_peer_quiesced(),
-            _ => self.count_unknown(),
-        }
-        Ok(None)
-    }
 }
 
 /// Returns the payload of a message that carries all of it or its last part.
@@ -313,26 +243,6 @@ fn take_payload(
     parts.complete(&message.message_id, last, message.parts_bytes, limit)
 }
 
-impl Engine {
-    /// Counts a request that reaches no handler.
-    pub(crate) fn count_refused(&self, request: &Request, error: &Error) {
-        let (envelope, metrics) = (request.envelope(), self.metrics());
-        metrics.served.refused(&envelope.actor_type, &envelope.method_name, error.kind());
-        metrics.events.failed(&envelope.actor_type, "", error);
-    }
-
-    /// Refuses a request before it reaches a handler. A one-way request is only counted.
-    pub(crate) fn refuse(&self, request: Request, error: Error) {
-        self.count_refused(&request, &error);
-        if request.is_one_way() {
-            self.counters().one_way_refused.fetch_add(1, Ordering::Relaxed);
-            let actor_type = request.actor_type();
-            tracing::debug!(target: crate::telemetry::HANDLER, actor_type, %error, "refused a one-way request");
-        }
-        request.refuse(error);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -343,6 +253,7 @@ mod tests {
     use crate::tls::Proof;
     use crate::transport::TransportConfig;
     use crate::transport::carrier::{Accept as _, Hello};
+    use crate::transport::control_messages;
     use crate::transport::http2_and_http3::Networks;
     use crate::types::names::SiloId;
 

@@ -69,34 +69,6 @@ impl FailureDetector {
         self.actions.push(Action::ReadRow(id));
     }
 
-    /// Handles the row of the local silo's id. The local silo is evicted if the row shows that another process runs a
-    /// later incarnation, or the same one at another endpoint.
-    fn observe_own_row(&mut self, info: Arc<SiloInfo>) {
-        let Some(local) = &self.local else { return };
-        let same_process = info.incarnation == local.incarnation && info.endpoint == local.endpoint;
-        if info.incarnation < local.incarnation || same_process {
-            return;
-        }
-        self.changed |= !self.is_evicted
-            || self.replacement.as_ref().is_none_or(|known| !known.same_but_heartbeat(&info));
-        self.replacement = Some(info);
-        self.mark_evicted();
-    }
-
-    fn observe_own_row_missing(&mut self, counter: u64) {
-        if self.local.as_ref().is_some_and(|local| counter > local.incarnation) {
-            self.changed |= self.replacement.take().is_some();
-            self.mark_evicted();
-        }
-    }
-
-    fn mark_evicted(&mut self) {
-        if !std::mem::replace(&mut self.is_evicted, true) {
-            self.changed = true;
-            self.actions.push(Action::Rejoin);
-        }
-    }
-
     fn observe_member_row(&mut self, now: Duration, info: Arc<SiloInfo>) {
         let Some(member) = self.members.get_mut(&info.silo_id) else { return };
         if std::mem::take(&mut member.leave_announced) && info.status == SiloStatus::ShuttingDown {

@@ -27,7 +27,7 @@ const LIVENESS_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl FailureDetector {
     /// Returns false for clients and evicted silos, which neither vote nor evict.
-    pub(super) fn can_vote(&self) -> bool {
+    pub(in crate::membership) fn can_vote(&self) -> bool {
         self.local.is_some() && !self.is_evicted
     }
 

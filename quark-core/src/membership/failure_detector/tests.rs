@@ -1,6 +1,7 @@
 //! Unit tests of the failure detector.
 
 use super::*;
+use crate::silo_info::SiloStatus;
 use crate::silo_info::probe_result::Probe;
 
 const GRACE: Duration = Duration::from_secs(15);

@@ -1,7 +1,8 @@
-//! The interface to chitchat: starts and stops it, reads the state of peers, and publishes the state of the local silo.
+//! The interface to chitchat: starts, restarts and stops it, and starts exchanges with peers.
 //!
 //! Membership decisions are made elsewhere.
 
+pub(super) mod published_values;
 mod silent_peers;
 
 use std::collections::{HashMap, HashSet};
@@ -10,27 +11,16 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use chitchat::{
-    Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, NodeState, ProtocolVersion, Serializable as _,
-    Version, spawn_chitchat,
+    Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, ProtocolVersion, Serializable as _, spawn_chitchat,
 };
 use futures_util::FutureExt as _;
 
+use self::published_values::{OBSERVER_KEY, ParsedSilos};
 use self::silent_peers::failure_detector_config;
-use super::peer_reports::{GossipPeer, SiloInstance};
-use super::size_limits::MAX_INSTANCES_PER_KEY;
 use super::udp_socket::BoundTransport;
 use crate::membership::MembershipConfig;
-use crate::silo_info::{SiloInfo, SiloStatus};
-use crate::telemetry::MEMBERSHIP;
 use crate::types::names::SiloId;
 
-/// The key with a silo's details as JSON.
-const SILO_KEY: &str = "silo";
-/// The keys with the suspected and the evicted incarnations as JSON, `[[id, incarnation], …]`.
-const SUSPECTS_KEY: &str = "suspects";
-const EVICTED_KEY: &str = "out";
-/// The key that marks a client.
-const OBSERVER_KEY: &str = "observer";
 /// Maximum number of peers that are contacted directly after a change. Gossip reaches the others.
 const MAX_DIRECT_CONTACTS: usize = 64;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -45,9 +35,6 @@ pub(super) struct GossipNode {
     /// Gossip addresses of silos that fell silent without leaving, and when they did so.
     silent: Mutex<HashMap<SocketAddr, Instant>>,
 }
-
-/// The parsed details of each node, with the version number of the value that they were parsed from.
-type ParsedSilos = HashMap<ChitchatId, (Version, Option<Arc<SiloInfo>>)>;
 
 impl GossipNode {
     /// Starts gossip for an incarnation of a silo.
@@ -122,37 +109,6 @@ impl GossipNode {
         self.id.generation_id
     }
 
-    /// Publishes the details of the local silo.
-    pub(super) async fn publish_silo(&self, info: &SiloInfo) {
-        let json = info.to_json();
-        self.chitchat()
-            .with_chitchat(|chitchat| {
-                let state = chitchat.self_node_state();
-                state.set(SILO_KEY, &json);
-                state.delete(OBSERVER_KEY);
-            })
-            .await;
-    }
-
-    /// Publishes the incarnations that the local silo cannot reach and those that it has evicted.
-    pub(super) async fn publish_failures<'a>(
-        &self,
-        suspects: impl Iterator<Item = &'a SiloInstance>,
-        evicted: impl Iterator<Item = &'a SiloInstance>,
-    ) {
-        let json =
-            |instances: Vec<(&str, u64)>| serde_json::to_string(&instances).expect("texts and numbers");
-        let names = |(id, incarnation): &'a SiloInstance| (id.as_str(), *incarnation);
-        let suspects = json(suspects.take(MAX_INSTANCES_PER_KEY).map(names).collect());
-        let evicted = json(evicted.map(names).collect());
-        self.chitchat()
-            .with_chitchat(|chitchat| {
-                chitchat.self_node_state().set(SUSPECTS_KEY, &suspects);
-                chitchat.self_node_state().set(EVICTED_KEY, &evicted);
-            })
-            .await;
-    }
-
     /// Starts an exchange with the node at `address`.
     pub(super) fn gossip_with(&self, address: SocketAddr) {
         if address != self.id.gossip_advertise_addr {
@@ -195,36 +151,6 @@ impl GossipNode {
         self.chitchat().with_chitchat(names).await
     }
 
-    /// The state of all peers.
-    pub(super) async fn peers(&self) -> Vec<GossipPeer> {
-        self.chitchat().with_chitchat(|chitchat| self.peer_states(chitchat)).await
-    }
-
-    fn peer_states(&self, chitchat: &Chitchat) -> Vec<GossipPeer> {
-        let live: HashSet<_> =
-            if self.has_ended() { HashSet::new() } else { chitchat.live_nodes().collect() };
-        let mut parsed = self.parsed.lock().expect("no panic while locked");
-        parsed.retain(|id, _| chitchat.node_states().contains_key(id));
-        let peers = chitchat.node_states().iter().filter(|(id, _)| *id != chitchat.self_chitchat_id());
-        let peer_states = peers.filter_map(|(id, state)| {
-            let (live, silo) = (live.contains(id), parse_cached(&mut parsed, id, state));
-            if let Some(silo) = &silo {
-                self.track_silent(id.gossip_advertise_addr, live || silo.status == SiloStatus::Dead);
-            }
-            Some(GossipPeer {
-                id: SiloId::new(&id.node_id).ok()?,
-                generation: id.generation_id,
-                heartbeat: state.heartbeat().into(),
-                live,
-                has_data: state.max_version() > 0,
-                silo,
-                suspects: parse_instances(state.get(SUSPECTS_KEY)),
-                evicted: parse_instances(state.get(EVICTED_KEY)),
-            })
-        });
-        peer_states.collect()
-    }
-
     /// Returns true if chitchat has ended, by [`shut_down`](Self::shut_down) or by a failure.
     pub(super) fn has_ended(&self) -> bool {
         self.chitchat().termination_watcher().now_or_never().is_some()
@@ -265,41 +191,4 @@ async fn start_chitchat(
         protocol_version: ProtocolVersion::V0,
     };
     spawn_chitchat(config, initial_values, transport).await.map_err(|error| format!("{error:#}"))
-}
-
-/// Parses the details of a silo. An unreadable value is skipped and logged once.
-fn parse_cached(parsed: &mut ParsedSilos, id: &ChitchatId, state: &NodeState) -> Option<Arc<SiloInfo>> {
-    let value = state.get_versioned(SILO_KEY)?;
-    match parsed.get(id) {
-        Some((version, silo)) if *version == value.version => silo.clone(),
-        _ => {
-            let silo = parse_silo(id, &value.value);
-            parsed.insert(id.clone(), (value.version, silo.clone()));
-            silo
-        }
-    }
-}
-
-/// Parses a list of incarnations. Returns an empty list if it is unreadable.
-pub(super) fn parse_instances(json: Option<&str>) -> Vec<SiloInstance> {
-    let instances: Vec<(String, u64)> =
-        json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
-    instances.into_iter().filter_map(|(id, incarnation)| Some((SiloId::new(id).ok()?, incarnation))).collect()
-}
-
-pub(super) fn parse_silo(id: &ChitchatId, json: &str) -> Option<Arc<SiloInfo>> {
-    match SiloInfo::from_json(json) {
-        // A silo that rejoins after an eviction has a higher incarnation than its chitchat generation.
-        Ok(info) if info.silo_id.as_str() == &*id.node_id && info.incarnation >= id.generation_id => {
-            Some(Arc::new(info))
-        }
-        Ok(info) => {
-            tracing::warn!(target: MEMBERSHIP, silo = %id.node_id, claims = %info.silo_id, "gossip ignored: it describes another silo than its sender");
-            None
-        }
-        Err(error) => {
-            tracing::warn!(target: MEMBERSHIP, silo = %id.node_id, %error, "gossip ignored: it cannot be parsed");
-            None
-        }
-    }
 }

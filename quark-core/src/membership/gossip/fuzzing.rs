@@ -7,7 +7,8 @@ use std::time::Duration;
 use chitchat::ChitchatId;
 use tokio::net::UdpSocket;
 
-use super::chitchat_node::{self, GossipNode};
+use super::chitchat_node::GossipNode;
+use super::chitchat_node::published_values::{parse_instances, parse_silo};
 use super::peer_reports::{GossipPeer, PeerReports};
 use super::udp_socket::BoundTransport;
 use crate::membership::MembershipConfig;
@@ -54,9 +55,9 @@ fn parse_peer(line: &str) -> Option<GossipPeer> {
         heartbeat: 1,
         live,
         has_data: true,
-        silo: fields.next().and_then(|json| chitchat_node::parse_silo(&chitchat_id, json)),
-        suspects: chitchat_node::parse_instances(fields.next()),
-        evicted: chitchat_node::parse_instances(fields.next()),
+        silo: fields.next().and_then(|json| parse_silo(&chitchat_id, json)),
+        suspects: parse_instances(fields.next()),
+        evicted: parse_instances(fields.next()),
     })
 }
 

@@ -1,6 +1,7 @@
 //! Parses `gossip://` URLs.
 
-use super::{MembershipUrl, redacted};
+use super::MembershipUrl;
+use super::password_redaction::redacted;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, Result};
 

@@ -1,6 +1,7 @@
 //! Membership URLs. The scheme selects the submodule that parses the rest.
 
 mod gossip;
+mod password_redaction;
 pub(super) mod redis;
 mod static_and_memory;
 
@@ -8,6 +9,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use self::password_redaction::{redacted, scheme_only};
 pub use self::redis::RedisUrl;
 use self::redis::SCHEMES;
 use crate::types::endpoint::Endpoint;
@@ -73,20 +75,6 @@ impl FromStr for MembershipUrl {
 /// Returns true if the text contains only characters that are allowed in a URL scheme.
 fn is_scheme(text: &str) -> bool {
     text.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
-}
-
-/// The scheme without the rest of the URL, or `…` if there is none.
-fn scheme_only(text: &str) -> String {
-    match text.split_once("://").filter(|(scheme, _)| is_scheme(scheme)) {
-        Some((scheme, _)) => format!("{scheme}://…"),
-        None => "…".to_owned(),
-    }
-}
-
-/// The text, or only its scheme if it may contain a password.
-fn redacted(text: &str) -> String {
-    let has_options = text.split(['?', '&']).skip(1).any(|option| !option.starts_with("seed="));
-    if has_options || text.contains('@') { scheme_only(text) } else { text.to_owned() }
 }
 
 impl fmt::Display for MembershipUrl {

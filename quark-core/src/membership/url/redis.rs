@@ -3,7 +3,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use super::{is_scheme, scheme_only};
+use super::is_scheme;
+use super::password_redaction::{redacted_redis_url, scheme_only};
 use crate::tls::pem;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, shortened};
@@ -160,24 +161,9 @@ impl RedisUrl {
         if segments.next().is_some() {
             return Err(format!("has too many parts; the form is {example}"));
         }
-        let redacted = redacted(scheme, userinfo, hosts_text, path, query);
+        let redacted = redacted_redis_url(scheme, userinfo, hosts_text, path, query);
         Ok(Self { form, hosts, login, database, tls, ca, certificate, redacted })
     }
-}
-
-/// The URL without its passwords. The rest is unchanged, so that parsing it again gives the same settings.
-fn redacted(scheme: &str, userinfo: Option<&str>, hosts: &str, path: &str, query: &str) -> String {
-    let mut redacted = format!("{scheme}://");
-    if let Some((user, _)) = userinfo.and_then(|userinfo| userinfo.split_once(':')) {
-        redacted += &format!("{user}:***@");
-    }
-    redacted += hosts;
-    redacted += path;
-    for (i, option) in query.split('&').filter(|option| !option.is_empty()).enumerate() {
-        redacted.push(if i == 0 { '?' } else { '&' });
-        redacted += if option.starts_with("sentinel_password=") { "sentinel_password=***" } else { option };
-    }
-    redacted
 }
 
 fn parse_login(userinfo: &str) -> Result<Login, InvalidUrlReason> {

@@ -26,8 +26,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use tokio::task::JoinHandle;
 
+use self::server::GrpcServerHandle;
 use self::settings::GrpcSettings;
 use super::carrier::{Accept, Address, Carrier, Hello, Incoming};
 use super::link::Outgoing;
@@ -46,11 +46,6 @@ pub(crate) struct GrpcCarrier {
     settings: GrpcSettings,
     cluster: String,
     server: Mutex<Option<GrpcServerHandle>>,
-}
-
-struct GrpcServerHandle {
-    shutdown: tokio::sync::oneshot::Sender<()>,
-    task: JoinHandle<()>,
 }
 
 impl GrpcCarrier {
@@ -90,9 +85,8 @@ impl Carrier for GrpcCarrier {
         async move {
             let (bound, listener) = server::bind(&at).await?;
             plaintext_permission::check_listen(&self.settings, &at, listener.local_addr())?;
-            let (shutdown, signal) = tokio::sync::oneshot::channel();
-            let task = tokio::spawn(server::serve(self.settings.clone(), listener, accept, signal));
-            *self.server.lock().expect("no panic while locked") = Some(GrpcServerHandle { shutdown, task });
+            let server = GrpcServerHandle::spawn(self.settings.clone(), listener, accept);
+            *self.server.lock().expect("no panic while locked") = Some(server);
             Ok(bound)
         }
         .boxed()
@@ -101,13 +95,8 @@ impl Carrier for GrpcCarrier {
     fn close(&self) -> BoxFuture<'_, ()> {
         async move {
             let server = self.server.lock().expect("no panic while locked").take();
-            if let Some(GrpcServerHandle { shutdown, mut task }) = server {
-                let _ = shutdown.send(());
-                // tonic waits for open streams without limit. Our own have ended by now, but those of plain
-                // gRPC clients may still be open.
-                if tokio::time::timeout(server::CLOSE_TIMEOUT, &mut task).await.is_err() {
-                    task.abort();
-                }
+            if let Some(server) = server {
+                server.close().await;
             }
         }
         .boxed()
@@ -115,7 +104,7 @@ impl Carrier for GrpcCarrier {
 
     fn abort(&self) {
         if let Some(server) = self.server.lock().expect("no panic while locked").take() {
-            server.task.abort();
+            server.abort();
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The gRPC server: listens over HTTP/2, and dispatches requests to `ActorStream` or the health service. HTTP/3 shares
-//! the dispatching.
+//! The gRPC server: listens over HTTP/2 until it is closed, and dispatches requests to `ActorStream` or the health
+//! service. HTTP/3 shares the dispatching.
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -12,6 +12,7 @@ use std::time::Duration;
 use futures_util::Stream;
 use futures_util::future::BoxFuture;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinHandle;
 use tonic::body::Body;
 use tonic::server::StreamingService;
 use tonic::{Status, Streaming};
@@ -36,7 +37,7 @@ use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, ErrorKind, Result};
 
 /// How long a closing server waits for open streams to end.
-pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_millis(300);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Binds the listening socket. Returns the endpoint with its actual port.
 pub(super) async fn bind(at: &Endpoint) -> Result<(Endpoint, TcpListener)> {
@@ -51,8 +52,37 @@ pub(super) async fn bind(at: &Endpoint) -> Result<(Endpoint, TcpListener)> {
     Ok((at.with_port(port), listener))
 }
 
+/// A running server.
+pub(super) struct GrpcServerHandle {
+    shutdown: tokio::sync::oneshot::Sender<()>,
+    task: JoinHandle<()>,
+}
+
+impl GrpcServerHandle {
+    pub(super) fn spawn(settings: GrpcSettings, listener: TcpListener, accept: Arc<dyn Accept>) -> Self {
+        let (shutdown, signal) = tokio::sync::oneshot::channel();
+        let task = tokio::spawn(serve(settings, listener, accept, signal));
+        Self { shutdown, task }
+    }
+
+    /// Shuts the server down, and aborts it if streams are still open after [`CLOSE_TIMEOUT`].
+    pub(super) async fn close(self) {
+        let Self { shutdown, mut task } = self;
+        let _ = shutdown.send(());
+        // tonic waits for open streams without limit. Our own have ended by now, but those of plain
+        // gRPC clients may still be open.
+        if tokio::time::timeout(CLOSE_TIMEOUT, &mut task).await.is_err() {
+            task.abort();
+        }
+    }
+
+    pub(super) fn abort(self) {
+        self.task.abort();
+    }
+}
+
 /// Serves until told to shut down, then waits for open streams to end.
-pub(super) async fn serve(
+async fn serve(
     settings: GrpcSettings,
     listener: TcpListener,
     accept: Arc<dyn Accept>,

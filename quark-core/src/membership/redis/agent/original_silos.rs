@@ -8,11 +8,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::RedisAgent;
-use crate::membership::failure_detector::SiloRow;
+use crate::membership::failure_detector::{FailureDetector, SiloRow};
 use crate::membership::redis::store::{Announcement, MembershipStore, StoreBackend};
 use crate::membership::redis::store_error::{StoreError, StoreResult};
 use crate::membership::weight_and_drain::unsupported_weight;
-use crate::silo_info::{DEFAULT_VIRTUAL_NODES, SiloInfo};
+use crate::silo_info::{DEFAULT_VIRTUAL_NODES, SiloInfo, SiloStatus};
 use crate::types::error::Error;
 use crate::types::names::SiloId;
 
@@ -31,6 +31,16 @@ const EXHAUSTIVE_SCAN_STEPS: usize = 64;
 /// Number of the most recent index entries that [`find_originals`] checks. If native silos are running, at least one is
 /// among them.
 const RECENT_ENTRIES: usize = 8;
+
+impl FailureDetector {
+    /// Returns true if the local silo is responsible for the original silos: it has the smallest id of all active
+    /// native silos.
+    pub(in crate::membership) fn is_elected(&self) -> bool {
+        let native = self.silos().filter(|info| !info.is_original() && info.status == SiloStatus::Active);
+        self.can_vote()
+            && native.map(|info| &info.silo_id).min().is_some_and(|smallest| self.is_local(smallest))
+    }
+}
 
 impl<V: StoreBackend> RedisAgent<V> {
     #[expect(clippy::unnecessary_wraps, reason = "one of several event handlers, most of which can fail")]

@@ -14,11 +14,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 use self::client::Http3Client;
-use self::connection_close::CLOSE_TIMEOUT;
+use self::server::Http3ServerHandle;
 use super::GrpcSettings;
 use crate::silo_info::SiloInfo;
 use crate::silo_info::probe_result::{Probe, Prober};
@@ -46,12 +44,6 @@ struct QuicSettings {
     transport: Arc<quinn::TransportConfig>,
 }
 
-struct Http3ServerHandle {
-    socket: udp_socket::QuicSocket,
-    closing: watch::Sender<bool>,
-    task: JoinHandle<()>,
-}
-
 impl Http3Carrier {
     /// # Errors
     /// `INVALID_ARGUMENT` without certificates.
@@ -77,10 +69,8 @@ impl Carrier for Http3Carrier {
     fn listen(&self, at: Endpoint, accept: Arc<dyn Accept>) -> BoxFuture<'_, Result<Endpoint>> {
         async move {
             let (bound, socket) = server::bind(&self.quic, &at).await?;
-            let (closing, signal) = watch::channel(false);
-            let task = tokio::spawn(server::serve(self.quic.clone(), socket.clone(), accept, signal));
-            *self.server.lock().expect("no panic while locked") =
-                Some(Http3ServerHandle { socket, closing, task });
+            let server = Http3ServerHandle::spawn(self.quic.clone(), socket, accept);
+            *self.server.lock().expect("no panic while locked") = Some(server);
             Ok(bound)
         }
         .boxed()
@@ -89,15 +79,8 @@ impl Carrier for Http3Carrier {
     fn close(&self) -> BoxFuture<'_, ()> {
         async move {
             let server = self.server.lock().expect("no panic while locked").take();
-            if let Some(Http3ServerHandle { socket, closing, mut task }) = server {
-                let _ = closing.send(true);
-                // Our own streams have ended, but those of plain clients may not.
-                if tokio::time::timeout(CLOSE_TIMEOUT, &mut task).await.is_err() {
-                    task.abort();
-                }
-                socket.close();
-                // Waits until the peers have been told.
-                let _ = tokio::time::timeout(CLOSE_TIMEOUT, socket.idle()).await;
+            if let Some(server) = server {
+                server.close().await;
             }
             self.client.close().await;
         }
@@ -106,8 +89,7 @@ impl Carrier for Http3Carrier {
 
     fn abort(&self) {
         if let Some(server) = self.server.lock().expect("no panic while locked").take() {
-            server.task.abort();
-            server.socket.close();
+            server.abort();
         }
     }
 }

@@ -11,13 +11,13 @@ use h3::server::RequestResolver;
 use quinn::crypto::rustls::QuicServerConfig;
 use quinn::{Connection, ServerConfig};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout_at};
 use tonic::body::Body;
 
 use super::QuicSettings;
 use super::body::{self, ReceivedBody};
-use super::connection_close::{CLOSE_NO_ERROR, CLOSE_REFUSED, connect_error};
+use super::connection_close::{CLOSE_NO_ERROR, CLOSE_REFUSED, CLOSE_TIMEOUT, connect_error};
 use super::udp_socket::QuicSocket;
 use crate::telemetry::{LINK, LogThrottle};
 use crate::tls::Proof;
@@ -67,8 +67,41 @@ async fn config(quic: &QuicSettings) -> Result<ServerConfig> {
     Ok(config)
 }
 
+/// A running server.
+pub(super) struct Http3ServerHandle {
+    socket: QuicSocket,
+    closing: watch::Sender<bool>,
+    task: JoinHandle<()>,
+}
+
+impl Http3ServerHandle {
+    pub(super) fn spawn(quic: QuicSettings, socket: QuicSocket, accept: Arc<dyn Accept>) -> Self {
+        let (closing, signal) = watch::channel(false);
+        let task = tokio::spawn(serve(quic, socket.clone(), accept, signal));
+        Self { socket, closing, task }
+    }
+
+    /// Shuts the server down, and aborts it if streams are still open after [`CLOSE_TIMEOUT`].
+    pub(super) async fn close(self) {
+        let Self { socket, closing, mut task } = self;
+        let _ = closing.send(true);
+        // Our own streams have ended, but those of plain clients may not.
+        if tokio::time::timeout(CLOSE_TIMEOUT, &mut task).await.is_err() {
+            task.abort();
+        }
+        socket.close();
+        // Waits until the peers have been told.
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, socket.idle()).await;
+    }
+
+    pub(super) fn abort(self) {
+        self.task.abort();
+        self.socket.close();
+    }
+}
+
 /// Serves until told to shut down, then waits for open streams to end.
-pub(super) async fn serve(
+async fn serve(
     quic: QuicSettings,
     socket: QuicSocket,
     accept: Arc<dyn Accept>,
