@@ -35,6 +35,8 @@ pub(super) fn blockable() -> SigSet {
         Signal::SIGTRAP,
     ];
     synchronous.into_iter().for_each(|signal| signals.remove(signal));
+    // The system never blocks these, and leaves them out of the masks that it reports.
+    [Signal::SIGKILL, Signal::SIGSTOP].into_iter().for_each(|signal| signals.remove(signal));
     signals
 }
 
@@ -95,7 +97,13 @@ fn main_thread_mask() -> Option<SigSet> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let bits = status.lines().find_map(|line| line.strip_prefix("SigBlk:"))?;
     let bits = u64::from_str_radix(bits.trim(), 16).ok().filter(|bits| bits & LIBC_SIGNALS == 0)?;
-    let signals: SigSet =
-        Signal::iterator().filter(|signal| bits & (1 << (*signal as i32 - 1)) != 0).collect();
-    (signals != blockable().iter().collect()).then_some(signals)
+    let mut signals = *SigSet::empty().as_ref();
+    // By number, because `Signal` has no real-time signals.
+    for number in (1..=64).filter(|number| bits & (1 << (number - 1)) != 0) {
+        // SAFETY: the set is initialized.
+        unsafe { nix::libc::sigaddset(&raw mut signals, number) };
+    }
+    // SAFETY: as above.
+    let signals = unsafe { SigSet::from_sigset_t_unchecked(signals) };
+    signals.iter().ne(&blockable()).then_some(signals)
 }

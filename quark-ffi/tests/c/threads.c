@@ -114,12 +114,14 @@ static void signals(void) {
     quark_config_set_handler(config, report_signals, &in_callback, NULL);
     sigemptyset(&set);
     sigaddset(&set, SIGUSR1);
+    sigaddset(&set, SIGRTMIN + 1);
     CHECK(pthread_sigmask(SIG_BLOCK, &set, NULL) == 0);
     CHECK(quark_set_log_callback(on_log, NULL, NULL, QUARK_LOG_DEBUG) == QUARK_OK);
     OK(quark_silo_start(config, &silo, &error));
     OK(call(silo, "T", &error));
     /* A callback must have the main thread's signal mask, because programs that it starts inherit the mask. */
     for (int number = 1; number < 32; ++number) CHECK(sigismember(&in_callback, number) == (number == SIGUSR1));
+    CHECK(sigismember(&in_callback, SIGRTMIN + 1) && !sigismember(&in_callback, SIGRTMIN + 2));
 
     /* A signal that the program blocks after the start stays pending, even while callbacks run. */
     sigaddset(&set, SIGTERM);
