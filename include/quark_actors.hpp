@@ -205,6 +205,8 @@ template <class R, class State, class T, class... P>
 struct SignatureOf<R (*)(State, PartSender<T>, P...)> : Signature<R, true, P...> {
     using Part = T;
 };
+template <class R, class... P>
+struct SignatureOf<R (*)(P...) noexcept> : SignatureOf<R (*)(P...)> {};
 
 template <class Encoding, class T>
 Result<std::string> encode(const T &value) { return Encoding::encode(value); }

@@ -13,7 +13,7 @@
 /// | a struct with `static auto fields()`, which returns quark::fields(...) | an object |
 /// | nlohmann::ordered_json | anything |
 ///
-/// Missing fields keep their defaults. Unknown fields of a state are preserved.
+/// Missing fields keep their defaults. Unknown top-level fields of a state are preserved.
 #ifndef QUARK_JSON_HPP
 #define QUARK_JSON_HPP
 
@@ -211,9 +211,23 @@ bool read(const Value &from, T &to, Problem &problem) {
     }
 }
 
+/// Checks that a JSON value has only UTF-8 strings and finite numbers.
+inline bool check_value(const Value &value, Problem &problem) {
+    if (value.is_string()) return is_utf8(value.get_ref<const std::string &>()) || problem.is("must be UTF-8");
+    if (value.is_number_float()) return std::isfinite(value.get<double>()) || problem.is("must be a finite number");
+    if (!value.is_structured()) return true;
+    for (const auto &item : value.items()) {
+        if (!is_utf8(item.key())) return problem.is("the key must be UTF-8");
+        if (!check_value(item.value(), problem)) return problem.at(value.is_array() ? "[" + item.key() + "]" : "[\"" + item.key() + "\"]");
+    }
+    return true;
+}
+
 template <class T>
 bool write(const T &from, Value &to, Problem &problem) {
-    if constexpr (std::is_same_v<T, Value> || std::is_integral_v<T>) {
+    if constexpr (std::is_same_v<T, Value>) {
+        return check_value(from, problem) && (to = from, true);
+    } else if constexpr (std::is_integral_v<T>) {
         return to = from, true;
     } else if constexpr (std::is_floating_point_v<T>) {
         return std::isfinite(from) ? (to = from, true) : problem.is("must be a finite number");
@@ -284,7 +298,7 @@ struct Json {
     static Result<std::string> encode_state(const T &state, const Rest &rest) {
         Value json;
         detail::json::Problem problem;
-        if (!detail::json::write(state, json, problem)) return Error(QUARK_HANDLER_FAILED, "the state" + problem.error().message());
+        if (!detail::json::write(state, json, problem)) return problem.at("the state"), Error(QUARK_HANDLER_FAILED, problem.error().message());
         if (rest.is_object()) {
             for (const auto &[name, value] : rest.items()) json[name] = value;
         }

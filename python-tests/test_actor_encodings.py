@@ -103,3 +103,13 @@ def test_an_encoding_that_a_proxy_cannot_speak_is_refused_at_once(cluster_name: 
         silo.actor("Cart", "1", encoding="xml")
     with pytest.raises(quark.InvalidArgumentError, match="encoding='msgpack': Cart takes json"):
         silo.actor(Cart, "1", encoding="msgpack")
+
+
+def test_a_raw_method_cannot_have_a_keyword_only_parameter():
+    class Upload(quark.Actor):
+        encoding = "raw"
+
+        def put(self, *, content: bytes) -> None: ...
+
+    with pytest.raises(TypeError, match="Upload.put: with encoding='raw' it can take one argument only, by position"):
+        quark.Silo("a", membership="memory://raw", actors=[Upload])

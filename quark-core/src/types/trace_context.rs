@@ -50,7 +50,7 @@ pub(crate) fn is_valid_state(text: &str) -> bool {
 /// append fields.
 pub(crate) fn is_valid(text: &str) -> bool {
     let bytes = text.as_bytes();
-    if bytes.len() < 55 || !text.is_ascii() {
+    if bytes.len() < 55 || !is_valid_state(text) {
         return false;
     }
     let fields = [&bytes[..2], &bytes[3..35], &bytes[36..52], &bytes[53..55]];
@@ -100,6 +100,7 @@ mod tests {
             good.to_uppercase(),
             format!("{good}-more"),
             later[..54].to_owned(),
+            format!("{later}\r\nx: y"),
             format!("ff{}", &good[2..]),
             good.replace("0af7651916cd43dd8448eb211c80319c", &"0".repeat(32)),
             good.replace("b7ad6b7169203331", &"0".repeat(16)),

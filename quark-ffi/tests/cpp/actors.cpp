@@ -61,7 +61,7 @@ public:
     }
     void clear() { delete_all(); }
     /// Answers in parts.
-    static void list(const Basket &stored, quark::PartSender<std::string> parts, int times) {
+    static void list(const Basket &stored, quark::PartSender<std::string> parts, int times) noexcept {
         for (int i = 0; i < times; ++i) {
             for (const auto &[item, quantity] : stored.items) {
                 if (!parts.try_send(item)) return;
@@ -273,6 +273,7 @@ int main() {
     float small = 0;
     quark::Json::Rest rest;
     says(quark::Json::decode_state(quark::BytesView("1e300"), small, rest), QUARK_HANDLER_FAILED, "must fit a float of 32 bits");
+    says(quark::Json::encode_state(quark::Json::Value{{"name", {"\xff"}}}, rest), QUARK_HANDLER_FAILED, R"(the state["name"][0]: must be UTF-8)");
     says(raw("add", R"(["apple", 1, 2])"), QUARK_INVALID_ARGUMENT, "takes 2 arguments, not 3");
     says(raw("add", R"({"quantity": 1})"), QUARK_INVALID_ARGUMENT, "item: is missing");
     says(raw("add", R"({"": ["apple"], "colour": 1})"), QUARK_INVALID_ARGUMENT, "has no parameter colour");

@@ -182,8 +182,8 @@ class Method:
         """
         parameters, starts = self._parameters, self.codec.list_starts
         if isinstance(self.codec, _RawCodec):
-            if len(parameters) > 1:
-                raise TypeError(f"{self.full_name}: with encoding='raw' it can take one argument only")
+            if len(parameters) > 1 or not all(parameter.takes_position for parameter in parameters):
+                raise TypeError(f"{self.full_name}: with encoding='raw' it can take one argument only, by position")
             return self._raw_arguments
         if any(parameter.default is EMPTY and not parameter.takes_position for parameter in parameters):
             return self._bind
