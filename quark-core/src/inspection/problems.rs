@@ -100,12 +100,11 @@ fn differing_views<'a>(
     views.values().for_each(|view| *counts.entry(*view).or_default() += 1);
     let usual = counts.into_iter().max_by_key(|(view, count)| (*count, *view)).map(|(view, _)| view);
     let differs = move |silo: &&SiloSummary| views.get(&silo.id).is_some_and(|view| Some(*view) != usual);
-    silos.iter().filter(differs).map(|silo| {
-        silo_problem(
-            &silo.id,
-            true,
-            format!("sees other silos than most do: {}, instead of {}", silo.sees, silos.len()),
-        )
+    let of_majority = silos.iter().find(|silo| views.get(&silo.id).copied() == usual).map(|silo| silo.sees);
+    silos.iter().filter(differs).map(move |silo| {
+        let counts = of_majority.filter(|usual| *usual != silo.sees);
+        let counts = counts.map(|usual| format!(": {}, instead of {usual}", silo.sees)).unwrap_or_default();
+        silo_problem(&silo.id, true, format!("sees other silos than most do{counts}"))
     })
 }
 
