@@ -34,7 +34,7 @@
  * most is a `quark_error_t **`. It may be NULL; else it receives an error object, which you own, on failure and is
  * not changed on success. Outputs are written only on success. A NULL pointer where none is allowed gives
  * QUARK_INVALID_ARGUMENT. Strings are UTF-8. Unusable settings are reported by their setters or, at the latest, at
- * the start. Times are in milliseconds; 0 selects the default of a setting.
+ * the start. Times named `_ms` are in milliseconds; a setting with a time of 0 gets its default.
  *
  * ## Threads
  *
@@ -51,10 +51,10 @@
  *
  * A callback may call every function. During a blocking call another thread takes over its work; a stop begins after
  * the callback has returned. A callback must not throw or longjmp. The first argument is its `user_data`. The
- * finalizer of that, which may be NULL, runs exactly once: after the last callback has returned, or if the function
- * that took it failed.
+ * finalizer of `user_data` may be NULL. It runs exactly once: after the last callback has returned, or when the
+ * function to which it was passed fails.
  *
- * These threads also send and receive messages between callbacks; others take that over if a callback runs for more
+ * These threads also send and receive messages between callbacks; another thread does so if a callback runs for more
  * than a millisecond or two. Their stack size is that of the program's threads. They block all signals, except that
  * during a callback, and in programs started by it, the signal mask is that of the program's main thread.
  *
@@ -71,7 +71,7 @@
  * ## Compatibility
  *
  * Incompatible changes increase QUARK_ABI_VERSION and the SONAME. The numbers of constants never change; new ones are
- * appended. The library never prints, aborts or exits.
+ * appended. The library never prints or aborts, and exits only in a forked child (see Threads).
  */
 
 /** A view of the bytes of a string literal, without its NUL. */
@@ -236,7 +236,8 @@
 #define QUARK_HEALTH_ISOLATED 3
 
 /**
- * Text: the message id. Opaque, at most 64 bytes, unique per sender. Generated when sent if empty.
+ * Text: the message id. Opaque, at most 64 bytes, unique per sender. If empty, it is generated when the message is
+ * sent.
  */
 #define QUARK_ENVELOPE_MESSAGE_ID 1
 
@@ -306,7 +307,7 @@
 #define QUARK_ENVELOPE_ERROR_CODE 15
 
 /**
- * Number: whether the handler got the request, a `QUARK_DELIVERED_...` constant; 0 unspecified.
+ * Number: the delivery status of the request, a `QUARK_DELIVERED_...` constant; 0 unspecified.
  */
 #define QUARK_ENVELOPE_DELIVERED 16
 
@@ -362,14 +363,14 @@ typedef struct quark_client_t quark_client_t;
  * `quark_config_free`; not thread-safe. Several objects may be started from one config: they share its
  * callbacks and their `user_data`, whose finalizer runs when the config and all of them have been freed.
  *
- * Setters return an error for unusable values. It may be ignored: the start then fails with the same error,
- * which names the setting and its value.
+ * An error returned by a setter may be ignored: the start then fails with the same error, which names the setting
+ * and its value. Some values are checked only at the start.
  */
 typedef struct quark_config_t quark_config_t;
 
 /**
- * The context of a request or turn, for calls that are made later: the deadline, the correlation id, the trace, and the
- * call chain. Immutable; any thread may use it.
+ * The context of a request or turn, for calls that are made later: the deadline, the correlation id, the trace, and
+ * the call chain. Immutable; any thread may use it.
  */
 typedef struct quark_context_t quark_context_t;
 
@@ -380,7 +381,7 @@ typedef struct quark_context_t quark_context_t;
 typedef struct quark_envelope_t quark_envelope_t;
 
 /**
- * An error: a code, a message, and whether the request was delivered. Immutable; any thread may read it.
+ * An error: a code, a message, and the delivery status of the request. Immutable; any thread may read it.
  */
 typedef struct quark_error_t quark_error_t;
 
@@ -408,8 +409,8 @@ typedef struct quark_loop_t quark_loop_t;
 typedef struct quark_membership_t quark_membership_t;
 
 /**
- * The parts of a streamed reply, in order, each once. A slow reader applies backpressure to the handler. Only one thread
- * may use it at a time.
+ * The parts of a streamed reply, in order, each once. A slow reader applies backpressure to the handler. Only one
+ * thread may use this object at a time.
  */
 typedef struct quark_parts_t quark_parts_t;
 
@@ -452,9 +453,9 @@ typedef struct quark_silo_list_t quark_silo_list_t;
 typedef struct quark_silo_t quark_silo_t;
 
 /**
- * A network between silos and clients of this process, for tests. Silos and clients use it if they have the
- * membership `memory://NAME` and start after it was created. Tests can partition it, delay messages and
- * advance its clock. `quark_silo_free` without a stop kills a silo. Thread-safe until
+ * A network between silos and clients of this process, for tests. Silos and clients use it if they start after it was
+ * created and have the membership `memory://NAME`, where NAME is the network's name. Tests can partition it, delay
+ * messages and advance its clock. `quark_silo_free` without a stop kills a silo. Thread-safe until
  * `quark_test_network_free`.
  */
 typedef struct quark_test_network_t quark_test_network_t;
@@ -554,8 +555,8 @@ typedef struct {
      */
     quark_deactivate_fn deactivate;
     /**
-     * Frees the data of an actor. Called once, when no function uses it any more. The next activation of the
-     * actor may have begun by then, so release any resources that it needs in `deactivate`.
+     * Frees the data of an actor. Called once, when no open turn uses the data any more. The next activation of the
+     * actor may have begun by then, so use `deactivate` to release resources that the next activation needs.
      */
     quark_finalizer_fn free;
 } quark_actor_functions_t;
@@ -780,7 +781,7 @@ typedef struct {
 #define QUARK_PROTOCOL 15
 
 /**
- * A bug in Quark; never used for anything else.
+ * A bug in Quark. Also returned by `quark_loop_new` and `quark_set_log_callback`, as described there.
  */
 #define QUARK_INTERNAL 16
 
@@ -800,8 +801,8 @@ typedef struct {
 #define QUARK_ISOLATED 19
 
 /**
- * Two silos differ in their cluster, protocol, transport or store, or do not support the number of virtual
- * nodes.
+ * Two silos differ in their cluster, protocol, transport or store, or one does not support the other's number of
+ * virtual nodes.
  */
 #define QUARK_INCOMPATIBLE 20
 
@@ -816,7 +817,7 @@ typedef struct {
 #define QUARK_ACTIVATION_FAILED 22
 
 /**
- * Another activation of the actor stored its state first; nothing of this turn is stored.
+ * Another silo stored the actor's state first; nothing of this turn is stored.
  */
 #define QUARK_CONFLICT 23
 
@@ -928,20 +929,20 @@ int32_t quark_loop_descriptor(const quark_loop_t *event_loop);
 
 /**
  * Runs callbacks that are due, at most `at_most` (0: all that are due now), on this thread and returns their
- * number. Never blocks. Only one thread may call it at a time. Does nothing if called from a callback of a
- * loop or in a forked child. Returns 0 for NULL.
+ * number. Each request or outcome in a batch counts as one. Never blocks. Only one thread may call it at a time. Does
+ * nothing if called from a callback of a loop or in a forked child. Returns 0 for NULL.
  */
-size_t quark_loop_run(quark_loop_t *event_loop, size_t at_most);
+size_t quark_loop_run(quark_loop_t *event_loop,
+                      size_t at_most);
 
 /**
  * Sets the callback for log messages of `max_level` (`QUARK_LOG_...`) and more severe ones; NULL removes it.
  * The callback gets one message at a time, on a thread of its own.
  *
  * The previous callback first gets the messages logged before this call, then its finalizer runs, then this
- * function returns. Called inside the log callback, it does not wait for that. At most 4,096 messages are
- * queued; further ones are dropped and their number is logged. Without a callback logging costs nothing. A
- * child that is forked while Quark is not running keeps the callback and calls it with its copy of
- * `user_data`.
+ * function returns. Inside the log callback, this function returns without waiting. At most 4,096 messages are queued;
+ * further ones are dropped and their number is logged. Without a callback logging costs nothing. A child that is
+ * forked while Quark is not running keeps the callback and calls it with its copy of `user_data`.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`; `QUARK_NOT_RUNNING` in a child that was forked while Quark ran;
  * `QUARK_OVERLOADED` if no thread can be created; `QUARK_INTERNAL` in a Rust program with its own `tracing`
@@ -997,10 +998,11 @@ quark_status_t quark_config_set_virtual_nodes(quark_config_t *config, uint32_t v
 
 /**
  * Sets how many silos, including itself, the silo must have seen before it owns and serves anything: 1 to
- * 100,000, default 1. The start does not wait for them; until then the silo is `QUARK_HEALTH_DEGRADED` and
- * reports how many it has seen.
+ * 100,000, default 1. The start does not wait for them; until it has seen enough, the silo is `QUARK_HEALTH_DEGRADED`
+ * and reports how many it has seen.
  */
-quark_status_t quark_config_set_min_silos(quark_config_t *config, uint32_t min_silos);
+quark_status_t quark_config_set_min_silos(quark_config_t *config,
+                                          uint32_t min_silos);
 
 /**
  * Sets how long the silo's row in Redis lasts without a heartbeat, in milliseconds. Default 30,000.
@@ -1234,8 +1236,8 @@ quark_status_t quark_config_set_actor_encoding(quark_config_t *config,
                                                uint32_t schema);
 
 /**
- * Sets the encoded state of an actor that has none yet. It is stored with the actor's first reminder, if that turn sets no
- * state. Default empty. The bytes are copied.
+ * Sets the encoded state that is stored if an actor without a state sets a reminder or calls `quark_turn_save`. Until
+ * then, `quark_turn_state` reports no state. Default empty. The bytes are copied.
  */
 quark_status_t quark_config_set_actor_default_state(quark_config_t *config,
                                                     const char *actor_type,
@@ -1256,8 +1258,8 @@ quark_status_t quark_config_set_actor_method(quark_config_t *config,
 
 /**
  * Sets the supervisor: the actor that is notified of failed turns, by one-way calls of its method
- * `on_child_failure` with the arguments `["Type/id", "message"]`. Without `supervisor_id`, the supervisor
- * has the id of the actor that failed.
+ * `on_child_failure` with the arguments `["Type/id", "message"]`. If `supervisor_id` is NULL, the supervisor has the
+ * id of the actor that failed.
  */
 quark_status_t quark_config_set_actor_supervisor(quark_config_t *config,
                                                  const char *actor_type,
@@ -1305,8 +1307,8 @@ quark_status_t quark_config_set_handler_for(quark_config_t *config,
 /**
  * Sets a handler that takes all waiting requests at once, for one actor type or, if `actor_type` is NULL,
  * for all types without a handler. Call this instead of `quark_config_set_handler_for` or
- * `quark_config_set_handler`. The handler never waits to fill a batch. Calls made in it inherit no
- * deadlines, correlation ids or traces.
+ * `quark_config_set_handler`. Quark never waits to fill a batch. Calls made in the handler inherit no deadlines,
+ * correlation ids or traces.
  */
 quark_status_t quark_config_set_batch_handler(quark_config_t *config,
                                               const char *actor_type,
@@ -1347,14 +1349,16 @@ quark_status_t quark_config_set_callback_threads(quark_config_t *config, uint32_
 /**
  * Runs all callbacks, and the finalizers of objects started from now on, in `quark_loop_run` of this loop
  * instead of on threads of Quark: one at a time and in order. `quark_config_set_callback_threads` then has
- * no effect. NULL reverts this. The program still owns the loop. Log callbacks have a thread of their own.
+ * no effect. NULL reverts this. The program still owns the loop. Callbacks for log messages and Redis credentials
+ * still run on threads of Quark, and placement callbacks on the calling thread.
  *
  * On the loop's thread, use the `_async` functions: a blocking call delays callbacks, and times out if it
  * targets the calling silo. The `_stop` and `_free` functions run callbacks that are due while they wait;
  * call them on the loop's thread. To stop without waiting, call `quark_silo_stop` in a callback, and keep
  * running the loop until `quark_silo_is_running` is false.
  */
-quark_status_t quark_config_set_loop(quark_config_t *config, const quark_loop_t *event_loop);
+quark_status_t quark_config_set_loop(quark_config_t *config,
+                                     const quark_loop_t *event_loop);
 
 /**
  * Sets the callback for the ranges of an actor type's ring that the silo gains and loses. Once per actor
@@ -1601,10 +1605,12 @@ quark_status_t quark_turn_set_state(quark_turn_t *turn, quark_bytes_view_t state
 quark_status_t quark_turn_save(quark_turn_t *turn, quark_error_t **error);
 
 /**
- * The same as `quark_turn_save`, without waiting. `callback` gets an empty reply or the error. Until then,
- * the turn must neither end nor be used.
+ * The same as `quark_turn_save`, without waiting. `callback` gets an empty reply or the error. Do not use or end the
+ * turn until `callback` is called.
  */
-quark_status_t quark_turn_save_async(quark_turn_t *turn, quark_reply_fn callback, void *user_data);
+quark_status_t quark_turn_save_async(quark_turn_t *turn,
+                                     quark_reply_fn callback,
+                                     void *user_data);
 
 /**
  * Calls a method of the actor every `every_us` microseconds, as a turn, from the end of this turn until the
@@ -2123,8 +2129,8 @@ quark_status_t quark_client_health(const quark_client_t *client,
 
 /**
  * Gets the silos that would own an actor if its owners left one after another: at most `most`, in ring order
- * and regardless of zones. Draining silos come last, except those that keep this actor. The list is in this
- * order; free it with `quark_silo_list_free`. Never blocks.
+ * and regardless of zones. The current owner is not included. Draining silos come last, except those that keep this
+ * actor. Free the list with `quark_silo_list_free`. Never blocks.
  */
 quark_status_t quark_silo_next_owners(const quark_silo_t *silo,
                                       const char *actor_type,
@@ -2137,8 +2143,8 @@ quark_status_t quark_silo_next_owners(const quark_silo_t *silo,
  * Gets the silos for replicas of an actor's state: its owner, then its successors on the ring, at most
  * `most`, spread over zones. Silos from zones that are not represented yet come first (silos without a zone
  * count as one zone), then the others, both in ring order. Of the draining silos only the owner is included.
- * For the silos that take over from the owner, see `quark_silo_next_owners`. The list is in this order; free
- * it with `quark_silo_list_free`. Never blocks.
+ * For the silos that take over from the owner, see `quark_silo_next_owners`. Free the list with
+ * `quark_silo_list_free`. Never blocks.
  */
 quark_status_t quark_silo_successors(const quark_silo_t *silo,
                                      const char *actor_type,
@@ -2207,7 +2213,7 @@ quark_status_t quark_client_call_parts(const quark_client_t *client,
 /**
  * Waits for the next part, which you own; NULL after the last one. Blocks.
  *
- * Errors: any status code. After the first part, the message includes the number of parts received.
+ * Errors: any status code. After the first part, the error's message includes the number of parts received.
  */
 quark_status_t quark_parts_next(const quark_parts_t *parts, quark_bytes_t **part, quark_error_t **error);
 
@@ -2224,8 +2230,8 @@ quark_status_t quark_parts_next_async(const quark_parts_t *parts, quark_reply_fn
 void quark_parts_free(quark_parts_t *parts);
 
 /**
- * Sends one part of a streamed answer; the reply ends the stream. The part is copied. Blocks if the caller
- * falls behind. Works for the request of a turn, too.
+ * Sends one part of a streamed answer; a reply to the request ends the stream. The part is copied. Blocks if the
+ * caller falls behind. Works for the request of a turn, too.
  *
  * Errors: `QUARK_CANCELLED` if the caller has stopped reading; `QUARK_INVALID_ARGUMENT`, for example if the
  * caller expects a single reply; `QUARK_PAYLOAD_TOO_LARGE`.
@@ -2321,7 +2327,7 @@ const char *quark_ring_moves_from(const quark_ring_moves_t *moves, size_t index)
 const char *quark_ring_moves_to(const quark_ring_moves_t *moves, size_t index);
 
 /**
- * Returns the fraction of all keys that moves, 0 to 1; 0 beyond the end.
+ * Returns the fraction of all keys that the move at `index` transfers, 0 to 1; 0 beyond the end.
  */
 double quark_ring_moves_share(const quark_ring_moves_t *moves, size_t index);
 
@@ -2437,8 +2443,8 @@ size_t quark_explanation_serving(const quark_explanation_t *explanation);
 bool quark_explanation_is_owned_here(const quark_explanation_t *explanation);
 
 /**
- * Returns whether calls from the queried silo or client go to the owner, because the type is placed only by
- * the ring. False for NULL.
+ * Returns whether calls from the queried silo or client go to the owner, because the type has the placement
+ * `consistent-hash`. False for NULL.
  */
 bool quark_explanation_is_placed_by_ring(const quark_explanation_t *explanation);
 

@@ -59,7 +59,7 @@ pub const QUARK_INCOMPATIBLE: quark_status_t = 20;
 pub const QUARK_REENTRANT: quark_status_t = 21;
 /// The actor could not start; the message has the reason.
 pub const QUARK_ACTIVATION_FAILED: quark_status_t = 22;
-/// Another activation of the actor stored its state first; nothing of this turn is stored.
+/// Another silo stored the actor's state first; nothing of this turn is stored.
 pub const QUARK_CONFLICT: quark_status_t = 23;
 /// The store for the states of actors is unreachable, slow, full or unusable.
 pub const QUARK_STORAGE_UNAVAILABLE: quark_status_t = 24;

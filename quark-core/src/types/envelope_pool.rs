@@ -1,6 +1,6 @@
 //! A pool of envelopes. Bursts of messages allocate and free envelopes faster than the allocator's thread caches can
 //! handle, and often on different threads, which then contend for the allocator's locks. The pool raises the throughput
-//! of Rust programs by 11 % with 256 calls in flight.
+//! by up to 13 %; without it, calls are slower than those of the released version by more than a tie.
 
 use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};

@@ -278,7 +278,7 @@ async fn a_silo_that_answers_probes_but_not_gossip_is_probed_at_the_pace_of_goss
     sees(&a, &["a", "b"]).await;
     drop(b);
     let probed = async |count| {
-        eventually("it is probed", || async { (endpoint.probes() >= count).then_some(()) }).await
+        eventually("it is probed", || async { (endpoint.probes() >= count).then_some(()) }).await;
     };
     probed(PROBES).await;
     let (began, before) = (Instant::now(), endpoint.probes());

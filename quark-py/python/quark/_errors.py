@@ -188,7 +188,7 @@ class ActivationFailedError(QuarkError):
 
 
 class ConflictError(QuarkError):
-    """Another activation of the actor stored its state first; nothing of this turn is stored."""
+    """Another silo stored the actor's state first; nothing of this turn is stored."""
 
 
 class StorageUnavailableError(QuarkError, ConnectionError):
