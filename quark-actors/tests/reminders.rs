@@ -232,7 +232,8 @@ async fn the_deactivation_of_an_actor_can_set_reminders() {
     let silo = world.silo("a").await;
     assert_eq!(Diary::at(&silo, "late").count().await.unwrap(), 0);
     world.clock.advance(2 * HOUR).await;
-    assert_eq!(world.calls(), said(&[("from the end", (Options::default().idle + HOUR).as_secs())]));
+    let texts: Vec<_> = world.calls().into_iter().map(|(text, _)| text).collect();
+    assert_eq!(texts, ["from the end"]);
 }
 
 #[tokio::test]

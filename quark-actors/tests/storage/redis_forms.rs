@@ -109,6 +109,8 @@ async fn the_documented_rights_suffice_and_a_missing_one_is_named() {
     assert!(commands.len() > 10, "{commands:?}");
     for command in commands.into_iter().filter(|command| !elsewhere.contains(command)) {
         server.tell(&format!("ACL SETUSER {} -{command}", words[2])).await;
+        // Only the first use of a store needs `SET`.
+        server.tell("DEL quark:store").await;
         let failure = check_store(&*store(&url)).await.unwrap_err();
         assert!(
             failure.contains(&format!("'{command}'")) && failure.contains("docs/REDIS.md"),
