@@ -174,6 +174,18 @@ def test_the_commands_printed_by_a_silo_work():
             first.wait_for(r"^[\d:]{8} - b left$")
 
 
+def test_printed_commands_name_the_python_of_an_environment_that_is_not_activated(tmp_path, monkeypatch):
+    for folder in ("system", "environment"):
+        (tmp_path / folder).mkdir()
+        (tmp_path / folder / "python").symlink_to(sys.executable)
+    monkeypatch.setattr(sys, "argv", ["-m"])
+    monkeypatch.setattr(sys, "executable", str(tmp_path / "environment" / "python"))
+    monkeypatch.setenv("PATH", str(tmp_path / "system"))
+    assert suggestions.program() == f"{sys.executable} -m quark"
+    monkeypatch.setenv("PATH", str(tmp_path / "environment"))
+    assert suggestions.program() == "python -m quark"
+
+
 def test_actors_of_a_silo_answer_echo_whoami_and_sleep(host: Silo):
     def answer(method: str, payload: str = "") -> str:
         return printed("call", "T", "1", method, payload, "--membership", host.url)

@@ -21,7 +21,9 @@ def _reachable(path: str) -> str:
     """Returns a program's name if it is found on the search path, else its path."""
     name = os.path.basename(path)
     found = shutil.which(name)
-    return shlex.quote(name if found and os.path.realpath(found) == os.path.realpath(path) else path)
+    # Compares the folders, because the Python of a virtual environment is a link to one without its packages.
+    is_same = found is not None and os.path.realpath(os.path.dirname(found)) == os.path.realpath(os.path.dirname(path))
+    return shlex.quote(name if is_same else path)
 
 
 def has_password(url: str) -> bool:
