@@ -18,7 +18,7 @@ LIMIT = 20.0
 
 def vectors(name: str) -> Any:
     """Reads a file of test data shared by all languages."""
-    return json.loads((ROOT / "testdata" / name).read_text(encoding="utf-8"))
+    return json.loads((ROOT / "dev" / "testdata" / name).read_text(encoding="utf-8"))
 
 
 async def until(what: str, holds: Callable[[], bool]) -> None:

@@ -1,4 +1,4 @@
-"""The programs in ``released/`` print a public interface as lines, called facts. A breaking change removes a fact;
+"""The programs in ``dev/released/`` print a public interface as lines, called facts. A breaking change removes a fact;
 an addition does not."""
 
 import sys
@@ -7,7 +7,7 @@ from typing import Any, Callable, List, Set
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "released"))
+sys.path.append(str(Path(__file__).parents[1] / "dev" / "released"))
 
 import headers
 import python

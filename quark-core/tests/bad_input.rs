@@ -4,7 +4,7 @@ use quark_core::{Endpoint, Result, Silo, SiloBuilder};
 use serde_json::Value;
 
 fn table() -> Value {
-    serde_json::from_str(include_str!("../../testdata/bad_input.json")).unwrap()
+    serde_json::from_str(include_str!("../../dev/testdata/bad_input.json")).unwrap()
 }
 
 fn described(argument: &str, value: &str) -> Result<SiloBuilder> {

@@ -30,7 +30,7 @@ fn envelope_of(fields: &Value) -> Envelope {
 
 #[test]
 fn the_ten_original_fields_match_the_test_vectors_byte_for_byte() {
-    let vectors: Value = serde_json::from_str(include_str!("../../testdata/envelopes.json")).unwrap();
+    let vectors: Value = serde_json::from_str(include_str!("../../dev/testdata/envelopes.json")).unwrap();
     let cases = vectors["cases"].as_array().unwrap();
     assert!(cases.len() >= 9);
     for case in cases {

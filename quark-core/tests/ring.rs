@@ -16,7 +16,7 @@ fn ring_of(silos: &[(&str, u32)]) -> HashRing {
 
 #[test]
 fn owners_match_the_test_vectors() {
-    let vectors: Value = serde_json::from_str(include_str!("../../testdata/ring.json")).unwrap();
+    let vectors: Value = serde_json::from_str(include_str!("../../dev/testdata/ring.json")).unwrap();
     let cases = vectors["cases"].as_array().unwrap();
     assert!(cases.len() >= 11);
     for case in cases {

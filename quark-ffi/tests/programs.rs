@@ -109,7 +109,7 @@ programs! {
 #[test]
 fn ring_owners_match_the_test_vectors_in_c() {
     let vectors: serde_json::Value =
-        serde_json::from_str(include_str!("../../testdata/ring.json")).expect("JSON");
+        serde_json::from_str(include_str!("../../dev/testdata/ring.json")).expect("JSON");
     let mut table = String::from("static void cases(void) {\n");
     for case in vectors["cases"].as_array().expect("cases") {
         table.push_str("    begin();\n");
@@ -145,7 +145,7 @@ fn compile_with_table(program: &str, table: &str, content: String) -> PathBuf {
 #[test]
 fn invalid_arguments_match_the_test_vectors_in_c() {
     let cases: serde_json::Value =
-        serde_json::from_str(include_str!("../../testdata/bad_input.json")).expect("JSON");
+        serde_json::from_str(include_str!("../../dev/testdata/bad_input.json")).expect("JSON");
     // C has no \u007f. Octal escapes work for all bytes.
     let literal = |text: &serde_json::Value| {
         let Some(text) = text.as_str() else { return text.to_string() };
@@ -174,7 +174,7 @@ fn invalid_arguments_match_the_test_vectors_in_c() {
 #[test]
 fn envelope_encoding_matches_the_test_vectors_in_c() {
     let vectors: serde_json::Value =
-        serde_json::from_str(include_str!("../../testdata/envelopes.json")).expect("JSON");
+        serde_json::from_str(include_str!("../../dev/testdata/envelopes.json")).expect("JSON");
     let mut arrays = String::new();
     let mut cases = String::from("static const case_t cases[] = {\n");
     for (i, case) in vectors["cases"].as_array().expect("cases").iter().enumerate() {

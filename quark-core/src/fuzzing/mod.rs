@@ -1,6 +1,6 @@
 //! The list of fuzz targets: one function for each kind of external input, which must return normally for any input.
 //!
-//! Two drivers run them: the tests below, for a few seconds, with the seeds in `testdata/fuzz` and mutations of them,
+//! Two drivers run them: the tests below, for a few seconds, with the seeds in `dev/testdata/fuzz` and mutations of them,
 //! and `cargo xtask fuzz` with libFuzzer. The targets are only compiled for tests and with `--cfg quark_fuzzing`. A
 //! Cargo feature could add them to other builds too, because Cargo unifies the features that dependent crates enable.
 //!
@@ -14,7 +14,7 @@ mod values;
 pub(crate) use self::script::Script;
 use crate::{membership, tls, transport};
 
-/// A target's name and function. Its seeds are in the folder of that name in `testdata/fuzz`.
+/// A target's name and function. Its seeds are in the folder of that name in `dev/testdata/fuzz`.
 pub type Target = (&'static str, fn(&[u8]));
 
 macro_rules! targets {

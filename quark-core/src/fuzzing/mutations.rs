@@ -14,7 +14,7 @@ const SLOW_MUTATIONS: usize = 1_000;
 const MAX_BYTES: usize = 4_096;
 
 fn seeds(target: &str) -> Vec<Vec<u8>> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/fuzz").join(target);
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../dev/testdata/fuzz").join(target);
     let mut files: Vec<_> = std::fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     files.into_iter().map(|file| std::fs::read(file).unwrap()).collect()
@@ -87,9 +87,9 @@ fn mutate(random: &mut fastrand::Rng, input: &mut Vec<u8>, seeds: &[Vec<u8>]) {
 
 #[test]
 fn every_folder_of_seeds_has_a_target() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/fuzz");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../dev/testdata/fuzz");
     for entry in std::fs::read_dir(folder).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
-        assert!(TARGETS.iter().any(|(target, _)| *target == name), "testdata/fuzz/{name} has no target");
+        assert!(TARGETS.iter().any(|(target, _)| *target == name), "dev/testdata/fuzz/{name} has no target");
     }
 }

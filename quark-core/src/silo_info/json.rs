@@ -172,7 +172,8 @@ mod tests {
 
     #[test]
     fn rows_of_all_versions_are_parsed_as_in_the_test_vectors() {
-        let vectors: Value = serde_json::from_str(include_str!("../../../testdata/silo_info.json")).unwrap();
+        let vectors: Value =
+            serde_json::from_str(include_str!("../../../dev/testdata/silo_info.json")).unwrap();
         let cases = vectors["cases"].as_array().unwrap();
         assert!(cases.len() >= 7);
         for case in cases {

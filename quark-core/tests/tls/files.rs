@@ -13,9 +13,9 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use crate::DAY;
 use crate::support::{Certificates, Host, not_made, refused, silo_identity, with};
 
-/// Reads a file of `testdata/pem`; its `make.sh` documents the content.
+/// Reads a file of `dev/testdata/pem`; its `make.sh` documents the content.
 fn saved(name: &str) -> Vec<u8> {
-    std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/pem").join(name)).unwrap()
+    std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("../dev/testdata/pem").join(name)).unwrap()
 }
 
 /// Variants of a text as produced by environment variables, editors, `cat` and shells.

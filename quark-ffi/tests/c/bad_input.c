@@ -1,4 +1,4 @@
-/* Invalid arguments from testdata/bad_input.json, which Rust and Python tests use too. The calls in bad_input_cases.h
+/* Invalid arguments from dev/testdata/bad_input.json, which Rust and Python tests use too. The calls in bad_input_cases.h
  * are generated from that file. */
 #include "check.h"
 

@@ -1,4 +1,4 @@
-/* Decodes and encodes the envelopes of testdata/envelopes.json, from which envelope_cases.h is generated. */
+/* Decodes and encodes the envelopes of dev/testdata/envelopes.json, from which envelope_cases.h is generated. */
 #include "check.h"
 
 typedef struct {

@@ -1,4 +1,4 @@
-/* Compares the hash ring with testdata/ring.json, from which ring_cases.h is generated. */
+/* Compares the hash ring with dev/testdata/ring.json, from which ring_cases.h is generated. */
 #include <quark.h>
 #include <stdio.h>
 #include <stdlib.h>

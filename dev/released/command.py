@@ -1,0 +1,57 @@
+"""Prints the commands and options of `quark`, one fact per line: `command.py TREE`."""
+
+import argparse
+import re
+import sys
+from pathlib import Path
+from typing import Any, Iterator, List
+
+from python import load
+
+
+class Asked(Exception):
+    """Carries the parser that was about to parse a command line."""
+
+
+def parser_of(words: List[str]) -> Any:
+    """Returns the parser that the command uses for these words."""
+    from quark._command import options
+
+    def stop(parser: Any, *_: Any) -> None:
+        raise Asked(parser)
+
+    options.Parser.parse_args = options.Parser.parse_intermixed_args = stop
+    try:
+        options.parse(words)
+    except Asked as asked:
+        return asked.args[0]
+
+
+def of_parser(command: str, arguments: List[Any]) -> Iterator[str]:
+    """Yields the shortest command line, and each argument."""
+    needed = [one for one in arguments if one.required]
+    yield " ".join([command, *((one.option_strings or [one.metavar])[0] for one in needed)])
+    for one in arguments:
+        value = "" if one.nargs == 0 else f" {one.metavar}"
+        yield from (f"{command} {name}{value}" for name in one.option_strings)
+        if not one.option_strings and not one.required:
+            yield f"{command} [{one.metavar}]"
+        if one.default not in (None, False, 0, [], argparse.SUPPRESS):
+            yield f"{command} {one.option_strings[0]} {one.default} (default)"
+
+
+def main(tree: Path) -> None:
+    load(tree)
+    everything = parser_of(["--help"])._actions
+    print("\n".join(f"quark {name}" for one in everything for name in one.option_strings))
+    for command in everything[-1].choices:
+        if command == "certs":  # Written in Rust; its arguments are read from its help text.
+            written = next(tree.glob("*certs/src/command.rs")).read_text()
+            print("\n".join(re.findall(r"^  (quark certs \w+)", written, re.MULTILINE)))
+            print("\n".join(f"quark certs {option}" for option in re.findall(r"^  (--\w+ \w+)", written, re.MULTILINE)))
+        else:
+            print("\n".join(of_parser(f"quark {command}", parser_of([command])._actions)))
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))

@@ -1,0 +1,159 @@
+//! `dist`: builds the library for C and C++ in its installed layout, and a tarball of it.
+
+use std::env;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::args::Args;
+use crate::artifact_size;
+use crate::dist_wheel::dist;
+use crate::install::{install, version};
+use crate::process::{self, Failure, Result, cargo, relative, root, step, target};
+use crate::python::portable_flags;
+use crate::static_library::LINK_LINE;
+
+/// Recorded sizes, in MiB.
+const SHARED_SIZE: f64 = 16.8;
+const STATIC_SIZE: f64 = 41.8;
+const TARBALL_SIZE: f64 = 16.4;
+
+pub(crate) fn run(mut args: Args) -> Result<()> {
+    let (from, to) = (args.value("--from")?, args.value("--to")?);
+    args.finish()?;
+    match (from, to) {
+        // Used by the tests, with the libraries of their own build.
+        (Some(from), Some(to)) => install(&current_dir()?.join(from), &current_dir()?.join(to)),
+        (None, None) => release(),
+        _ => Err(Failure::new("--from and --to are given together")),
+    }
+}
+
+/// Returns the tree made by an earlier `dist`.
+pub(crate) fn tree() -> Result<PathBuf> {
+    let tree = dist().join(name()?);
+    if tree.is_dir() {
+        return Ok(tree);
+    }
+    Err(Failure::new(format!("there is no {}", relative(&tree))).hint("`cargo xtask dist` makes it"))
+}
+
+/// The name of the tree and of its tarball.
+fn name() -> Result<String> {
+    Ok(format!("quark-{}-{}", version()?, host()?))
+}
+
+fn release() -> Result<()> {
+    let built = step("libraries", build)?;
+    let name = name()?;
+    let tree = dist().join(&name);
+    step(&name, || install(&built, &tree))?;
+    let tarball = dist().join(format!("{name}.tar.gz"));
+    step("tarball", || pack(&name, &tarball))?;
+    let shared = tree.join(format!("lib/libquark.so.{}", version()?));
+    for (what, file, size) in [
+        ("shared library", &shared, SHARED_SIZE),
+        ("static library", &tree.join("lib/libquark.a"), STATIC_SIZE),
+        ("tarball", &tarball, TARBALL_SIZE),
+    ] {
+        check_paths(file)?;
+        artifact_size::check(what, file, size)?;
+    }
+    println!("{}", relative(&tarball));
+    println!("runs with glibc {} or later", glibc(&shared)?);
+    println!("programs with the static library are linked with {LINK_LINE}");
+    Ok(())
+}
+
+/// Builds both libraries and `quark-certs`, and returns their folder.
+fn build() -> Result<PathBuf> {
+    let mut build = cargo(&["build", "--locked", "--profile", "dist", "--lib", "--bins"]);
+    // Built together, because separate builds would compile the dependencies twice, with different features.
+    build.args(["--package", "quark-ffi", "--package", "quark-certs"]);
+    let flags = format!("{}\u{1f}--print=native-static-libs", portable_flags());
+    // A separate target directory lets the wheel be built at the same time.
+    let folder = target().join("libquark");
+    build.env("CARGO_TARGET_DIR", &folder);
+    let output = process::run_quietly(build.env_remove("RUSTFLAGS").env("CARGO_ENCODED_RUSTFLAGS", flags))?;
+    // Cargo replays rustc's output even if nothing was rebuilt.
+    let output = String::from_utf8_lossy(&output.stderr);
+    let needed =
+        needed(&output).ok_or_else(|| Failure::new(format!("rustc names no libraries:\n{output}")))?;
+    if needed != LINK_LINE {
+        return Err(Failure::new(format!("the static library needs {needed}"))
+            .hint("update LINK_LINE in dev/xtask/src/static_library.rs"));
+    }
+    Ok(folder.join("dist"))
+}
+
+/// Finds the required libraries in the output of rustc.
+fn needed(text: &str) -> Option<&str> {
+    text.lines()
+        .find_map(|line| line.split_once("native-static-libs:"))
+        .map(|(_, libraries)| libraries.trim())
+}
+
+/// The host triple of rustc.
+fn host() -> Result<String> {
+    let output = process::run_quietly(process::command("rustc").arg("-vV"))?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let host = text.lines().find_map(|line| line.strip_prefix("host: "));
+    host.map(str::to_owned).ok_or_else(|| Failure::new("rustc does not name its host"))
+}
+
+/// Fails if a file contains the path of this repository on the build machine.
+pub(crate) fn check_paths(file: &Path) -> Result<()> {
+    let content = fs::read(file).map_err(|e| Failure::new(format!("{}: {e}", file.display())))?;
+    let root = root();
+    let folder = root.as_os_str().as_encoded_bytes();
+    if content.windows(folder.len()).any(|bytes| bytes == folder) {
+        return Err(Failure::new(format!("{} contains the path {}", relative(file), root.display())));
+    }
+    Ok(())
+}
+
+/// Packs the tree with root as the owner, sorted by name. Modification times are kept.
+fn pack(name: &str, tarball: &Path) -> Result<()> {
+    let mut tar = process::command("tar");
+    tar.args(["--create", "--gzip", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--file"]);
+    process::run_quietly(tar.arg(tarball).arg("--directory").arg(dist()).arg(name)).map(drop)
+}
+
+/// Returns the newest glibc version that a library requires.
+fn glibc(library: &Path) -> Result<String> {
+    let output = process::run_quietly(process::command("objdump").arg("-T").arg(library))?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    newest_glibc(&text).ok_or_else(|| Failure::new(format!("{} asks for no glibc", relative(library))))
+}
+
+fn newest_glibc(symbols: &str) -> Option<String> {
+    let versions = symbols.split("GLIBC_").skip(1).filter_map(|rest| {
+        let number = rest.split(|c: char| !(c.is_ascii_digit() || c == '.')).next()?;
+        let parts: Vec<u32> = number.split('.').map(|part| part.parse().ok()).collect::<Option<_>>()?;
+        Some((parts, number))
+    });
+    versions.max().map(|(_, number)| number.to_owned())
+}
+
+fn current_dir() -> Result<PathBuf> {
+    env::current_dir().map_err(|e| Failure::new(e.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{needed, newest_glibc};
+
+    #[test]
+    fn the_required_libraries_are_found_in_rustc_s_output() {
+        let text =
+            "note: link against the following\n\nnote: native-static-libs: -lgcc_s -lc\n\n    Finished";
+        assert_eq!(needed(text), Some("-lgcc_s -lc"));
+        assert_eq!(needed("    Finished"), None);
+    }
+
+    #[test]
+    fn the_newest_glibc_is_found_by_number() {
+        let symbols = "(GLIBC_2.9) a\n(GLIBC_2.34) b\n(GLIBC_2.2.5) c\n(GLIBC_PRIVATE) d";
+        assert_eq!(newest_glibc(symbols).as_deref(), Some("2.34"));
+        assert_eq!(newest_glibc("(GCC_3.0)"), None);
+    }
+}

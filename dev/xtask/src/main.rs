@@ -1,0 +1,184 @@
+//! The development commands of the project: `cargo xtask COMMAND`.
+//!
+//! Most commands have their own module. The main shared modules are `process` (running programs), `python` (the
+//! environment and the wheel), `interpreter` and `redis`.
+
+mod args;
+mod artifact_size;
+mod bench;
+mod chaos;
+mod ci_checks;
+mod demo;
+mod detection_times;
+mod dist;
+mod dist_wheel;
+mod earlier_commit;
+mod fuzz;
+mod generated_files;
+mod install;
+mod instruction_counts;
+mod interpreter;
+mod markdown_links;
+mod membership_scale;
+mod mixed_versions;
+mod process;
+mod python;
+mod pythons;
+mod readme;
+mod redis;
+mod reference;
+mod released;
+mod sbom;
+mod sharded_example;
+mod simulate;
+mod static_library;
+mod supply_chain;
+mod test;
+mod test_counts;
+mod try_wheel;
+mod typing;
+
+use std::process::ExitCode;
+
+use args::Args;
+use process::Result;
+
+const USAGE: &str = "\
+cargo xtask COMMAND
+
+  demo [--release] [--membership URL]
+                                 builds and runs the demo
+  sharded [--faults N] [--silos N] [--counters N] [--callers N] [--seed N]
+                                 runs the example of counters in silos that join, leave and are killed, and
+                                 checks that no answered increment is lost
+  test [rust|c|python] [FILTER]  runs the tests with a temporary Redis, all of them by default; --no-run only
+                                 builds the tests that cargo runs
+  test --dist [FILTER]           runs the C and C++ programs with the library made by `dist`
+  gen [--check]                  writes the generated files; --check only compares them
+  bench [--quick] [--only WORD,WORD+WORD] [--list] [--publish]
+                                 measures echo calls beside C TCP, tokio TCP, ZeroMQ, raw tonic, asyncio TCP,
+                                 pyzmq, grpc.aio and others, as ratios, and checks the goals; --only selects
+                                 measurements whose name contains WORD, or both of WORD+WORD; --list prints the
+                                 selection; --publish writes the chart or table of a run into docs/
+  bench --goals [--quick] [--only WORDS] [--publish]
+                                 measures what the goals need in three runs, and checks each goal in each run
+  bench --released [--quick] [--only WORDS] [--publish]
+                                 measures the goals for handlers in turns with the released version
+  bench --growth [--quick] [--only …] [--publish]
+                                 the same load on more silos, and more concurrent callers
+  bench --lossy [--quick] [--only …]
+                                 HTTP/2, TLS and HTTP/3 in a network namespace with 1 % packet loss
+  bench --memory [--quick] [--publish]
+                                 memory of links, waiting calls and silos; a million calls in flight
+  bench --copies                 the remaining copies of a large payload between two Python programs
+  instructions [--update] [--runs N] [--only NAME]
+                                 counts the instructions of the hot paths under valgrind and compares them with
+                                 dev/bench/instructions.txt; --update writes that file, --runs shows the variation
+                                 of several runs
+  certs ARGUMENTS                makes certificates for development, like `quark certs`
+  simulate [--seeds N] [--from S]
+                                 simulates clusters with faults and checks the delivery rules; default 10000
+                                 seeds
+  fuzz [TARGET] [--seconds N]    runs libFuzzer on one or all parsers of untrusted bytes; default 300 s in total
+  chaos [--faults N] [--seed S] [--membership redis|gossip|both] [--transport plain|http2|http3|http2+http3]
+                                 causes faults in a cluster of processes and checks each call against the
+                                 delivery rules
+  chaos --actors [--storage sqlite|redis|none] [--faults N] …
+                                 the same with actors in Rust and Python: no answered change of a state may be
+                                 lost
+  chaos --restarts [--silos N] [--rounds N] [--storage sqlite|redis|none]
+                                 restarts silos one after another, with 2,000 actors under load, without a store
+                                 and then with one: no call may fail or wait for more than 1 s beside a turn
+  soak [--minutes N]             runs the same programs for a long time and looks for leaks
+  mixed [--with COMMIT] [--seconds N] [--membership redis|gossip|both] [--transport plain|http2|http3|http2+http3]
+                                 rolling update from the release, or from COMMIT, to the current source and back,
+                                 under load, for at least N seconds (default 60) per membership; no call may fail
+  detect [--minutes N] [--membership redis|gossip|both] [--only FIGURE]
+                                 measures the reaction time of membership, and N minutes (default 20) without a
+                                 false eviction; FIGURE is killed, killed-together, stopped, cut-off, leave,
+                                 lost-row or false-eviction
+  scale [--agents N] [--foreign-keys N] [--seconds N] [--publish]
+                                 measures the cost and speed of membership in Redis with N agents (default 1000)
+                                 and with a tenth of them, beside N other keys (default 5000000), and for N
+                                 seconds (default 65) without changes
+  scale --simulated N [--publish]
+                                 operations, rows read and messages per silo, with N silos on a simulated store
+  scale --gossip [--publish]     the same measurement with 100 agents by gossip, in a network namespace
+  scale --restarts [--publish]   a rolling restart, a full one, and a silo that keeps restarting, with 100 silos
+                                 under load
+  readme                         runs the examples of the README and of docs/ with a temporary Redis
+  reference [rust|c|python]      builds the reference manuals of the public interfaces into target/reference
+  ci-checks [NAME]               runs one or all checks: formatting, lints, features, generated files,
+                                 documentation, reference, released, typing, README, demo
+  released                       compares the interfaces for Python, C, C++, Rust and the shell with those of the
+                                 release, in dev/released/
+  released --write COMMIT        writes the interfaces of COMMIT, the new release, to dev/released/
+  pythons [--others] [--ends] [FILTER]
+                                 runs the Python tests on every CPython 3.9 to 3.14 of this machine; --others
+                                 leaves out the one that `test` uses, --ends all but the oldest and the newest
+  pythons --dist                 the same with the wheel of `dist-wheel`; only tests of exits, forks and
+                                 interpreters on all but the newest
+  dist                           builds the library for C and C++ in its installed layout, and a tarball, into dist/
+  dist --from FOLDER --to TREE   only arranges the libraries built in FOLDER
+  dist-wheel                     builds and checks the portable wheel and the source distribution, into dist/
+  try-wheel [--verbose]          installs that wheel alone, without Rust, runs the README's Python examples and
+                                 prints import times
+  supply                         checks the licences, sources and bans of all dependencies with cargo-deny, which is
+                                 built into target/ if missing, and known vulnerabilities if their database is
+                                 available
+  sbom                           writes the crates in the libraries and the wheel, as CycloneDX, to dist/
+
+Variables: QUARK_PYTHON selects the Python (3.9 or later), QUARK_TEST_REDIS the URL of an existing Redis, and
+QUARK_TEST_REDIS_KIND the kind of Redis to start, container or process.
+";
+
+fn main() -> ExitCode {
+    let mut args = Args::from_env();
+    let result = match args.command().as_deref() {
+        Some("demo") => demo::run(args),
+        Some("test") => test::run(args),
+        Some("gen") => generated_files::run(args),
+        Some("bench") => bench::run(args),
+        Some("instructions") => instruction_counts::run(args),
+        Some("scale") => membership_scale::run(args),
+        Some("sharded") => sharded_example::run(args),
+        Some("simulate") => simulate::run(args),
+        Some("fuzz") => fuzz::run(args),
+        Some("certs") => certs(args),
+        Some("chaos") => chaos::chaos(args),
+        Some("soak") => chaos::soak(args),
+        Some("mixed") => mixed_versions::run(args),
+        Some("detect") => detection_times::run(args),
+        Some("readme") => readme::run(args),
+        Some("reference") => reference::run(args),
+        Some("released") => released::run(args),
+        Some("ci-checks") => ci_checks::run(args),
+        Some("pythons") => pythons::run(args),
+        Some("dist") => dist::run(args),
+        Some("dist-wheel") => dist_wheel::run(args),
+        Some("supply") => supply_chain::run(args),
+        Some("sbom") => sbom::run(args),
+        Some("try-wheel") => try_wheel::run(args),
+        None | Some("help" | "--help" | "-h") => {
+            print!("{USAGE}");
+            return ExitCode::SUCCESS;
+        }
+        Some(other) => unknown(other),
+    };
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => {
+            eprintln!("{failure}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn unknown(command: &str) -> Result<()> {
+    Err(process::Failure::new(format!("unknown command {command:?}")).hint("`cargo xtask` lists them"))
+}
+
+/// Runs `quark-certs`, a separate program because it needs quark-core, on which xtask does not depend.
+fn certs(args: Args) -> Result<()> {
+    process::run(process::cargo(&["run", "--quiet", "--package", "quark-certs", "--"]).args(args.rest()))
+}
