@@ -10,6 +10,8 @@ from typing import Iterator, List, Tuple
 
 #: Words that can be added to or removed from a declaration without breaking a call.
 QUIET = re.compile(r"\b(?:inline|constexpr|noexcept|override|QUARK_HPP_BORROWED)\b|\[\[nodiscard\]\]")
+#: Members of the actors' base that only the header itself calls.
+PLUMBING = re.compile(r"\b(?:ActorBase|turn|change|keep_problem)\(")
 TYPE = re.compile(r"(?:template <.*> )?(?:typedef )?(?:class|struct|union|enum class|enum) ?([\w<>]*)[^()]*")
 
 
@@ -79,16 +81,17 @@ def calls(declaration: str) -> Iterator[str]:
 
 
 def facts(source: str, scope: str = "") -> Iterator[str]:
-    """Yields the public declarations of a scope."""
+    """Yields the declarations of a scope that programs and their derived classes can use."""
     shown = f"{scope}: " if scope else ""
     is_public = True
     for head, body, tail in declarations(source):
         kind = TYPE.fullmatch(head)
         if head in ("public", "private", "protected"):
-            is_public = head == "public"
+            is_public = head != "private"
+        elif head.startswith("namespace detail"):
+            yield from inherited(body, scope)
         elif head.startswith(("namespace", "extern")):
-            if head != "namespace detail":
-                yield from facts(body, head.partition("namespace ")[2])
+            yield from facts(body, head.partition("namespace ")[2])
         elif not is_public or head.startswith("friend") or head.endswith("= delete"):
             continue
         elif head.startswith("enum"):
@@ -103,6 +106,14 @@ def facts(source: str, scope: str = "") -> Iterator[str]:
             yield from (shown + call for call in calls(head))
         else:
             yield shown + head
+
+
+def inherited(detail: str, scope: str) -> Iterator[str]:
+    """Yields what actors inherit from their base in the namespace `detail`."""
+    for head, body, _ in declarations(detail):
+        if head == "class ActorBase":
+            protected = body.partition("protected:")[2].partition("private:")[0]
+            yield from (fact for fact in facts(protected, f"{scope}::Actor") if not PLUMBING.search(fact))
 
 
 def main(header: Path) -> None:

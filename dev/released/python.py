@@ -8,6 +8,7 @@ import __future__
 import ast
 import dis
 import enum
+import importlib
 import inspect
 import os
 import sys
@@ -141,9 +142,9 @@ def set_by(constructor: Any) -> Iterator[str]:
 
 
 def main(tree: Path) -> None:
-    quark = load(tree)
-    for module in (quark, quark.blocking, quark.testing):
-        print("\n".join(of_module(module)))
+    load(tree)
+    for name in ("quark", "quark.blocking", "quark.testing", "quark.storage", "quark.otel", "quark.prometheus"):
+        print("\n".join(of_module(importlib.import_module(name))))
 
 
 if __name__ == "__main__":

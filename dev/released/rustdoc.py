@@ -1,7 +1,7 @@
 """Prints the interface of a Rust crate, one fact per line: `rustdoc.py FOLDER`.
 
 FOLDER contains the crate's documentation, the only description of its types that a stable toolchain produces. The
-module `host` is left out: it serves only the bindings in this repository.
+module `quark_core::host` is left out: it serves only the bindings in this repository.
 """
 
 import re
@@ -12,7 +12,7 @@ from typing import Dict, Iterator, List, Tuple
 
 from headers import closing, parameters
 
-SKIPPED = ["host"]
+SKIPPED = ["quark_core", "host"]
 #: Compiler traits that programs do not name, and negative implementations.
 UNNAMED = re.compile(r"impl(<.*?>)? (!\w+|Freeze|RefUnwindSafe|StructuralPartialEq|UnsafeUnpin|UnwindSafe) for ")
 
@@ -93,8 +93,10 @@ def main(folder: Path) -> None:
     # Only the pages listed in all.html are up to date: the folder may still have pages of removed items.
     for link in re.findall(r'<li><a href="([^"]+\.html)"', (folder / "all.html").read_text()):
         *module, page = link.split("/")
-        if module[:1] != SKIPPED:
-            name = "::".join([folder.name, *module, page.split(".")[1]])
+        name = "::".join([folder.name, *module, page.split(".")[1]])
+        if folder.name != "quark_core" and module[:1] != ["host"] and (folder.parent / "quark_core" / link).exists():
+            print(f"{name}: as in quark_core")
+        elif [folder.name, *module[:1]] != SKIPPED:
             print("\n".join(of_page(name, Page((folder / link).read_text()))))
 
 

@@ -4,7 +4,7 @@
 //! (`--untimed`), and those that run programs with time limits afterwards (`--timed`).
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::args::Args;
@@ -108,14 +108,14 @@ pub(crate) fn documentation() -> Result<()> {
     })
 }
 
-/// Builds the documentation of the public crates only, and returns its folder.
-pub(crate) fn public_documentation() -> Result<PathBuf> {
+/// Builds the documentation of the public crates in a source tree, and returns its folder.
+pub(crate) fn public_documentation(tree: &Path) -> Result<PathBuf> {
     let built = folder().join("doc");
     let _ = fs::remove_dir_all(&built);
     let packages =
         ["--package", "quark-core", "--package", "quark-actors", "--package", "quark-actors-macros"];
     let mut doc = checker(&["doc", "--quiet", "--locked", "--no-deps"])?;
-    process::run(doc.args(packages).env("RUSTDOCFLAGS", "-D warnings"))?;
+    process::run(doc.args(packages).current_dir(tree).env("RUSTDOCFLAGS", "-D warnings"))?;
     Ok(built)
 }
 

@@ -41,7 +41,7 @@ fn build((name, work, page): &Part) -> Result<()> {
 }
 
 fn rust(folder: &Path) -> Result<()> {
-    let built = ci_checks::public_documentation()?;
+    let built = ci_checks::public_documentation(&process::root())?;
     fs::remove_dir(folder).and_then(|()| fs::rename(&built, folder)).map_err(|e| at(&built, &e))
 }
 

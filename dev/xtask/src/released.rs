@@ -50,8 +50,8 @@ pub(crate) fn check() -> Result<()> {
 /// Writes the facts of a commit, which becomes the release.
 fn write(commit: &str) -> Result<()> {
     let earlier = Earlier::of(commit)?;
-    earlier.cargo(&["doc", "--locked", "--package", "quark-core", "--no-deps"])?;
-    let mut files = interfaces(&earlier.tree, &earlier.build)?;
+    ci_checks::public_documentation(&earlier.tree)?;
+    let mut files = interfaces(&earlier.tree, &ci_checks::folder())?;
     files.push(("commit.txt", format!("{}\n", earlier.commit)));
     for (file, content) in files {
         let path = root().join("dev/released").join(file);
@@ -63,7 +63,8 @@ fn write(commit: &str) -> Result<()> {
 /// Returns the facts of a source tree and its documentation, as file names with their contents. The exported
 /// symbols need no file: a test of quark-ffi compares them with `quark.h`.
 fn interfaces(tree: &Path, build: &Path) -> Result<Vec<(&'static str, String)>> {
-    let venv = Venv::ready(Needs::Nothing)?;
+    // The package is imported, and with it its dependencies.
+    let venv = Venv::ready(Needs::Tests)?;
     let printed = |program: &str, of: PathBuf| {
         let mut python = process::command(venv.python());
         python.arg(root().join("dev/released").join(program)).arg(of);
@@ -77,7 +78,11 @@ fn interfaces(tree: &Path, build: &Path) -> Result<Vec<(&'static str, String)>> 
         ("command.txt", printed("command.py", tree.to_owned())?),
         ("c.txt", printed("headers.py", tree.join("include/quark.h"))?),
         ("cpp.txt", printed("headers.py", tree.join("include/quark.hpp"))?),
+        ("cpp-actors.txt", printed("headers.py", tree.join("include/quark_actors.hpp"))?),
+        ("cpp-json.txt", printed("headers.py", tree.join("include/quark_json.hpp"))?),
+        ("cpp-otel.txt", printed("headers.py", tree.join("include/quark_otel.hpp"))?),
         ("rust.txt", printed("rustdoc.py", build.join("doc/quark_core"))?),
+        ("rust-actors.txt", printed("rustdoc.py", build.join("doc/quark_actors"))?),
     ])
 }
 
