@@ -7,9 +7,13 @@ use std::time::SystemTime;
 
 use quark_core::{BoxFuture, Result, Text};
 
+use super::commit::{
+    Commit, CommitStore, Condition, Found, MARK_LIFETIME, Outcome, RecordChange, RowChange, StateChange,
+    expired,
+};
 use super::{
     ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Store, StoreOptions, Tag,
-    check_size, new_store_id,
+    new_store_id, single_writes,
 };
 
 /// Keeps records in memory. Clones share them.
@@ -21,35 +25,74 @@ pub struct MemoryStore {
 
 struct Contents {
     id: String,
+    clock: Box<dyn Fn() -> SystemTime + Send + Sync>,
     tables: Mutex<Tables>,
 }
 
 #[derive(Default)]
 struct Tables {
     records: BTreeMap<ActorKey, Record>,
+    /// Tag, silo and end of each mark.
+    marks: BTreeMap<ActorKey, (Tag, Text, SystemTime)>,
+    /// The marks by their ends.
+    mark_ends: BTreeSet<(SystemTime, ActorKey)>,
     reminders: BTreeMap<(ActorKey, Text), Reminder>,
     /// The reminders that were not set aside, by partition and time.
     due: BTreeSet<(u16, SystemTime, ActorKey, Text)>,
 }
 
 impl Tables {
-    /// Replaces or removes a record. Returns false if the stored tag differs from `over`.
-    fn write(&mut self, actor: ActorKey, over: Option<Tag>, record: Option<Record>) -> bool {
-        if self.records.get(&actor).map(|stored| stored.tag) != over {
-            return false;
+    fn find(&self, actor: &ActorKey) -> Found {
+        if let Some(record) = self.records.get(actor) {
+            return Found::Record(record.clone());
         }
-        match record {
-            Some(record) => drop(self.records.insert(actor, record)),
-            None => {
-                let reminders = self.reminders.range((actor.clone(), Text::default())..);
-                let names = reminders.map(|((of, name), _)| (of, name)).take_while(|(of, _)| **of == actor);
-                for name in names.map(|(_, name)| name.clone()).collect::<Vec<_>>() {
-                    self.change(&actor, ReminderChange::Cancel(name));
-                }
-                self.records.remove(&actor);
+        let mark = self.marks.get(actor);
+        mark.map_or(Found::Nothing, |(tag, silo, _)| Found::Mark { tag: *tag, silo: silo.clone() })
+    }
+
+    fn commit(&mut self, commit: Commit, now: SystemTime) -> Outcome {
+        let (actor, found) = (&commit.actor, self.find(&commit.actor));
+        let holds = commit.conditions.iter().map(|Condition::ReminderDue { name, due }| {
+            self.reminders.get(&(actor.clone(), name.clone())).is_some_and(|stored| stored.due == *due)
+        });
+        if let Some(outcome) = commit.settled(found.head(), holds) {
+            return outcome;
+        }
+        if let Some(change) = &commit.record {
+            self.replace(actor, change, found, now);
+        }
+        for RowChange::Reminder(change) in commit.rows {
+            self.change(actor, change);
+        }
+        Outcome::Stored
+    }
+
+    fn replace(&mut self, actor: &ActorKey, change: &RecordChange, old: Found, now: SystemTime) {
+        if let Some((.., end)) = self.marks.remove(actor) {
+            self.mark_ends.remove(&(end, actor.clone()));
+        }
+        if let Some(record) = change.applied_to(old.into_record()) {
+            self.records.insert(actor.clone(), record);
+            return;
+        }
+        self.records.remove(actor);
+        self.marks.insert(actor.clone(), (change.tag, change.silo.clone(), now + MARK_LIFETIME));
+        self.mark_ends.insert((now + MARK_LIFETIME, actor.clone()));
+        if change.state == StateChange::Delete {
+            let reminders = self.reminders.range((actor.clone(), Text::default())..);
+            let own = reminders.map(|(key, _)| key).take_while(|(of, _)| of == actor);
+            for name in own.map(|(_, name)| name.clone()).collect::<Vec<_>>() {
+                self.change(actor, ReminderChange::Cancel(name));
             }
         }
-        true
+    }
+
+    fn sweep_marks(&mut self, now: SystemTime) {
+        while self.mark_ends.first().is_some_and(|(end, _)| *end < now)
+            && let Some((_, actor)) = self.mark_ends.pop_first()
+        {
+            self.marks.remove(&actor);
+        }
     }
 
     fn change(&mut self, actor: &ActorKey, change: ReminderChange) {
@@ -79,7 +122,7 @@ static NAMED: LazyLock<Mutex<NamedStores>> = LazyLock::new(Mutex::default);
 
 impl Default for Contents {
     fn default() -> Self {
-        Self { id: new_store_id(), tables: Mutex::default() }
+        Self { id: new_store_id(), clock: Box::new(SystemTime::now), tables: Mutex::default() }
     }
 }
 
@@ -94,6 +137,16 @@ impl MemoryStore {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Creates an empty store with a clock of its own, for simulations.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_clock(clock: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
+        Self {
+            contents: Arc::new(Contents { clock: Box::new(clock), ..Contents::default() }),
+            ..Self::default()
+        }
     }
 
     /// Returns the store of this name, which exists until the process ends.
@@ -132,7 +185,7 @@ impl Store for MemoryStore {
     }
 
     fn delete(&self, actor: ActorKey, over: Tag) -> BoxFuture<'static, Result<bool>> {
-        self.run(move |tables| tables.write(actor, Some(over), None))
+        single_writes::delete(self.clone(), actor, over)
     }
 
     fn list(
@@ -156,6 +209,38 @@ impl Store for MemoryStore {
     fn reminders(&self) -> Option<&dyn ReminderStore> {
         Some(self)
     }
+
+    fn commits(&self) -> Option<Arc<dyn CommitStore>> {
+        Some(Arc::new(self.clone()))
+    }
+}
+
+impl CommitStore for MemoryStore {
+    fn read(&self, actor: ActorKey) -> BoxFuture<'static, Result<Found>> {
+        self.run(move |tables| tables.find(&actor))
+    }
+
+    fn commit(&self, batch: Vec<Commit>, expires: SystemTime) -> BoxFuture<'static, Vec<Result<Outcome>>> {
+        let store = self.clone();
+        Box::pin(async move {
+            let now = (store.contents.clock)();
+            let mut tables = store.tables();
+            tables.sweep_marks(now);
+            let decide = |commit: Commit| {
+                commit.check_size(store.max_state)?;
+                if now > expires { Err(expired()) } else { Ok(tables.commit(commit, now)) }
+            };
+            batch.into_iter().map(decide).collect()
+        })
+    }
+
+    fn batches_at_once(&self) -> Option<usize> {
+        None
+    }
+
+    fn max_state(&self) -> Option<usize> {
+        Some(self.max_state)
+    }
 }
 
 fn is_of(actor: &ActorKey, actor_type: Option<&Text>) -> bool {
@@ -164,7 +249,8 @@ fn is_of(actor: &ActorKey, actor_type: Option<&Text>) -> bool {
 
 impl ReminderStore for MemoryStore {
     fn now(&self) -> BoxFuture<'static, Result<SystemTime>> {
-        self.run(|_| SystemTime::now())
+        let contents = self.contents.clone();
+        Box::pin(async move { Ok((contents.clock)()) })
     }
 
     fn save_with_reminders(
@@ -174,16 +260,7 @@ impl ReminderStore for MemoryStore {
         record: Record,
         changes: Vec<ReminderChange>,
     ) -> BoxFuture<'static, Result<bool>> {
-        let store = self.clone();
-        Box::pin(async move {
-            check_size(&actor, &record, store.max_state)?;
-            let mut tables = store.tables();
-            let is_saved = tables.write(actor.clone(), over, Some(record));
-            if is_saved {
-                changes.into_iter().for_each(|change| tables.change(&actor, change));
-            }
-            Ok(is_saved)
-        })
+        single_writes::save(self.clone(), actor, over, record, changes)
     }
 
     fn load_reminder(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<Reminder>>> {
@@ -191,14 +268,7 @@ impl ReminderStore for MemoryStore {
     }
 
     fn update_reminder(&self, actor: ActorKey, reminder: Reminder) -> BoxFuture<'static, Result<bool>> {
-        self.run(move |tables| {
-            let old = tables.reminders.get(&(actor.clone(), reminder.name.clone()));
-            let is_there = old.is_some_and(|old| old.due == reminder.due);
-            if is_there {
-                tables.change(&actor, ReminderChange::Set(reminder));
-            }
-            is_there
-        })
+        single_writes::update_reminder(self.clone(), actor, reminder)
     }
 
     fn next_reminders(
@@ -228,5 +298,30 @@ impl ReminderStore for MemoryStore {
             let matching = reminders.filter(|((actor, _), _)| is_of(actor, actor_type.as_ref()));
             matching.take(most).map(|((actor, _), reminder)| (actor.clone(), reminder.clone())).collect()
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mark_is_swept_after_the_lifetime_of_its_last_write() {
+        let (mut tables, actor, began) =
+            (Tables::default(), ActorKey::new("Cart", "ann"), SystemTime::UNIX_EPOCH);
+        for written in [began, began + MARK_LIFETIME / 2] {
+            let change = RecordChange {
+                expects: None,
+                tag: Tag(1),
+                silo: "a".into(),
+                written,
+                state: StateChange::Keep,
+            };
+            tables.replace(&actor, &change, Found::Nothing, written);
+        }
+        tables.sweep_marks(began + MARK_LIFETIME * 3 / 2);
+        assert_eq!(tables.find(&actor), Found::Mark { tag: Tag(1), silo: "a".into() });
+        tables.sweep_marks(began + MARK_LIFETIME * 2);
+        assert!(tables.marks.is_empty() && tables.mark_ends.is_empty());
     }
 }

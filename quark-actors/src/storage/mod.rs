@@ -22,16 +22,22 @@
 
 #![cfg_attr(not(all(feature = "sqlite", feature = "redis")), allow(dead_code, unused_imports))]
 
+mod adapter;
+#[doc(hidden)]
+pub mod commit;
+#[allow(dead_code, reason = "actors do not write through it yet")]
+mod committer;
 pub(crate) mod health;
-mod id_and_format_checks;
+mod identity;
 pub(crate) mod measured;
 mod memory;
-mod options_and_limits;
-mod partitions_and_escaping;
-mod records_and_tags;
+mod names;
+mod options;
+mod record;
 #[cfg(feature = "redis")]
 mod redis;
 mod reminders;
+mod single_writes;
 #[cfg(feature = "sqlite")]
 mod sqlite;
 mod store_contract;
@@ -42,14 +48,17 @@ use std::sync::Arc;
 
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
 
-use self::id_and_format_checks::{KnownId, check_format, new_store_id};
+use self::commit::CommitStore;
+#[allow(unused_imports, reason = "actors do not write through it yet")]
+pub(crate) use self::committer::Committer;
+use self::identity::{KnownId, check_format, new_store_id};
 pub use self::memory::MemoryStore;
-use self::options_and_limits::MAX_LIST_BYTES;
-pub use self::options_and_limits::{StoreOptions, check_size};
-pub use self::partitions_and_escaping::PARTITIONS;
-pub(crate) use self::records_and_tags::whole_millis;
-pub use self::records_and_tags::{ActorKey, Record, Tag};
-use self::records_and_tags::{from_millis, to_millis};
+pub use self::names::PARTITIONS;
+use self::options::MAX_LIST_BYTES;
+pub use self::options::{StoreOptions, check_size};
+pub(crate) use self::record::whole_millis;
+pub use self::record::{ActorKey, Record, Tag};
+use self::record::{from_millis, to_millis};
 pub use self::reminders::{DueReminder, Reminder, ReminderChange, ReminderStore};
 pub use self::store_contract::check_store;
 pub use self::url::StorageUrl;
@@ -91,6 +100,12 @@ pub trait Store: Send + Sync + 'static {
 
     /// Returns the part of the store that keeps reminders. Without it, actors cannot set reminders. Default `None`.
     fn reminders(&self) -> Option<&dyn ReminderStore> {
+        None
+    }
+
+    /// Returns the store as one that takes commits itself. Not a stable interface.
+    #[doc(hidden)]
+    fn commits(&self) -> Option<Arc<dyn CommitStore>> {
         None
     }
 }

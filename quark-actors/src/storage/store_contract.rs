@@ -9,6 +9,7 @@ macro_rules! ensure {
     };
 }
 
+mod commits;
 mod reminders;
 
 use std::pin::pin;
@@ -42,7 +43,7 @@ type Checked<T = ()> = Result<T, String>;
 /// # Errors
 /// The first rule that the store breaks.
 pub async fn check_store(store: &dyn Store) -> Result<(), String> {
-    let check = Check { store, run: format!("check-{:x}", fastrand::u64(..)) };
+    let check = Check::new(store);
     check.the_id_stays_the_same().await?;
     check.records_come_back_unchanged().await?;
     check.writes_with_stale_tags_are_refused().await?;
@@ -53,8 +54,11 @@ pub async fn check_store(store: &dyn Store) -> Result<(), String> {
     check.names_are_kept_apart().await?;
     check.states_are_whole_or_refused().await?;
     check.lists_have_each_record_once().await?;
-    match store.reminders() {
-        Some(reminders) => check.reminders(reminders).await,
+    if let Some(reminders) = store.reminders() {
+        check.reminders(reminders).await?;
+    }
+    match store.commits() {
+        Some(commits) => check.commits(&*commits, true).await,
         None => Ok(()),
     }
 }
@@ -65,7 +69,11 @@ struct Check<'a> {
     run: String,
 }
 
-impl Check<'_> {
+impl<'a> Check<'a> {
+    fn new(store: &'a dyn Store) -> Self {
+        Self { store, run: format!("check-{:016x}", fastrand::u64(..)) }
+    }
+
     fn key(&self, actor_type: &str, actor_id: &str) -> ActorKey {
         ActorKey::new(format!("{}{actor_type}", self.run), actor_id)
     }
@@ -300,4 +308,19 @@ fn record(data: &str) -> Record {
 
 fn done<T>(operation: &str, result: quark_core::Result<T>) -> Checked<T> {
     result.map_err(|error| format!("{operation} failed: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::storage::MemoryStore;
+    use crate::storage::adapter::Adapter;
+
+    #[tokio::test]
+    async fn the_adapter_keeps_the_rules_of_commits() {
+        let store = MemoryStore::new();
+        Check::new(&store).commits(&Adapter::new(Arc::new(store.clone())), false).await.unwrap();
+    }
 }

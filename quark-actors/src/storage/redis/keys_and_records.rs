@@ -14,7 +14,7 @@
 
 use bytes::Bytes;
 
-use crate::storage::{ActorKey, Record, Tag, from_millis, partitions_and_escaping, to_millis};
+use crate::storage::{ActorKey, Record, Tag, from_millis, names, to_millis};
 
 /// The format of the keys and records. A newer format is refused.
 pub(super) const FORMAT: u32 = 1;
@@ -24,7 +24,7 @@ pub(super) fn store_key(cluster: &str) -> String {
 }
 
 pub(super) fn record_key(cluster: &str, actor: &ActorKey) -> String {
-    format!("{cluster}:{{{:03x}}}:state:{}", partitions_and_escaping::partition(actor), index_entry(actor))
+    format!("{cluster}:{{{:03x}}}:state:{}", names::partition(actor), index_entry(actor))
 }
 
 /// Returns a key of a partition: `actors`, `due`, `rem` or `reminders`.
@@ -33,29 +33,24 @@ pub(super) fn partition_key(cluster: &str, partition: u16, name: &str) -> String
 }
 
 pub(super) fn index_entry(actor: &ActorKey) -> String {
-    format!("{}:{}", partitions_and_escaping::escape(&actor.actor_type, ':'), actor.actor_id)
+    format!("{}:{}", names::escape(&actor.actor_type, ':'), actor.actor_id)
 }
 
 pub(super) fn parse_index_entry(entry: &[u8]) -> Option<ActorKey> {
     let (actor_type, actor_id) = std::str::from_utf8(entry).ok()?.split_once(':')?;
-    Some(ActorKey::new(partitions_and_escaping::unescape(actor_type, ':'), actor_id))
+    Some(ActorKey::new(names::unescape(actor_type, ':'), actor_id))
 }
 
 pub(super) fn meta(record: &Record) -> String {
     let Record { tag, encoding, schema, written, silo, .. } = record;
-    format!(
-        "{} {} {schema} {} {silo}",
-        tag.0,
-        partitions_and_escaping::escape(encoding, ' '),
-        to_millis(*written)
-    )
+    format!("{} {} {schema} {} {silo}", tag.0, names::escape(encoding, ' '), to_millis(*written))
 }
 
 pub(super) fn parse_record(meta: &[u8], data: Bytes) -> Option<Record> {
     let mut fields = std::str::from_utf8(meta).ok()?.splitn(5, ' ');
     Some(Record {
         tag: Tag(fields.next()?.parse().ok()?),
-        encoding: partitions_and_escaping::unescape(fields.next()?, ' ').into(),
+        encoding: names::unescape(fields.next()?, ' ').into(),
         schema: fields.next()?.parse().ok()?,
         written: from_millis(fields.next()?.parse().ok()?),
         // Last, because it may contain spaces.

@@ -3,7 +3,7 @@
 use quark_core::{RedisCommand, RedisValue, Result};
 
 use super::{Inner, keys_and_records};
-use crate::storage::{ActorKey, MAX_LIST_BYTES, Record, partitions_and_escaping};
+use crate::storage::{ActorKey, MAX_LIST_BYTES, Record, names};
 
 /// The maximum number of partitions that one pipeline searches.
 const MAX_PARTITIONS: u16 = 64;
@@ -45,7 +45,7 @@ impl Inner {
         most: usize,
     ) -> Result<Vec<(u16, String)>> {
         // The entries of a type begin with its name and a colon. In ASCII, `;` follows `:`.
-        let name = actor_type.map(|actor_type| partitions_and_escaping::escape(actor_type, ':'));
+        let name = actor_type.map(|actor_type| names::escape(actor_type, ':'));
         let (start, end) = match &name {
             Some(name) => (format!("[{name}:"), format!("({name};")),
             None => ("-".to_owned(), "+".to_owned()),
@@ -55,8 +55,8 @@ impl Inner {
         let mut found = Vec::new();
         // Start with few partitions, since one may fill the page; then grow the batch, since many may be empty.
         let mut count = 1;
-        while found.len() < most && first < partitions_and_escaping::PARTITIONS {
-            let partitions = first..(first + count).min(partitions_and_escaping::PARTITIONS);
+        while found.len() < most && first < names::PARTITIONS {
+            let partitions = first..(first + count).min(names::PARTITIONS);
             let search = |partition| {
                 let after = after.as_ref().filter(|_| partition == first);
                 let start = after.map_or(start.clone(), |after| format!("({after}"));

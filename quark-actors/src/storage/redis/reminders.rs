@@ -8,7 +8,7 @@ use quark_core::{BoxFuture, RedisCommand, RedisValue, Result, Text};
 use super::keys_and_records::partition_key;
 use super::listing::entries;
 use super::{Inner, RedisStateStore, keys_and_records, lua_scripts};
-use crate::storage::partitions_and_escaping::{escape, unescape};
+use crate::storage::names::{escape, unescape};
 use crate::storage::{
     ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Tag, from_millis, to_millis,
     unavailable,

@@ -68,11 +68,11 @@ impl CheckReminders<'_> {
         Ok(())
     }
 
-    /// Returns the names of the next reminders of this run in the actor's partition.
+    /// Returns the names of the actor's next reminders. Other actors may share its partition.
     async fn next(&self, actor: &ActorKey, most: usize) -> Checked<Vec<Text>> {
         let next = self.reminders.next_reminders(vec![actor.partition()], most).await;
         let next = done("next_reminders", next)?;
-        let own = next.into_iter().filter(|next| next.actor.actor_type.starts_with(&self.check.run));
+        let own = next.into_iter().filter(|next| next.actor == *actor);
         Ok(own.map(|next: DueReminder| next.name).collect())
     }
 

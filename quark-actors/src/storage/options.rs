@@ -28,11 +28,14 @@ impl Default for StoreOptions {
 /// # Errors
 /// `PAYLOAD_TOO_LARGE` with both sizes if the state exceeds the limit.
 pub fn check_size(actor: &ActorKey, record: &Record, max_state: usize) -> Result<()> {
-    if record.data.len() <= max_state {
+    check_length(actor, record.data.len(), max_state)
+}
+
+pub(super) fn check_length(actor: &ActorKey, size: usize, max_state: usize) -> Result<()> {
+    if size <= max_state {
         return Ok(());
     }
     let ActorKey { actor_type, actor_id } = actor;
-    let size = record.data.len();
     let message = format!(
         "the state of {actor_type}/{actor_id} has {size} bytes, and max_state allows {max_state}; divide it among several \
          actors, or raise the limit on all silos"

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use quark_core::Text;
 
-use super::partitions_and_escaping;
+use super::names;
 
 /// The actor to which a record belongs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -27,7 +27,7 @@ impl ActorKey {
     /// a partition.
     #[must_use]
     pub fn partition(&self) -> u16 {
-        partitions_and_escaping::partition(self)
+        names::partition(self)
     }
 }
 

@@ -1,0 +1,228 @@
+//! The commit: the one way to write to a store.
+//!
+//! A commit belongs to one actor, and is stored whole or not at all. Every store keeps these rules:
+//!
+//! 1. An actor has at most one *tag*: that of its record or, without a record, that of its *mark*. A commit that changes the
+//!    record names the tag that it expects, and leaves a new one.
+//! 2. A commit that finds its own tag is stored already, and changes nothing. So it may be sent twice.
+//! 3. An actor without a state keeps its tag as a mark, for at least [`MARK_LIFETIME`]. A commit expires long before that, so a
+//!    late one cannot take a deleted actor for a new one.
+//! 4. [`Outcome::Stored`] is as durable as the store is set up to be, also under rule 2.
+
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
+
+use super::options::check_length;
+use super::{ActorKey, Record, ReminderChange, Tag};
+
+/// The shortest time for which a store keeps a mark.
+pub const MARK_LIFETIME: Duration = Duration::from_secs(3600);
+
+/// An atomic write to one actor.
+#[derive(Clone, Debug)]
+pub struct Commit {
+    /// The actor.
+    pub actor: ActorKey,
+    /// The change of the record. Without one, the tag is neither compared nor changed.
+    pub record: Option<RecordChange>,
+    /// What must hold for the actor's rows.
+    pub conditions: Vec<Condition>,
+    /// The changes of rows, applied in this order after the record's.
+    pub rows: Vec<RowChange>,
+}
+
+impl Commit {
+    /// # Errors
+    /// `PAYLOAD_TOO_LARGE` if the new state exceeds the limit.
+    pub(super) fn check_size(&self, max_state: usize) -> Result<()> {
+        match self.record.as_ref().map(|change| &change.state) {
+            Some(StateChange::Set { data, .. }) => check_length(&self.actor, data.len(), max_state),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the outcome of a commit that must change nothing; `None` if it is to be applied. `holds` has an entry for
+    /// each condition.
+    pub(super) fn settled(
+        &self,
+        head: Option<Head>,
+        holds: impl IntoIterator<Item = bool>,
+    ) -> Option<Outcome> {
+        let stored = head.as_ref().map(|head| head.tag);
+        match &self.record {
+            Some(change) if stored != change.expects => {
+                Some(if stored == Some(change.tag) { Outcome::Stored } else { Outcome::OtherTag(head) })
+            }
+            _ => holds.into_iter().position(|holds| !holds).map(Outcome::Unmet),
+        }
+    }
+}
+
+/// The part of a commit that compares and replaces the actor's tag.
+#[derive(Clone, Debug)]
+pub struct RecordChange {
+    /// The tag that the actor must have; `None` if it must have none.
+    pub expects: Option<Tag>,
+    /// The new tag.
+    pub tag: Tag,
+    /// The silo that writes.
+    pub silo: Text,
+    /// The time of the write, in whole milliseconds.
+    pub written: SystemTime,
+    /// What becomes of the state.
+    pub state: StateChange,
+}
+
+impl RecordChange {
+    /// Returns the record that this change leaves in place of `old`; `None` if it leaves a mark.
+    pub(super) fn applied_to(&self, old: Option<Record>) -> Option<Record> {
+        let (tag, silo, written) = (self.tag, self.silo.clone(), self.written);
+        match self.state.clone() {
+            StateChange::Keep => old.map(|old| Record { tag, silo, written, ..old }),
+            StateChange::Set { encoding, schema, data } => {
+                Some(Record { tag, encoding, schema, written, silo, data })
+            }
+            StateChange::Delete => None,
+        }
+    }
+}
+
+/// What a commit does to the state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StateChange {
+    /// Leaves the state as it is, or absent.
+    Keep,
+    /// Replaces the state.
+    Set {
+        /// The encoding of the data.
+        encoding: Text,
+        /// The version of the data's structure.
+        schema: u32,
+        /// The state.
+        data: Bytes,
+    },
+    /// Deletes the state and the actor's reminders.
+    Delete,
+}
+
+/// A condition on a row of the actor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Condition {
+    /// The reminder exists with this time.
+    ReminderDue {
+        /// The reminder's name.
+        name: Text,
+        /// Its time.
+        due: SystemTime,
+    },
+}
+
+/// A change of a row of the actor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RowChange {
+    /// Sets or cancels a reminder.
+    Reminder(ReminderChange),
+}
+
+/// The last write to an actor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Head {
+    /// The actor's tag.
+    pub tag: Tag,
+    /// The silo that wrote it.
+    pub silo: Text,
+    /// False for a mark.
+    pub has_state: bool,
+}
+
+/// What a store has of an actor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Found {
+    /// Neither a record nor a mark.
+    Nothing,
+    /// A tag without a state.
+    Mark {
+        /// The actor's tag.
+        tag: Tag,
+        /// The silo that wrote it.
+        silo: Text,
+    },
+    /// A state.
+    Record(Record),
+}
+
+impl Found {
+    /// Returns the last write.
+    #[must_use]
+    pub fn head(&self) -> Option<Head> {
+        match self {
+            Self::Nothing => None,
+            Self::Mark { tag, silo } => Some(Head { tag: *tag, silo: silo.clone(), has_state: false }),
+            Self::Record(record) => {
+                Some(Head { tag: record.tag, silo: record.silo.clone(), has_state: true })
+            }
+        }
+    }
+
+    /// Returns the record, if there is one.
+    #[must_use]
+    pub fn into_record(self) -> Option<Record> {
+        match self {
+            Self::Record(record) => Some(record),
+            Self::Nothing | Self::Mark { .. } => None,
+        }
+    }
+}
+
+/// A store's decision about a commit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The commit is stored.
+    Stored,
+    /// Refused: the actor has another tag than expected, or none.
+    OtherTag(Option<Head>),
+    /// Refused: the condition with this index does not hold.
+    Unmet(usize),
+}
+
+/// A store that takes commits.
+pub trait CommitStore: Send + Sync + 'static {
+    /// Reads the record or the mark of an actor.
+    fn read(&self, actor: ActorKey) -> BoxFuture<'static, Result<Found>>;
+
+    /// Decides about each commit by itself, in order, and returns a result for each. Sends nothing twice.
+    ///
+    /// After `expires` on the store's clock, the commits fail. If `delivered` of an error is not `no`, that commit may be stored,
+    /// now or until it expires.
+    fn commit(&self, batch: Vec<Commit>, expires: SystemTime) -> BoxFuture<'static, Vec<Result<Outcome>>>;
+
+    /// Returns the number of batches that may be under way in one lane; further commits wait, and form the next batch.
+    /// `None` if nothing is gained by that: each commit is then sent at once, by itself.
+    fn batches_at_once(&self) -> Option<usize> {
+        Some(1)
+    }
+
+    /// Returns the lane of an actor's commits. Parts of a store that can be slow by themselves have different lanes.
+    fn lane(&self, _actor: &ActorKey) -> u64 {
+        0
+    }
+
+    /// Returns the size limit of a state, if it is known.
+    fn max_state(&self) -> Option<usize> {
+        None
+    }
+}
+
+const EXPIRED: &str = "storage: a write reached the store after its time limit, and was not carried out";
+
+/// Returns the error of a commit that came after its expiry.
+#[must_use]
+pub fn expired() -> Error {
+    Error::new(ErrorKind::StorageUnavailable, EXPIRED).with_delivered(Delivered::No)
+}
+
+pub(super) fn is_expired(error: &Error) -> bool {
+    error.message() == EXPIRED
+}

@@ -1,0 +1,404 @@
+//! The way of reads and commits to a store: batches, deadlines, expiry, and the decision about a lost answer.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, SystemTime};
+
+use quark_core::metrics::Durations;
+use quark_core::{Delivered, Error, ErrorKind, Result};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
+
+use super::adapter::Adapter;
+use super::commit::{Commit, CommitStore, Found, Outcome, RecordChange, StateChange, is_expired};
+use super::health::StoreHealth;
+use super::{ActorKey, Store};
+
+/// The time limit of a read, and of a commit with its wait and its repetition. Quark's own stores give up earlier, and say
+/// why.
+const DEADLINE: Duration = Duration::from_secs(25);
+/// The time for which a store accepts a commit: far above [`DEADLINE`] and the differences between the clocks of shards, far
+/// below the lifetime of a mark.
+const COMMIT_LIFETIME: Duration = Duration::from_secs(600);
+/// The age at which a reading of the store's clock is renewed.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(60);
+/// The maximum number of commits in a batch.
+const MAX_BATCH: usize = 256;
+/// A batch ends early after this many bytes of states.
+const MAX_BATCH_BYTES: usize = 4 << 20;
+
+/// Reads and writes the actors of one type. Clones share their batches.
+#[derive(Clone)]
+pub(crate) struct Committer(Arc<Shared>);
+
+struct Shared {
+    store: Arc<dyn CommitStore>,
+    system: &'static str,
+    /// `None` if the store knows no expiry.
+    clock: Option<Arc<StoreClock>>,
+    /// The lanes that have a batch under way.
+    lanes: Mutex<BTreeMap<u64, Lane>>,
+    durations: Arc<Durations>,
+    health: Arc<StoreHealth>,
+}
+
+#[derive(Default)]
+struct Lane {
+    waiting: VecDeque<(Commit, Answer)>,
+    /// The number of tasks that send batches.
+    senders: usize,
+}
+
+type Answer = oneshot::Sender<Result<Outcome>>;
+
+impl Committer {
+    pub(crate) fn new(store: &Arc<dyn Store>, durations: Arc<Durations>, health: Arc<StoreHealth>) -> Self {
+        let native = store.commits();
+        let clock = native.as_ref().map(|_| StoreClock { store: store.clone(), reading: Mutex::default() });
+        Self(Arc::new(Shared {
+            system: store.system(),
+            store: native.unwrap_or_else(|| Arc::new(Adapter::new(store.clone()))),
+            clock: clock.map(Arc::new),
+            lanes: Mutex::default(),
+            durations,
+            health,
+        }))
+    }
+
+    /// Returns the store's size limit of a state, if it is known.
+    pub(crate) fn max_state(&self) -> Option<usize> {
+        self.0.store.max_state()
+    }
+
+    /// Reads the record or the mark of an actor.
+    pub(crate) fn read(&self, actor: ActorKey) -> impl Future<Output = Result<Found>> + Send + use<> {
+        let this = self.0.clone();
+        async move { this.measured("load", Delivered::No, this.store.read(actor)).await }
+    }
+
+    /// Has the store decide about a commit. A refusal is certain: the commit is not stored, and never will be.
+    ///
+    /// # Errors
+    /// Unless `delivered` is `no`, the commit may be stored, now or until it expires.
+    pub(crate) fn commit(&self, commit: Commit) -> impl Future<Output = Result<Outcome>> + Send + use<> {
+        let this = self.0.clone();
+        let operation = match &commit.record {
+            Some(RecordChange { state: StateChange::Delete, .. }) => "delete",
+            Some(_) => "save",
+            None => "update_reminder",
+        };
+        async move {
+            let decided = send_until_decided(|| this.send(commit.clone()));
+            this.measured(operation, Delivered::Unknown, decided).await
+        }
+    }
+}
+
+impl Shared {
+    /// Runs an operation until the deadline, and records it. `if_late` is its `delivered` after the deadline.
+    async fn measured<T>(
+        &self,
+        operation: &'static str,
+        if_late: Delivered,
+        work: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let began = Instant::now();
+        let result =
+            timeout(DEADLINE, work).await.unwrap_or_else(|_| Err(no_answer().with_delivered(if_late)));
+        self.durations.record(
+            self.system,
+            operation,
+            result.as_ref().err().map(Error::kind),
+            began.elapsed(),
+        );
+        if let Err(error) = &result
+            && error.kind() == ErrorKind::StorageUnavailable
+        {
+            self.health.report(error.message());
+        }
+        result
+    }
+
+    /// Sends a commit once: by itself, or with the others that wait in its lane.
+    async fn send(self: &Arc<Self>, commit: Commit) -> Result<Outcome> {
+        let Some(at_once) = self.store.batches_at_once() else {
+            return only(self.send_batch(vec![commit]).await);
+        };
+        let (number, (answer, answered)) = (self.store.lane(&commit.actor), oneshot::channel());
+        let needs_sender = {
+            let mut lanes = self.lanes();
+            let lane = lanes.entry(number).or_default();
+            lane.waiting.push_back((commit, answer));
+            let needs_sender = lane.senders < at_once;
+            lane.senders += usize::from(needs_sender);
+            needs_sender
+        };
+        if needs_sender {
+            tokio::spawn(self.clone().send_waiting(number));
+        }
+        answered.await.unwrap_or_else(|_| Err(no_answer()))
+    }
+
+    async fn send_waiting(self: Arc<Self>, lane: u64) {
+        while let Some((batch, answers)) = self.next_batch(lane) {
+            let results = timeout(DEADLINE, self.send_batch(batch)).await.unwrap_or_default();
+            for (answer, result) in answers.into_iter().zip(results) {
+                let _ = answer.send(result);
+            }
+        }
+    }
+
+    /// Takes the commits that wait in a lane. If there are none, the sender must end.
+    fn next_batch(&self, number: u64) -> Option<(Vec<Commit>, Vec<Answer>)> {
+        let mut lanes = self.lanes();
+        let lane = lanes.get_mut(&number)?;
+        let (mut batch, mut answers, mut bytes) = (Vec::new(), Vec::new(), 0);
+        while batch.len() < MAX_BATCH
+            && bytes < MAX_BATCH_BYTES
+            && let Some((commit, answer)) = lane.waiting.pop_front()
+        {
+            if answer.is_closed() {
+                continue;
+            }
+            if let Some(RecordChange { state: StateChange::Set { data, .. }, .. }) = &commit.record {
+                bytes += data.len();
+            }
+            batch.push(commit);
+            answers.push(answer);
+        }
+        if !batch.is_empty() {
+            return Some((batch, answers));
+        }
+        lane.senders -= 1;
+        if lane.senders == 0 {
+            lanes.remove(&number);
+        }
+        None
+    }
+
+    async fn send_batch(&self, batch: Vec<Commit>) -> Vec<Result<Outcome>> {
+        let Some(clock) = &self.clock else { return self.store.commit(batch, SystemTime::UNIX_EPOCH).await };
+        let results = match clock.now().await {
+            Ok(now) => self.store.commit(batch, now + COMMIT_LIFETIME).await,
+            Err(error) => return vec![Err(error.with_delivered(Delivered::No)); batch.len()],
+        };
+        if results.iter().any(|result| result.as_ref().is_err_and(is_expired)) {
+            clock.forget();
+        }
+        results
+    }
+
+    fn lanes(&self) -> MutexGuard<'_, BTreeMap<u64, Lane>> {
+        self.lanes.lock().expect("no panic while locked")
+    }
+}
+
+/// Sends a commit, and once more if the answer was lost, or if it expired because the store's clock has jumped.
+pub(super) async fn send_until_decided<F: Future<Output = Result<Outcome>>>(
+    send: impl Fn() -> F,
+) -> Result<Outcome> {
+    let mut first = send().await;
+    if first.as_ref().is_err_and(is_expired) {
+        first = send().await;
+    }
+    let lost = match first {
+        Err(error) if error.kind() == ErrorKind::StorageUnavailable && error.delivered() != Delivered::No => {
+            error
+        }
+        decided => return decided,
+    };
+    let error = match send().await {
+        Ok(Outcome::Stored) => return Ok(Outcome::Stored),
+        Err(error) if error.kind() == ErrorKind::StorageUnavailable => error,
+        // The first attempt may have been stored, and replaced since.
+        _ => lost,
+    };
+    Err(error.with_delivered(Delivered::Unknown).with_retryable(false))
+}
+
+/// Returns the result of a batch of one.
+pub(super) fn only(mut results: Vec<Result<Outcome>>) -> Result<Outcome> {
+    results.pop().unwrap_or_else(|| Err(no_answer()))
+}
+
+fn no_answer() -> Error {
+    let error = Error::new(ErrorKind::StorageUnavailable, format!("storage: no answer within {DEADLINE:?}"));
+    error.with_delivered(Delivered::Unknown)
+}
+
+/// The store's clock, continued from its last reading.
+struct StoreClock {
+    store: Arc<dyn Store>,
+    reading: Mutex<Option<(Instant, SystemTime)>>,
+}
+
+impl StoreClock {
+    /// Waits for the store only if there is no reading.
+    async fn now(self: &Arc<Self>) -> Result<SystemTime> {
+        if let Some((at, time)) = &mut *self.reading() {
+            let age = at.elapsed();
+            let now = *time + age;
+            if age >= CLOCK_INTERVAL {
+                (*at, *time) = (*at + age, now);
+                let this = self.clone();
+                tokio::spawn(async move { timeout(DEADLINE, this.read()).await });
+            }
+            return Ok(now);
+        }
+        self.read().await
+    }
+
+    async fn read(&self) -> Result<SystemTime> {
+        let now = match self.store.reminders() {
+            Some(reminders) => reminders.now().await?,
+            None => SystemTime::now(),
+        };
+        *self.reading() = Some((Instant::now(), now));
+        Ok(now)
+    }
+
+    fn forget(&self) {
+        *self.reading() = None;
+    }
+
+    fn reading(&self) -> MutexGuard<'_, Option<(Instant, SystemTime)>> {
+        self.reading.lock().expect("no panic while locked")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use futures_util::future::join_all;
+    use quark_core::{BoxFuture, Text};
+    use tokio::time::sleep;
+
+    use super::*;
+    use crate::storage::{MemoryStore, Tag};
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// What becomes of a batch, after it was applied.
+    #[derive(Clone, Copy)]
+    enum Fault {
+        LosesAnswer,
+        /// Loses the answer, and another silo writes.
+        IsOvertaken,
+        Hangs,
+    }
+
+    /// A store that answers after a second. The length of an actor's id is its lane.
+    #[derive(Clone, Default)]
+    struct Slow {
+        store: MemoryStore,
+        faults: Arc<Mutex<VecDeque<Fault>>>,
+        sizes: Arc<Mutex<Vec<usize>>>,
+    }
+
+    impl CommitStore for Slow {
+        fn read(&self, _: ActorKey) -> BoxFuture<'static, Result<Found>> {
+            Box::pin(std::future::pending())
+        }
+
+        fn commit(
+            &self,
+            batch: Vec<Commit>,
+            expires: SystemTime,
+        ) -> BoxFuture<'static, Vec<Result<Outcome>>> {
+            self.sizes.lock().unwrap().push(batch.len());
+            let (store, fault) = (self.store.clone(), self.faults.lock().unwrap().pop_front());
+            Box::pin(async move {
+                let results = store.commit(batch.clone(), expires).await;
+                sleep(SECOND).await;
+                match fault {
+                    None => return results,
+                    Some(Fault::LosesAnswer) => {}
+                    Some(Fault::IsOvertaken) => {
+                        let next =
+                            keep(&batch[0].actor.actor_id, batch[0].record.as_ref().map(|old| old.tag));
+                        store.commit(vec![next], expires).await;
+                    }
+                    Some(Fault::Hangs) => std::future::pending().await,
+                }
+                vec![Err(no_answer()); batch.len()]
+            })
+        }
+
+        fn lane(&self, actor: &ActorKey) -> u64 {
+            actor.actor_id.len() as u64
+        }
+    }
+
+    fn keep(id: &str, expects: Option<Tag>) -> Commit {
+        let (silo, written) = (Text::default(), SystemTime::UNIX_EPOCH);
+        let change = RecordChange { expects, tag: Tag::random(), silo, written, state: StateChange::Keep };
+        Commit { actor: ActorKey::new("Cart", id), record: Some(change), conditions: vec![], rows: vec![] }
+    }
+
+    fn slow(faults: &[Fault]) -> (Committer, Slow) {
+        let slow = Slow::default();
+        slow.faults.lock().unwrap().extend(faults);
+        let store: Arc<dyn Store> = Arc::new(slow.store.clone());
+        let shared = Arc::into_inner(Committer::new(&store, Arc::default(), Arc::default()).0).unwrap();
+        (Committer(Arc::new(Shared { store: Arc::new(slow.clone()), ..shared })), slow)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn commits_that_wait_share_batches_of_bounded_size() {
+        let (committer, store) = slow(&[]);
+        let first = tokio::spawn(committer.commit(keep("000", None)));
+        sleep(SECOND / 2).await;
+        let results = join_all((100..400).map(|id| committer.commit(keep(&id.to_string(), None)))).await;
+        assert!(results.into_iter().all(|result| result.unwrap() == Outcome::Stored));
+        assert_eq!(first.await.unwrap().unwrap(), Outcome::Stored);
+        assert_eq!(*store.sizes.lock().unwrap(), [1, MAX_BATCH, 300 - MAX_BATCH]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lane_that_hangs_holds_up_no_other_and_ends_at_the_deadline() {
+        let ((committer, _), began) = (slow(&[Fault::Hangs]), Instant::now());
+        let hung = tokio::spawn(committer.commit(keep("a", None)));
+        sleep(SECOND).await;
+        assert_eq!(committer.commit(keep("bb", None)).await.unwrap(), Outcome::Stored);
+        assert_eq!(began.elapsed(), 2 * SECOND);
+        assert_eq!(hung.await.unwrap().unwrap_err().delivered(), Delivered::Unknown);
+        assert_eq!(began.elapsed(), DEADLINE);
+        assert_eq!(committer.commit(keep("c", None)).await.unwrap(), Outcome::Stored);
+        let error = committer.read(ActorKey::new("Cart", "a")).await.unwrap_err();
+        assert_eq!(committer.0.health.problem().as_deref(), Some(error.message()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lost_answer_is_asked_for_once_and_never_becomes_a_refusal() {
+        let (committer, _) = slow(&[Fault::LosesAnswer]);
+        assert_eq!(committer.commit(keep("a", None)).await.unwrap(), Outcome::Stored);
+        for faults in [&[Fault::LosesAnswer; 2][..], &[Fault::IsOvertaken]] {
+            let (committer, store) = slow(faults);
+            let error = committer.commit(keep("a", None)).await.unwrap_err();
+            assert_eq!(
+                (error.kind(), error.delivered()),
+                (ErrorKind::StorageUnavailable, Delivered::Unknown)
+            );
+            assert_eq!(*store.sizes.lock().unwrap(), [1, 1]);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn commits_go_on_when_the_clock_of_the_store_jumps() {
+        let seconds = Arc::new(AtomicU64::new(0));
+        let shown = seconds.clone();
+        let clock = move || SystemTime::UNIX_EPOCH + Duration::from_secs(shown.load(Ordering::Relaxed));
+        let store: Arc<dyn Store> = Arc::new(MemoryStore::with_clock(clock));
+        let committer = Committer::new(&store, Arc::default(), Arc::default());
+        for time in [100_000, 200_000, 0] {
+            seconds.store(time, Ordering::Relaxed);
+            assert_eq!(committer.commit(keep(&time.to_string(), None)).await.unwrap(), Outcome::Stored);
+        }
+        let clock = committer.0.clock.as_ref().unwrap();
+        sleep(CLOCK_INTERVAL).await;
+        clock.now().await.unwrap();
+        sleep(SECOND).await;
+        assert_eq!(clock.now().await.unwrap(), SystemTime::UNIX_EPOCH + SECOND);
+    }
+}
