@@ -272,6 +272,6 @@ fn answer(mut request: Request, result: Result<Bytes>) {
 }
 
 /// Reads a state with the type's schema; the default if there is none.
-fn decode<S: Default + serde::de::DeserializeOwned>(stored: Option<Bytes>) -> Result<S> {
-    stored.map_or_else(|| Ok(S::default()), |stored| crate::typed_calls::decode(&stored))
+fn decode<S: Default + serde::Serialize + serde::de::DeserializeOwned>(stored: Option<Bytes>) -> Result<S> {
+    stored.map_or_else(|| Ok(S::default()), |stored| crate::codec::decode_state(&stored))
 }

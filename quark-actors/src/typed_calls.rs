@@ -9,6 +9,8 @@ use quark_core::{Caller, Error, ErrorKind, PartStream, Result, Text};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::codec::encode;
+
 /// The name of the encoding in the envelope.
 pub(crate) const JSON: &str = "json";
 
@@ -114,20 +116,4 @@ pub(crate) fn encode_arguments(arguments: &impl Serialize) -> Result<Bytes> {
     let invalid = |error: Error| Error::new(ErrorKind::InvalidArgument, error.message());
     let encoded = encode("arguments", arguments).map_err(invalid)?;
     Ok(if encoded == "null" { Bytes::new() } else { encoded })
-}
-
-/// Encodes a value as JSON. `what` names the value in the error.
-#[doc(hidden)]
-pub fn encode(what: &str, value: &impl Serialize) -> Result<Bytes> {
-    // Copied to shed the vector's spare capacity, which a state would otherwise hold for the life of its actor.
-    let encoded = serde_json::to_vec(value).map(|encoded| Bytes::copy_from_slice(&encoded));
-    encoded
-        .map_err(|error| Error::new(ErrorKind::HandlerFailed, format!("{what} cannot be encoded: {error}")))
-}
-
-/// Decodes a stored state.
-#[doc(hidden)]
-pub fn decode<S: DeserializeOwned>(stored: &[u8]) -> Result<S> {
-    let unreadable = |error| format!("the stored state cannot be read: {error}");
-    serde_json::from_slice(stored).map_err(|error| Error::new(ErrorKind::HandlerFailed, unreadable(error)))
 }

@@ -15,8 +15,8 @@ use super::actor_trait::Actor;
 use super::method_errors::{caller_error, panicked};
 use super::turn::Turn;
 use super::{Live, RustHost, RustJob, Shared, answer};
+use crate::codec::encode;
 use crate::host::{Failure, TurnChanges, Turns};
-use crate::typed_calls::encode;
 
 /// The context of an interleaved method: a copy of the last stored state, and a way to request turns.
 pub struct Beside<S> {

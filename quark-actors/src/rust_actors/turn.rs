@@ -74,7 +74,7 @@ impl<S> Turn<S> {
     where
         S: Serialize,
     {
-        let state = self.unknown_fields.encode(&self.state)?;
+        let state = self.unknown_fields.add_to(crate::encode("the state", &self.state)?)?;
         let (sender, receiver) = oneshot::channel();
         let answer = Box::new(|saved| drop(sender.send(saved)));
         let reminders = std::mem::take(&mut self.changes.reminders);

@@ -1,6 +1,5 @@
 //! Preserves the fields of a stored state that only a newer version of the program knows.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,27 +8,30 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
-use crate::typed_calls::encode;
-
-type JsonFields = BTreeMap<String, Box<RawValue>>;
+use crate::codec::{Fields, encode, encode_state, with_defaults};
 
 /// The unknown fields of one state. There are usually none.
 #[derive(Clone, Default)]
-pub(crate) struct UnknownFields(Option<Arc<JsonFields>>);
+pub(crate) struct UnknownFields(Option<Arc<Fields>>);
 
 impl UnknownFields {
     /// Returns the fields of `stored` that were ignored when it was decoded into `state`.
-    pub(crate) fn of<S: Serialize + DeserializeOwned>(stored: &[u8], state: &S) -> Self {
+    pub(crate) fn of<S: Serialize + DeserializeOwned + Default>(stored: &[u8], state: &S) -> Self {
         let Ok(known) = serde_json::to_vec(state) else { return Self::default() };
         if known == stored {
             return Self::default();
         }
         let (Ok(mut fields), Ok(known)) =
-            (serde_json::from_slice::<JsonFields>(stored), serde_json::from_slice::<JsonFields>(&known))
+            (serde_json::from_slice::<Fields>(stored), serde_json::from_slice::<Fields>(&known))
         else {
             return Self::default();
         };
-        fields.retain(|name, value| !known.contains_key(name) && is_unknown::<S>(stored, name, value));
+        fields.retain(|name, _| !known.contains_key(name));
+        if !fields.is_empty()
+            && let Ok((_, complete)) = with_defaults::<S>(stored)
+        {
+            fields.retain(|name, value| is_unknown::<S>(&complete, name, value));
+        }
         Self((!fields.is_empty()).then(|| Arc::new(fields)))
     }
 
@@ -37,10 +39,14 @@ impl UnknownFields {
     ///
     /// # Errors
     /// `HANDLER_FAILED` if the state cannot be encoded.
-    pub(crate) fn encode<S: Serialize>(&self, state: &S) -> Result<Bytes> {
-        let encoded = encode("the state", state)?;
+    pub(crate) fn encode<S: Serialize + Default>(&self, state: &S) -> Result<Bytes> {
+        self.add_to(encode_state(state)?)
+    }
+
+    /// Adds these fields to an encoded state.
+    pub(crate) fn add_to(&self, encoded: Bytes) -> Result<Bytes> {
         let Some(unknown) = &self.0 else { return Ok(encoded) };
-        let Ok(mut fields) = serde_json::from_slice::<JsonFields>(&encoded) else { return Ok(encoded) };
+        let Ok(mut fields) = serde_json::from_slice::<Fields>(&encoded) else { return Ok(encoded) };
         for (name, value) in &**unknown {
             fields.entry(name.clone()).or_insert_with(|| value.clone());
         }
@@ -64,7 +70,7 @@ mod tests {
 
     use super::UnknownFields;
 
-    #[derive(Serialize, Deserialize)]
+    #[derive(Default, Serialize, Deserialize)]
     struct Basket {
         items: u32,
         #[serde(alias = "discount", skip_serializing_if = "Option::is_none")]
@@ -72,7 +78,7 @@ mod tests {
     }
 
     fn kept(stored: &str, items: u32, coupon: Option<&str>) -> String {
-        let mut basket: Basket = serde_json::from_str(stored).unwrap();
+        let mut basket: Basket = crate::codec::decode_state(stored.as_bytes()).unwrap();
         let unknown = UnknownFields::of(stored.as_bytes(), &basket);
         (basket.items, basket.coupon) = (items, coupon.map(str::to_owned));
         String::from_utf8(unknown.encode(&basket).unwrap().to_vec()).unwrap()
@@ -82,6 +88,7 @@ mod tests {
     fn unknown_fields_are_kept_exactly() {
         let stored = r#"{"weight":1.10,"items":1}"#;
         assert_eq!(kept(stored, 2, None), r#"{"items":2,"weight":1.10}"#);
+        assert_eq!(kept(r#"{"weight":1.10}"#, 2, None), r#"{"items":2,"weight":1.10}"#);
     }
 
     #[test]

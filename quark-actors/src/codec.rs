@@ -1,0 +1,171 @@
+//! JSON for the states, arguments and results of Rust actors.
+
+mod finite;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quark_core::{Error, ErrorKind, Result};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::value::{RawValue, to_raw_value};
+
+/// The members of an object, as they were written.
+pub(crate) type Fields = BTreeMap<String, Box<RawValue>>;
+
+/// Encodes a value as JSON. `what` names the value in the error.
+#[doc(hidden)]
+pub fn encode(what: &str, value: &impl Serialize) -> Result<Bytes> {
+    let failed = |problem: &dyn std::fmt::Display| {
+        Error::new(ErrorKind::HandlerFailed, format!("{what} cannot be encoded: {problem}"))
+    };
+    let encoded = serde_json::to_string(value).map_err(|error| failed(&error))?;
+    // serde_json writes NaN and infinity as null.
+    if encoded.contains("null") {
+        finite::check(value).map_err(|problem| failed(&problem))?;
+    }
+    // Copied to shed the string's spare capacity, which a state would otherwise hold for the life of its actor.
+    Ok(Bytes::copy_from_slice(encoded.as_bytes()))
+}
+
+/// Encodes a state. Its default may have an infinity, as a minimum does before its first value.
+pub(crate) fn encode_state<S: Serialize + Default>(state: &S) -> Result<Bytes> {
+    encode("the state", state).or_else(|error| {
+        let encoded = serde_json::to_vec(state).ok().filter(|encoded| is_default_with_infinity::<S>(encoded));
+        let is_default = finite::check(state) == finite::check(&S::default());
+        encoded.filter(|_| is_default).map(Bytes::from).ok_or(error)
+    })
+}
+
+fn is_default_with_infinity<S: Serialize + Default>(encoded: &[u8]) -> bool {
+    let default = S::default();
+    finite::check(&default).is_err() && serde_json::to_vec(&default).is_ok_and(|default| default == encoded)
+}
+
+/// Decodes a stored state of any type.
+#[doc(hidden)]
+pub fn decode<S: DeserializeOwned>(stored: &[u8]) -> Result<S> {
+    serde_json::from_slice(stored).map_err(|error| unreadable(&error))
+}
+
+/// Decodes a stored state. Fields that it lacks get their values from the default state.
+pub(crate) fn decode_state<S: Serialize + DeserializeOwned + Default>(stored: &[u8]) -> Result<S> {
+    with_defaults(stored).map(|(state, _)| state)
+}
+
+/// Like [`decode_state`], but also returns the JSON with the added fields.
+pub(crate) fn with_defaults<S>(stored: &[u8]) -> Result<(S, Cow<'_, [u8]>)>
+where
+    S: Serialize + DeserializeOwned + Default,
+{
+    let mut json = Cow::Borrowed(stored);
+    loop {
+        let error = match serde_json::from_slice(&json) {
+            Ok(state) => return Ok((state, json)),
+            Err(_) if is_default_with_infinity::<S>(stored) => return Ok((S::default(), json)),
+            Err(error) => error,
+        };
+        let added = missing_field(&error).and_then(|name| {
+            with_field(serde_json::from_slice(&json).ok()?, &to_raw_value(&S::default()).ok()?, &name)
+        });
+        json = Cow::Owned(added.ok_or_else(|| unreadable(&error))?.get().into());
+    }
+}
+
+fn missing_field(error: &serde_json::Error) -> Option<String> {
+    Some(error.to_string().strip_prefix("missing field `")?.split_once('`')?.0.to_owned())
+}
+
+/// Copies the field `name` from `default` into the first object of `stored` that lacks it.
+fn with_field(stored: &RawValue, default: &RawValue, name: &str) -> Option<Box<RawValue>> {
+    let mut fields: Fields = serde_json::from_str(stored.get()).ok()?;
+    let defaults: Fields = serde_json::from_str(default.get()).ok()?;
+    let (key, value) = match defaults.get(name) {
+        Some(value) if !fields.contains_key(name) => (name, value.clone()),
+        _ => defaults
+            .iter()
+            .find_map(|(key, inner)| Some((key.as_str(), with_field(fields.get(key)?, inner, name)?)))?,
+    };
+    fields.insert(key.to_owned(), value);
+    to_raw_value(&fields).ok()
+}
+
+fn unreadable(error: &serde_json::Error) -> Error {
+    let way_out = missing_field(error).map_or("", |_| "; if the field is new, give it #[serde(default)]");
+    Error::new(ErrorKind::HandlerFailed, format!("the stored state cannot be read: {error}{way_out}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use serde::{Deserialize, Serialize};
+
+    use super::{decode, decode_state, encode, encode_state};
+
+    #[test]
+    fn floats_come_back_exactly() {
+        let mut random = fastrand::Rng::with_seed(50);
+        for _ in 0..2_000 {
+            let sent = (f64::from_bits(random.u64(..)), random.f64(), f32::from_bits(random.u32(..)));
+            match encode("it", &sent) {
+                Ok(encoded) => assert_eq!(decode::<(f64, f64, f32)>(&encoded).unwrap(), sent),
+                Err(_) => assert!(!sent.0.is_finite() || !sent.2.is_finite()),
+            }
+        }
+    }
+
+    #[derive(Serialize)]
+    enum Reading {
+        Taken { values: BTreeMap<&'static str, Vec<Option<f32>>> },
+    }
+
+    #[test]
+    fn a_float_that_json_lacks_is_refused_with_its_place() {
+        let reading = |value| Reading::Taken { values: BTreeMap::from([("hall", vec![None, Some(value)])]) };
+        assert!(encode("the result", &reading(1.0)).is_ok());
+        assert_eq!(
+            encode("the result", &reading(f32::NAN)).unwrap_err().message(),
+            r#"the result cannot be encoded: JSON has no float NaN, at .values["hall"][1]; use None instead"#
+        );
+    }
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Lowest(f64, u32);
+
+    impl Default for Lowest {
+        fn default() -> Self {
+            Self(f64::INFINITY, 0)
+        }
+    }
+
+    #[test]
+    fn only_the_default_state_may_have_an_infinity() {
+        let encoded = encode_state(&Lowest::default()).unwrap();
+        assert_eq!(decode_state::<Lowest>(&encoded).unwrap(), Lowest::default());
+        assert!(encode_state(&Lowest(f64::INFINITY, 1)).is_err());
+        assert!(encode_state(&Lowest(f64::NAN, 0)).is_err());
+    }
+
+    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Line {
+        count: u32,
+        note: String,
+    }
+
+    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Basket {
+        first: Line,
+        others: Vec<Line>,
+        coupon: String,
+    }
+
+    #[test]
+    fn new_fields_get_their_values_from_the_default_state() {
+        let basket: Basket = decode_state(br#"{"first":{"count":2},"others":[]}"#).unwrap();
+        assert_eq!(basket, Basket { first: Line { count: 2, note: String::new() }, ..Basket::default() });
+        let error = decode_state::<Basket>(br#"{"others":[{"count":2}]}"#).unwrap_err();
+        assert!(error.message().contains("`note`") && error.message().contains("#[serde(default)]"));
+    }
+}
