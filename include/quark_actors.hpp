@@ -67,6 +67,7 @@ struct NoState {};
 /// An encoding of plain bytes: methods take at most one std::string and return one or nothing.
 ///
 /// Every encoding provides these members. `decode_arguments` gets the parameter names given to quark::method().
+/// A constant `nothing`, if there is one, is the reply of methods that return void.
 struct Raw {
     static constexpr const char *name = "raw";
     /// The fields of a stored state that this program does not know.
@@ -207,6 +208,22 @@ struct SignatureOf<R (*)(State, PartSender<T>, P...)> : Signature<R, true, P...>
 };
 template <class R, class... P>
 struct SignatureOf<R (*)(P...) noexcept> : SignatureOf<R (*)(P...)> {};
+
+/// The reply of a method that returns void.
+template <class Encoding, class = void>
+struct Nothing {
+    static constexpr const char *reply = "";
+};
+template <class Encoding>
+struct Nothing<Encoding, std::void_t<decltype(Encoding::nothing)>> {
+    static constexpr const char *reply = Encoding::nothing;
+};
+
+/// True for a tuple of parameters that a call may leave out.
+template <class Parameters>
+struct AllOptional : std::is_same<Parameters, std::tuple<>> {};
+template <class First, class... Others>
+struct AllOptional<std::tuple<std::optional<First>, Others...>> : AllOptional<std::tuple<Others...>> {};
 
 template <class Encoding, class T>
 Result<std::string> encode(const T &value) { return Encoding::encode(value); }
@@ -456,7 +473,9 @@ public:
     void operator()(Result<T> result) {
         if (!*this) return;
         Result<std::string> payload = std::string();
-        if constexpr (!std::is_void_v<T>) {
+        if constexpr (std::is_void_v<T>) {
+            payload = encode_(NoState());
+        } else {
             if (result) payload = detail::caught([&] { return encode_(*result); });
         }
         quark_turn_t *const turn = turn_->take();
@@ -776,6 +795,8 @@ private:
                 encoded = result.error();
             } else if constexpr (!std::is_void_v<Value>) {
                 encoded = encoder<Value>()(*result);
+            } else if constexpr (std::is_void_v<typename Signature::Part>) {
+                encoded = encoder<Value>()(NoState());
             }
             span.end_with(encoded);
             if (encoded) {
@@ -793,7 +814,7 @@ private:
         using Given = std::conditional_t<std::is_void_v<Value>, NoState, Value>;
         using Encode = Result<std::string> (*)(const Given &);
         if constexpr (std::is_void_v<Value>) {
-            return Encode(nullptr);
+            return Encode([](const Given &) { return Result<std::string>(std::string(Nothing<Encoding>::reply)); });
         } else {
             return Encode([](const Given &value) { return Result<std::string>(Encoding::encode(value)); });
         }
@@ -978,7 +999,9 @@ private:
     template <class M, class... Given>
     static Result<std::string> encode(Given &&...arguments) {
         using Parameters = typename detail::SignatureOf<M>::Parameters;
-        static_assert(std::is_constructible_v<Parameters, Given...> || sizeof...(Given) == 0, "the method takes other arguments");
+        // Without arguments, a raw method gets the empty payload.
+        constexpr bool needs_none = detail::AllOptional<Parameters>::value || std::is_same_v<typename A::EncodingType, Raw>;
+        static_assert(sizeof...(Given) == 0 ? needs_none : std::is_constructible_v<Parameters, Given...>, "the method takes other arguments");
         return A::EncodingType::encode_arguments(Parameters(std::forward<Given>(arguments)...));
     }
 

@@ -6,10 +6,11 @@
 ///
 /// | C++ | JSON |
 /// |---|---|
-/// | bool, numbers, std::string | the same; a number must fit its type, a string must be UTF-8 |
+/// | bool, numbers, std::string | the same; a number must be finite and fit its type, a string must be UTF-8 |
+/// | an enum | its number, or its name if it has NLOHMANN_JSON_SERIALIZE_ENUM |
 /// | std::optional | the value or null |
 /// | std::vector, std::deque, std::list, std::set, std::array, std::pair, std::tuple | an array |
-/// | std::map, std::unordered_map with strings or integers as keys | an object |
+/// | std::map, std::unordered_map with strings, integers or enums as keys | an object |
 /// | a struct with `static auto fields()`, which returns quark::fields(...) | an object |
 /// | nlohmann::ordered_json | anything |
 ///
@@ -20,6 +21,7 @@
 #include <cmath>
 #include <limits>
 #include <nlohmann/json.hpp>
+#include <unordered_map>
 
 #include "quark_actors.hpp"
 
@@ -104,6 +106,93 @@ inline bool is_utf8(std::string_view text) {
     return true;
 }
 
+/// Adds a member whose name is new. The library would first compare the name with all others.
+inline Value &append(Value &object, std::string name) {
+    Value::object_t::Container &members = object.get_ref<Value::object_t &>();
+    return members.emplace_back(std::move(name), nullptr).second;
+}
+
+/// Returns an empty object with room for its members, which would be copied if it had to grow.
+inline Value object_for(std::size_t count) {
+    Value object = Value::object();
+    object.get_ref<Value::object_t &>().reserve(count);
+    return object;
+}
+
+/// Builds a value from the parser's events, in linear time. The library's own builder needs quadratic time for objects.
+class Builder {
+public:
+    explicit Builder(Value &result) : result_(result) {}
+
+    bool is_too_deep() const { return open_.size() > max_depth; }
+
+    bool null() { return add(nullptr); }
+    bool boolean(bool value) { return add(value); }
+    bool number_integer(Value::number_integer_t value) { return add(value); }
+    bool number_unsigned(Value::number_unsigned_t value) { return add(value); }
+    bool number_float(Value::number_float_t value, const std::string &) { return add(value); }
+    bool string(std::string &value) { return add(std::move(value)); }
+    bool binary(Value::binary_t &) { return false; }
+    bool key(std::string &name) { return open_.back().names.push_back(std::move(name)), true; }
+    bool start_array(std::size_t) { return open_.emplace_back(), !is_too_deep(); }
+    bool start_object(std::size_t size) { return start_array(size); }
+    bool end_array() { return close(std::move(open_.back().items)); }
+    bool end_object() {
+        Open &open = open_.back();
+        Value object = object_for(open.names.size());
+        std::unordered_map<std::string_view, Value *> seen;
+        for (std::size_t i = 0; i < open.names.size(); ++i) {
+            // Of members with the same name, the last one counts.
+            if (open.names.size() <= 16) {
+                object[open.names[i]] = std::move(open.items[i]);
+            } else {
+                Value *&member = seen[open.names[i]];
+                if (member == nullptr) member = &append(object, open.names[i]);
+                *member = std::move(open.items[i]);
+            }
+        }
+        return close(std::move(object));
+    }
+    template <class Exception>
+    bool parse_error(std::size_t, const std::string &, const Exception &) { return false; }
+
+private:
+    /// Values are copied and freed recursively.
+    static constexpr std::size_t max_depth = 500;
+
+    struct Open {
+        std::vector<std::string> names;
+        Value::array_t items;
+    };
+
+    bool add(Value value) { return (open_.empty() ? result_ : open_.back().items.emplace_back()) = std::move(value), true; }
+    bool close(Value value) { return open_.pop_back(), add(std::move(value)); }
+
+    Value &result_;
+    std::vector<Open> open_;
+};
+
+/// Calls `visit(name, value)` with the text of each member of a valid JSON object.
+template <class F>
+void each_member(std::string_view object, F visit) {
+    std::size_t depth = 0, begin = 0, colon = 0;
+    for (std::size_t at = 0; at < object.size(); ++at) {
+        const char sign = object[at];
+        if (sign == '"') {
+            while (object[++at] != '"') at += object[at] == '\\';
+        } else if (sign == '{' || sign == '[') {
+            if (depth++ == 0) begin = at + 1;
+        } else if (depth == 1 && sign == ':') {
+            colon = at;
+        } else if (depth == 1 && (sign == ',' || sign == '}')) {
+            if (colon > begin) visit(object.substr(begin, colon - begin), object.substr(colon + 1, at - colon - 1));
+            begin = at + 1;
+        } else if (sign == '}' || sign == ']') {
+            --depth;
+        }
+    }
+}
+
 template <class T>
 bool read(const Value &from, T &to, Problem &problem);
 template <class T>
@@ -129,9 +218,25 @@ bool read_float(const Value &from, T &to, Problem &problem) {
     return std::isfinite(to) || problem.is("must fit a float of " + std::to_string(sizeof(T) * 8) + " bits, not " + from.dump());
 }
 
+/// True if the program has given names to the values of an enum.
+template <class T>
+bool has_names() { return !Value(T()).is_number(); }
+
+template <class T>
+bool read_enum(const Value &from, T &to, Problem &problem) {
+    if (has_names<T>()) {
+        to = from.get<T>();  // The first value if the name is unknown.
+        return Value(to) == from || problem.wants("a name of the enum", from);
+    }
+    std::underlying_type_t<T> number{};
+    return read_integer(from, number, problem) && (to = static_cast<T>(number), true);
+}
+
 template <class T>
 bool read_key(const std::string &from, T &to, Problem &problem) {
-    if constexpr (std::is_integral_v<T>) {
+    if constexpr (std::is_enum_v<T>) {
+        return read_enum(has_names<T>() ? Value(from) : Value::parse(from, nullptr, false), to, problem);
+    } else if constexpr (std::is_integral_v<T>) {
         const Value number = Value::parse(from, nullptr, false);
         return number.is_number_integer() ? read_integer(number, to, problem) : problem.is("the key must be an integer");
     } else {
@@ -192,6 +297,8 @@ bool read(const Value &from, T &to, Problem &problem) {
         return from.is_boolean() ? (to = from.get<bool>(), true) : problem.wants("true or false", from);
     } else if constexpr (std::is_integral_v<T>) {
         return read_integer(from, to, problem);
+    } else if constexpr (std::is_enum_v<T>) {
+        return read_enum(from, to, problem);
     } else if constexpr (std::is_floating_point_v<T>) {
         return read_float(from, to, problem);
     } else if constexpr (std::is_same_v<T, std::string>) {
@@ -229,26 +336,40 @@ bool write(const T &from, Value &to, Problem &problem) {
         return check_value(from, problem) && (to = from, true);
     } else if constexpr (std::is_integral_v<T>) {
         return to = from, true;
+    } else if constexpr (std::is_enum_v<T>) {
+        to = from;
+        return to.get<T>() == from || problem.is("has no name in NLOHMANN_JSON_SERIALIZE_ENUM");
     } else if constexpr (std::is_floating_point_v<T>) {
-        return std::isfinite(from) ? (to = from, true) : problem.is("must be a finite number");
+        if (!std::isfinite(from)) return problem.is("must be a finite number");
+        return static_cast<T>(static_cast<double>(from)) == from ? (to = from, true) : problem.is("must fit a double");
     } else if constexpr (std::is_same_v<T, std::string>) {
         return is_utf8(from) ? (to = from, true) : problem.is("must be UTF-8");
     } else if constexpr (IsOptional<T>::value) {
+        if constexpr (IsOptional<typename T::value_type>::value) {
+            if (from && !*from) return problem.is("must not be an optional that holds an empty one");
+        }
         return from ? write(*from, to, problem) : (to = nullptr, true);
     } else if constexpr (HasFields<T>::value) {
-        to = Value::object();
+        to = object_for(std::tuple_size_v<decltype(T::fields())>);
         const auto one = [&](const auto &field) {
             return write(from.*field.member, to[std::string(field.name)], problem) || problem.at("." + std::string(field.name));
         };
         return std::apply([&](const auto &...fields) { return (one(fields) && ...); }, T::fields());
     } else if constexpr (IsMap<T>::value) {
-        to = Value::object();
+        to = object_for(from.size());
         for (const auto &[key, held] : from) {
             std::string name;
-            if constexpr (std::is_integral_v<typename T::key_type>) name = std::to_string(key);
-            else name = key;
+            if constexpr (std::is_enum_v<typename T::key_type>) {
+                Value written;
+                if (!write(key, written, problem)) return false;
+                name = written.is_string() ? written.get<std::string>() : written.dump();
+            } else if constexpr (std::is_integral_v<typename T::key_type>) {
+                name = std::to_string(key);
+            } else {
+                name = key;
+            }
             if (!is_utf8(name)) return problem.is("the key must be UTF-8");
-            if (!write(held, to[name], problem)) return problem.at("[\"" + name + "\"]");
+            if (!write(held, append(to, name), problem)) return problem.at("[\"" + name + "\"]");
         }
         return true;
     } else if constexpr (IsTuple<T>::value) {
@@ -274,7 +395,8 @@ bool write(const T &from, Value &to, Problem &problem) {
 struct Json {
     static constexpr const char *name = "json";
     using Value = detail::json::Value;
-    /// The fields of a stored state that this program does not know.
+    static constexpr const char *nothing = "null";
+    /// The fields of a stored state that this program does not know, each as its JSON text, so that no number is rounded.
     using Rest = Value;
 
     template <class T>
@@ -299,10 +421,13 @@ struct Json {
         Value json;
         detail::json::Problem problem;
         if (!detail::json::write(state, json, problem)) return problem.at("the state"), Error(QUARK_HANDLER_FAILED, problem.error().message());
-        if (rest.is_object()) {
-            for (const auto &[name, value] : rest.items()) json[name] = value;
+        std::string text = json.dump();
+        if (!rest.is_object() || !json.is_object()) return text;
+        text.pop_back();
+        for (const auto &[key, value] : rest.items()) {
+            text += (text.size() > 1 ? "," : "") + Value(key).dump() + ':' + (value.is_string() ? value.template get<std::string>() : value.dump());
         }
-        return json.dump();
+        return text + '}';
     }
     static Result<std::string> encode_state(const NoState &, const Rest &) { return std::string("null"); }
 
@@ -316,7 +441,12 @@ struct Json {
         }
         if constexpr (detail::json::HasFields<T>::value) {
             std::apply([&](const auto &...fields) { (json.erase(std::string(fields.name)), ...); }, T::fields());
-            rest = std::move(json);
+            rest = Value();
+            if (json.empty()) return {};
+            detail::json::each_member(bytes.str(), [&](std::string_view quoted, std::string_view value) {
+                const std::string key = Value::parse(quoted, nullptr, false).template get<std::string>();
+                if (json.contains(key)) rest[key] = std::string(value);
+            });
         }
         return {};
     }
@@ -382,13 +512,9 @@ struct Json {
 private:
     static Result<void> parse(BytesView bytes, Value &json) {
         if (bytes.empty()) return {};
-        // Limits the depth, because values are copied and freed recursively.
-        bool is_deep = false;
-        const auto keep = [&](int depth, Value::parse_event_t, Value &) { return !(is_deep = is_deep || depth > 500); };
-        json = Value::parse(bytes.begin(), bytes.end(), keep, false);
-        if (is_deep) return Error(QUARK_INVALID_ARGUMENT, "the payload is nested too deeply");
-        if (json.is_discarded()) return Error(QUARK_INVALID_ARGUMENT, "the payload is not JSON");
-        return {};
+        detail::json::Builder builder(json);
+        if (Value::sax_parse(bytes.begin(), bytes.end(), &builder)) return {};
+        return Error(QUARK_INVALID_ARGUMENT, builder.is_too_deep() ? "the payload is nested too deeply" : "the payload is not JSON");
     }
 };
 

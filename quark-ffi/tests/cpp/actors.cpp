@@ -233,6 +233,23 @@ static void a_program_can_have_its_own_encoding() {
     CHECK(fine(quark::ActorRef<Tally>(next, "1").try_call(&Tally::add, 1)) == 4);
 }
 
+enum class Size : std::uint8_t { small, large };
+enum class Colour { red, green, unnamed };
+NLOHMANN_JSON_SERIALIZE_ENUM(Colour, {{Colour::red, "red"}, {Colour::green, "green"}})
+
+static void values_come_back() {
+    using quark::Json;
+    std::map<Colour, std::map<Size, Colour>> sent{{Colour::green, {{Size::large, Colour::red}}}}, got;
+    const std::string encoded = fine(Json::encode(sent));
+    CHECK(encoded == R"({"green":{"1":"red"}})" && Json::decode(encoded, got) && got == sent);
+    CHECK(!Json::encode(Colour::unnamed) && !Json::decode(R"({"blue":{}})", got) && !Json::decode(R"({"red":{"256":"red"}})", got));
+
+    const std::string stored = R"({"items":{"a":1},"note":null,"wei":123456789012345678901,"\"}":[1.10,{"b":",:"}]})";
+    Basket basket;
+    Json::Rest rest;
+    CHECK(Json::decode_state(stored, basket, rest) && fine(Json::encode_state(basket, rest)) == stored);
+}
+
 int main() {
     a_program_can_have_its_own_encoding();
     actors_are_gone_when_their_silo_is();
@@ -270,6 +287,7 @@ int main() {
     CHECK(fine(raw("add", R"(["apple"])")).text() == "7");
     says(raw("add", R"([1, 2])"), QUARK_INVALID_ARGUMENT, "Cart.add: item: must be a string, not 1");
     says(raw("add", R"(["apple", 5000000000])"), QUARK_INVALID_ARGUMENT, "quantity: must fit 32 bits, not 5000000000");
+    values_come_back();
     float small = 0;
     quark::Json::Rest rest;
     says(quark::Json::decode_state(quark::BytesView("1e300"), small, rest), QUARK_HANDLER_FAILED, "must fit a float of 32 bits");
@@ -312,6 +330,7 @@ int main() {
     CHECK(silo.try_stop());
     for (int i = 0; i < 10; ++i) CHECK(fine(quark::ActorRef<Cart>(other, std::to_string(i)).try_call(&Cart::add, "apple", 1)) == 2);
     CHECK(quark::ActorRef<Cart>(other, "1").try_call(&Cart::clear));
+    CHECK(fine(other.try_call("Cart", "2", "clear")).text() == "null");
     CHECK(fine(quark::ActorRef<Cart>(other, "1").try_call(&Cart::total)) == 0);
     CHECK(other.try_stop());
 }
