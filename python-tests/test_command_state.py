@@ -153,9 +153,46 @@ def test_wrong_usage_is_explained(words: str, says: str):
         ("no json", "line 2: "),
         ('{"type":"Cart","id":"b","encoding":"json","schema":1}', "line 2: needs either state or base64"),
         ('{"type":"Cart","id":"b","encoding":"json","schema":-1,"state":1}', r"line 2: .*\$.schema"),
+        ('{"type":"Cart","id":"","encoding":"json","schema":1,"state":1}', "line 2: id='': must have 1 to 1024 bytes"),
+        ('{"type":"Cart","id":"b","encoding":"msgpack","schema":1,"state":{}}', "line 2: state is JSON, but"),
+        ('{"type":"Cart","id":"b","encoding":"json","schema":1,"base64":"ew=="}', "line 2: base64 is not valid json"),
     ],
 )
 def test_a_wrong_line_is_named(line: str, says: str, url: str):
     good = '{"type":"Cart","id":"a","encoding":"json","schema":1,"state":{}}\n'
     ended = run("state", "import", "--storage", url, input=good + line)
     assert ended.returncode == 2 and re.search(f"{says}.*; 1 imported", ended.stderr), ended
+
+
+CITY = '{"type":"User","id":"ann","encoding":"json","schema":1,"state":"Köln"}\n'
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_files_of_windows_are_imported_and_the_export_is_utf_8_in_any_locale(encoding: str, url: str):
+    states("import", "--storage", url, input=CITY.replace("\n", "\r\n").encode(encoding), text=False)
+    variables = {"PYTHONIOENCODING": "latin-1", "QUARK_STORAGE": f' "{url}" '}
+    assert states("export", env=variables, text=False) == CITY.encode()
+
+
+def test_other_bytes_than_utf_8_are_not_imported_and_an_empty_export_says_so(url: str):
+    assert b"is not UTF-8" in run("state", "import", "--storage", url, input=CITY.encode("cp1252"), text=False).stderr
+    states("import", "--storage", url, "--cluster", "shop", input=CITY.encode(), text=False)
+    ended = run("state", "export", "--storage", url)
+    assert (ended.returncode, ended.stdout) == (0, "") and f"the cluster {CLUSTER} has no state" in ended.stderr
+
+
+def test_a_damaged_record_is_named_and_survives_a_backup(url: str, tmp_path: Path):
+    store, other = quark._quark.Store(url, CLUSTER), f"sqlite:{tmp_path}/other.db"
+    for name, data in (("ann", b'{"mean":nan}'), ("bob", b"2")):
+        store.save("User", name, None, "json", 1, "a", data)
+    ended = run("state", "export", "--storage", url)
+    assert ended.returncode == 0 and "the state of User/ann is not valid json" in ended.stderr
+    assert states("import", "--storage", other, input=ended.stdout) == "2 imported\n"
+    assert quark._quark.Store(other, CLUSTER).load("User", "ann")[-1] == b'{"mean":nan}'
+
+
+def test_a_blank_in_a_variable_does_not_switch_to_another_store(url: str, monkeypatch: pytest.MonkeyPatch):
+    Path(url.partition(":")[2] + " ").touch()
+    monkeypatch.setenv("QUARK_STORAGE", url + " ")
+    with pytest.raises(quark.InvalidArgumentError, match="QUARK_STORAGE=.*ends with a blank"):
+        quark.blocking.Silo.from_env(silo_id="a", membership="memory://blank", actors=[Cart])

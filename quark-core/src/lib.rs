@@ -64,6 +64,8 @@ pub use routing::explanation::Explanation;
 pub use routing::ownership::{OwnershipChange, OwnershipWatch};
 pub use routing::placement::{Placement, PlacementPolicy};
 pub use silo::{Client, ClientBuilder, Silo, SiloBuilder};
+#[doc(hidden)]
+pub use silo_config::variable_text;
 pub use silo_config::{Setting, SiloConfig, settings_from_env};
 pub use silo_info::common_transport::Transports;
 pub use silo_info::drain_announcement::Drain;

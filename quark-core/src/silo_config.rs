@@ -5,7 +5,7 @@ mod environment;
 
 use std::collections::{BTreeMap, HashMap};
 
-pub use self::environment::{Setting, settings_from_env};
+pub use self::environment::{Setting, settings_from_env, variable_text};
 
 use crate::membership::{MembershipConfig, MembershipUrl};
 use crate::routing::placement::Placement;

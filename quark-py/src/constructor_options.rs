@@ -29,6 +29,12 @@ pub(crate) fn environment(py: Python<'_>) -> PyResult<Bound<'_, PyDict>> {
     Ok(options)
 }
 
+/// Returns the value of an environment variable as silos read it.
+#[pyfunction]
+pub(crate) fn variable(py: Python<'_>, name: &str) -> PyResult<Option<String>> {
+    quark_core::variable_text(name).or_raise(py)
+}
+
 /// Applies one keyword argument of `quark.Silo` or `quark.Client`.
 pub(crate) fn apply_option(
     config: &mut SiloConfig,

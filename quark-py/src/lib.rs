@@ -67,6 +67,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(custom_store::check_store, module)?)?;
     module.add_function(wrap_pyfunction!(certs::certs, module)?)?;
     module.add_function(wrap_pyfunction!(constructor_options::environment, module)?)?;
+    module.add_function(wrap_pyfunction!(constructor_options::variable, module)?)?;
     module.add_function(wrap_pyfunction!(errors::error_kinds, module)?)?;
     module.add_function(wrap_pyfunction!(log::set_log, module)?)?;
     module.add_function(wrap_pyfunction!(log::set_log_level, module)?)?;

@@ -1,6 +1,7 @@
 //! Settings from environment variables, read only if the program opts in.
 
 use std::env;
+use std::path::Path;
 
 use super::SiloConfig;
 use crate::tls::Tls;
@@ -50,6 +51,26 @@ fn variable(name: &str) -> String {
     format!("QUARK_{}", name.to_uppercase())
 }
 
+/// Returns the value of an environment variable, unless it is empty. Blanks and quotes around it are removed, because
+/// files of variables, as for `docker run --env-file`, keep them.
+///
+/// # Errors
+/// `INVALID_ARGUMENT` naming the variable if its value cannot be used.
+pub fn variable_text(variable: &str) -> Result<Option<String>> {
+    let Some(given) = env::var_os(variable) else { return Ok(None) };
+    let Some(given) = given.to_str() else {
+        return Err(Error::invalid(variable, given, "is not valid Unicode"));
+    };
+    let trimmed = given.trim();
+    let unquoted = ['"', '\''].into_iter().find_map(|quote| trimmed.strip_prefix(quote)?.strip_suffix(quote));
+    let text = unquoted.unwrap_or(trimmed);
+    // Earlier releases took the blank for a part of the name. The file without it would be another, empty store.
+    if text != given && given.strip_prefix("sqlite:").is_some_and(|file| Path::new(file).exists()) {
+        return Err(Error::invalid(variable, given, "names a file that ends with a blank; rename the file"));
+    }
+    Ok((!text.is_empty()).then(|| text.to_owned()))
+}
+
 /// Returns the settings whose environment variables are set and not empty, with their names.
 ///
 /// # Errors
@@ -57,12 +78,12 @@ fn variable(name: &str) -> String {
 pub fn settings_from_env() -> Result<Vec<(&'static str, Setting)>> {
     let value = |(name, kind): (&'static str, Kind)| {
         let variable = variable(name);
-        let text = env::var_os(&variable).filter(|text| !text.is_empty())?;
-        let Some(text) = text.to_str() else {
-            return Some(Err(Error::invalid(&variable, text, "is not valid Unicode")));
+        let text = match variable_text(&variable) {
+            Ok(text) => text?,
+            Err(error) => return Some(Err(error)),
         };
         let setting = match kind {
-            Kind::Text => Some(Setting::Text(text.to_owned())),
+            Kind::Text => Some(Setting::Text(text.clone())),
             Kind::Number => text.trim().parse().ok().map(Setting::Number),
             Kind::Flag => match text.trim().to_lowercase().as_str() {
                 "1" | "true" | "yes" | "on" => Some(Setting::Flag(true)),

@@ -3,7 +3,7 @@
 import enum
 import os
 from dataclasses import dataclass, field
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Literal, Mapping, NamedTuple, Optional, Protocol
 from typing import Tuple, Union, cast
 
@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 
 #: An object with the buffer protocol: ``bytes``, ``bytearray``, ``memoryview``, ``array``, ``mmap``, a NumPy array.
 Payload = Union[bytes, bytearray, memoryview, "Buffer"]
+#: A length of time.
+Seconds = Union[float, timedelta]
 
 
 class ArrowArray(Protocol):

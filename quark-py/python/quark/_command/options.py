@@ -2,9 +2,9 @@
 
 import argparse
 import math
-import os
 from typing import TYPE_CHECKING, Any, Callable, Dict, List, NoReturn, Optional, Sequence, Tuple, Type
 
+from .._quark import variable
 from .._types import Tls
 from . import output
 
@@ -175,14 +175,14 @@ def add_cluster(sub: argparse.ArgumentParser, default: Optional[str] = None) -> 
     sub.add_argument(
         "--membership",
         metavar="URL",
-        default=os.environ.get("QUARK_MEMBERSHIP") or default,
+        default=variable("QUARK_MEMBERSHIP") or default,
         help="redis://HOST, gossip://BIND-HOST:PORT?seed=HOST:PORT or static://ID@HOST:PORT,..."
         + (f" (default: {default})" if default else ""),
     )
     sub.add_argument(
         "--cluster",
         metavar="NAME",
-        default=os.environ.get("QUARK_CLUSTER") or "quark",
+        default=variable("QUARK_CLUSTER") or "quark",
         help="the cluster's name (default: quark)",
     )
     sub.add_argument(
@@ -193,12 +193,12 @@ def add_cluster(sub: argparse.ArgumentParser, default: Optional[str] = None) -> 
         ("certificate", "PEM file with the certificate of this silo or client"),
         ("key", "PEM file with its private key"),
     ):
-        default_file = os.environ.get(f"QUARK_TLS_{name.upper()}") or None
+        default_file = variable(f"QUARK_TLS_{name.upper()}")
         sub.add_argument(f"--tls-{name}", metavar="FILE", default=default_file, help=text)
     sub.add_argument(
         "--allow-plaintext",
         action="store_true",
-        default=(os.environ.get("QUARK_ALLOW_PLAINTEXT") or "").lower() in ("1", "true", "yes", "on"),
+        default=(variable("QUARK_ALLOW_PLAINTEXT") or "").lower() in ("1", "true", "yes", "on"),
         help="connect, listen and gossip beyond this machine without TLS",
     )
     sub.add_argument(

@@ -1,10 +1,9 @@
 """The command ``quark ring``."""
 
 import argparse
-import os
 from typing import Callable, List, NamedTuple, Optional, Tuple
 
-from .._quark import HashRing
+from .._quark import HashRing, variable
 from .._types import SiloInfo
 from ..blocking import Client
 from . import ring_json, ring_svg, ring_text
@@ -89,7 +88,7 @@ def run(options: Options) -> int:
     keys = [Key(*actor_key(options, text)) for text in options.keys]
     offline, changes = parse_silos(options)
     if offline:
-        if options.membership not in (None, os.environ.get("QUARK_MEMBERSHIP")):
+        if options.membership not in (None, variable("QUARK_MEMBERSHIP")):
             raise options.refused("--silos and --silo are for a ring without --membership")
         cluster, version, in_view = None, None, None
         silos = [SiloInfo(silo_id, "", virtual_nodes=number) for silo_id, number in sorted(offline)]

@@ -48,13 +48,13 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument(
         "--storage",
         metavar="URL",
-        default=os.environ.get("QUARK_STORAGE") or None,
+        default=_quark.variable("QUARK_STORAGE"),
         help="sqlite:PATH or redis://HOST, as the silos have it (default: QUARK_STORAGE)",
     )
     sub.add_argument(
         "--cluster",
         metavar="NAME",
-        default=os.environ.get("QUARK_CLUSTER") or "quark",
+        default=_quark.variable("QUARK_CLUSTER") or "quark",
         help="the cluster's name (default: quark)",
     )
     sub.add_argument("--replace", action="store_true", help="let an import replace existing states and reminders")
@@ -83,8 +83,7 @@ def run(options: Options) -> int:
         rows = [_row(record) for record in records(store, *options.words)]
         print("\n".join(output.table([("TYPE", "ID", "BYTES", "SCHEMA", "WRITTEN", "BY"), *rows])))
     elif options.action == "export":
-        for line in export_lines(store, *options.words):
-            print(line)
+        _export(options, store)
     elif options.action == "reminders":
         rows = [_reminder_row(reminder) for reminder in reminders(store, *options.words)]
         print("\n".join(output.table([("TYPE", "ID", "NAME", "DUE", "EVERY", "PROBLEM"), *rows])))
@@ -98,6 +97,20 @@ def run(options: Options) -> int:
         elif not store.delete(record.actor_type, record.actor_id, record.tag):
             raise options.refused("a silo has just stored another state; try again")
     return 0
+
+
+def _export(options: Options, store: _quark.Store) -> None:
+    is_empty = True
+    for line in export_lines(store, _warn, *options.words):
+        sys.stdout.buffer.write(line + b"\n")  # UTF-8, whatever the locale says.
+        is_empty = False
+    if is_empty:
+        what = f"no state of the type {options.words[0]}" if options.words else "no state"
+        _warn(f"the cluster {options.cluster} has {what} in this store (hint: --cluster NAME chooses another one)")
+
+
+def _warn(text: str) -> None:
+    print(f"quark: warning: {output.printable(text)}", file=sys.stderr)
 
 
 def _time(seconds: float) -> str:
