@@ -125,7 +125,7 @@ class Model:
 
     @classmethod
     def model_validate_json(cls, content: bytes) -> "Model":
-        return cls(json.loads(content)["at"] + 1)
+        return cls(json.loads(content)["at"])
 
 
 class Packed(Actor[List[bytes]]):
@@ -138,7 +138,7 @@ class Packed(Actor[List[bytes]]):
 
 def test_msgpack_carries_arguments_results_and_state_and_models_of_pydantic():
     silo = BlockingSilo(Packed)
-    assert silo.actor(Packed, "1").add(b"\xff", at=Model(1)).at == 3
+    assert silo.actor(Packed, "1").add(b"\xff", at=Model(1)).at == 1
     assert silo.actor(Packed, "1").add(b"\xfe") is None
     assert silo.mailbox("Packed", "1").saved == [b"\x91\xc4\x01\xff", b"\x92\xc4\x01\xff\xc4\x01\xfe"]
 

@@ -1,12 +1,15 @@
 """The rules for classes of actors, and their description for the silo."""
 
+import asyncio
+import contextlib
 import functools
 import gc
 import re
 import time
 import types
 import weakref
-from typing import Any, Dict, Generic, List, Optional, TypeVar
+from datetime import timedelta
+from typing import Any, AsyncIterator, Dict, Generic, List, Optional, TypeVar
 
 import pytest
 
@@ -160,3 +163,93 @@ def test_a_silo_with_actors_can_be_collected():
         gc.collect()
         time.sleep(0.01)
     assert kept[1].silo is None
+
+
+def logged(function: Any) -> Any:
+    @functools.wraps(function)
+    def wrapper(*values: Any, **names: Any) -> Any:
+        return function(*values, **names)
+
+    return wrapper
+
+
+@contextlib.contextmanager
+def span() -> Any:
+    yield
+
+
+class Greets:
+    idle = timedelta(minutes=1)
+
+    @logged
+    async def on_activate(self) -> None:
+        self.ticked = asyncio.Event()
+        self.set_timer("_tick", timedelta(milliseconds=1))
+
+    @logged
+    async def _tick(self) -> None:
+        self.ticked.set()
+
+    async def greet(self) -> str:
+        return "hello"
+
+
+class Chat(Actor[int], Greets):
+    turn_timeout = timedelta(seconds=30)
+
+    @logged
+    @interleaved
+    async def wait(self) -> int:
+        await self.ticked.wait()
+        return 1
+
+    @span()
+    async def ask(self) -> AsyncIterator[str]:
+        yield "word"
+
+    @functools.lru_cache
+    def price(self, count: int) -> int:
+        return 2 * count
+
+    @staticmethod
+    def version(major: int) -> int:
+        return major
+
+    @classmethod
+    def kind(cls) -> str:
+        return cls.__name__
+
+
+async def test_decorators_later_mixins_and_timedeltas_work(cluster_name: str):
+    async with quark.Silo("a", membership=f"memory://{cluster_name}", actors=[Chat]) as silo:
+        chat = silo.actor(Chat, "1", timeout=timedelta(seconds=20))
+        assert [await chat.wait(), await chat.greet(), [part async for part in chat.ask()]] == [1, "hello", ["word"]]
+        assert [await chat.price(2), await chat.version(3), await chat.kind()] == [4, 3, "Chat"]
+        with pytest.raises(quark.InvalidArgumentError, match="timeout=-1"):
+            await silo.actor(Chat, "1", timeout=timedelta(seconds=-1)).greet()
+    assert Chat.idle == timedelta(minutes=1)
+
+
+def test_what_cannot_be_a_method_is_named_at_the_start(caplog: pytest.LogCaptureFixture):
+    class Helpers:
+        schema = 2
+
+        def save(self) -> None: ...
+
+    class Shop(Shelf, Helpers):
+        @staticmethod
+        def joined(*words: str) -> str: ...
+
+    shop = BlockingSilo(Shop).actor(Shop, "1")
+    assert [message.split()[0] for message in caplog.messages] == ["Shop.joined:", "Helpers.schema", "Helpers.save"]
+    with pytest.raises(AttributeError, match=r"Shop.joined: \*words: str is not supported"):
+        shop.joined()
+    assert refused(type("Strict", (Shop,), {"exact_values": True})).startswith("Strict.joined: ")
+
+
+def test_a_wrapper_that_runs_a_coroutine_itself_needs_no_event_loop():
+    async def total(self: Any) -> int:
+        return 1
+
+    kind = type("Sync", (Actor,), {"total": functools.wraps(total)(lambda self: asyncio.run(total(self)))})
+    assert BlockingSilo(kind).actor(kind, "1").total() == 1

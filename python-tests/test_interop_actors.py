@@ -1,7 +1,9 @@
 """One actor type in four languages: silos that share a store, call each other's actors, and hand them over."""
 
 import asyncio
+import json
 import os
+import random
 import subprocess
 import sys
 
@@ -125,3 +127,35 @@ async def test_carts_in_four_languages_call_each_other_and_move_with_their_state
         assert added <= plums <= added + 1 and added > 0
     for language in LANGUAGES:
         await silos.stop(language)
+
+
+def sample(rng, depth=2):
+    def text():
+        return "".join(rng.choices('a,:{}]"\\\0\nö😀', k=rng.randrange(5)))
+
+    return {
+        "floats": [rng.random() * 10.0 ** rng.randrange(-320, 308) for _ in range(30)] + [-0.0, 1 / 7],
+        "numbers": {str(rng.randrange(-(2**63), 2**63)): rng.getrandbits(64) for _ in range(20)},
+        "texts": {text(): rng.choice([None, text()]) for _ in range(5)},
+        "parts": [sample(rng, depth - 1) for _ in range(depth)],
+    }
+
+
+async def test_generated_values_and_unknown_fields_pass_through_every_language(silos, redis_url, cluster_name):
+    rng = random.Random(50)
+    held = {str(number): sample(rng) for number in range(10)}
+    unknown = {"wei": 10**30 + 1, 'a"}': [{"b": ",:"}], "$quark": {"zones": {}}}
+    store = quark._quark.Store(silos.arguments[-1], cluster_name)
+    for name, value in held.items():
+        store.save("Locker", name, None, "json", 1, "test", json.dumps({**unknown, **value}).encode())
+    for language in ("cpp", "rust", "python", "cpp", "python", "rust", "cpp"):  # Each follows each other one.
+        await silos.start(language)
+        async with quark.Client(membership=redis_url, cluster=cluster_name) as client:
+            for name, before in held.items():
+                locker, held[name] = client.actor("Locker", name, timeout=LIMIT), sample(rng)
+                assert await locker.touch() is None
+                got = await (locker.swap(held[name]) if int(name) % 2 else locker.swap(sample=held[name]))
+                assert got == {**before, "floats": [*before["floats"], 0.1]}, language
+        await silos.stop(language)
+        stored = json.loads(store.load("Locker", "0")[-1])
+        assert (stored["wei"], stored['a"}']) == (unknown["wei"], unknown['a"}']), language

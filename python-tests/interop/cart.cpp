@@ -3,6 +3,7 @@
 
 #include <iostream>
 #include <thread>
+#include <utility>
 
 using namespace std::chrono_literals;
 
@@ -41,12 +42,33 @@ private:
     const std::optional<quark::Silo> &silo_;
 };
 
+struct Sample {
+    std::vector<double> floats;
+    std::map<std::int64_t, std::uint64_t> numbers;
+    std::map<std::string, std::optional<std::string>> texts;
+    std::vector<Sample> parts;
+
+    static auto fields() {
+        return quark::fields(quark::field("floats", &Sample::floats), quark::field("numbers", &Sample::numbers),
+                             quark::field("texts", &Sample::texts), quark::field("parts", &Sample::parts));
+    }
+};
+
+struct Locker : quark::Actor<Sample, quark::Json> {
+    static constexpr const char *type_name = "Locker";
+    static auto methods() { return quark::methods(quark::method("swap", &Locker::swap, "sample"), quark::method("touch", &Locker::touch)); }
+
+    Sample swap(Sample sample) { return std::exchange(state(), std::move(sample)); }
+    void touch() { state().floats.push_back(0.1); }
+};
+
 int main(int argc, char **argv) try {
     if (argc != 5) return 2;
     std::optional<quark::Silo> silo;
     quark::Config config(argv[1]);
     config.membership(argv[2]).cluster(argv[3]).storage(argv[4]);
     quark::add_actor<Cart>(config, [&](std::string_view) { return std::make_unique<Cart>(silo); });
+    quark::add_actor<Locker>(config);
     silo.emplace(config);
     std::cout << "ready" << std::endl;
     while (std::cin.get() != std::istream::traits_type::eof()) {

@@ -3,7 +3,7 @@
 import asyncio
 import dataclasses
 import sys
-from typing import Dict
+from typing import Dict, List, Optional
 
 import quark
 
@@ -34,10 +34,27 @@ class Cart(quark.Actor[Basket]):
         return self.silo.silo_id
 
 
+@dataclasses.dataclass
+class Sample:
+    floats: List[float] = dataclasses.field(default_factory=list)
+    numbers: Dict[int, int] = dataclasses.field(default_factory=dict)
+    texts: Dict[str, Optional[str]] = dataclasses.field(default_factory=dict)
+    parts: "List[Sample]" = dataclasses.field(default_factory=list)
+
+
+class Locker(quark.Actor[Sample]):
+    async def swap(self, sample: Sample) -> Sample:
+        held, self.state = self.state, sample
+        return held
+
+    async def touch(self) -> None:
+        self.state.floats.append(0.1)
+
+
 async def main() -> None:
     silo_id, membership, cluster, storage = sys.argv[1:]
     loop = asyncio.get_running_loop()
-    async with quark.Silo(silo_id, membership=membership, cluster=cluster, storage=storage, actors=[Cart]):
+    async with quark.Silo(silo_id, membership=membership, cluster=cluster, storage=storage, actors=[Cart, Locker]):
         print("ready", flush=True)
         await loop.run_in_executor(None, sys.stdin.read)
 

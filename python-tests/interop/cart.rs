@@ -48,13 +48,35 @@ fn take(basket: &mut Basket, item: &str) -> Result<i64> {
     }
 }
 
+#[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+struct Sample {
+    floats: Vec<f64>,
+    numbers: BTreeMap<i64, u64>,
+    texts: BTreeMap<String, Option<String>>,
+    parts: Vec<Sample>,
+}
+
+struct Locker;
+
+#[actor(state = Sample)]
+impl Locker {
+    async fn swap(&self, held: &mut Turn<Sample>, sample: Sample) -> Sample {
+        std::mem::replace(&mut **held, sample)
+    }
+
+    async fn touch(&self, held: &mut Turn<Sample>) {
+        held.floats.push(0.1);
+    }
+}
+
 #[tokio::main]
 async fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [id, membership, cluster, storage] = &arguments[..] else { std::process::exit(2) };
     let options = Options { store: Some(open(&storage.parse()?, cluster)?), ..Options::default() };
     let builder = Silo::builder(id).membership(membership.parse()?).cluster(cluster);
-    let silo = builder.actor_with(options, |_id| Cart).start().await?;
+    let silo =
+        builder.actor_with(options.clone(), |_id| Cart).actor_with(options, |_id| Locker).start().await?;
     println!("ready");
     tokio::task::spawn_blocking(|| std::io::stdin().read_to_end(&mut Vec::new())).await.ok();
     silo.stop(Duration::from_secs(10)).await;

@@ -9,7 +9,7 @@ use pyo3::exceptions::PyTypeError;
 use pyo3::ffi;
 use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyDict, PyInt, PyString};
+use pyo3::types::{PyBool, PyDelta, PyDict, PyInt, PyString};
 use quark_core::{Error, ErrorKind};
 
 use crate::buffer;
@@ -95,7 +95,7 @@ pub(crate) fn time_span(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Durati
         .map_err(|_| raise(value.py(), &Error::invalid(name, seconds, problem)))
 }
 
-/// Accepts anything that converts to a float or int, such as NumPy numbers.
+/// Accepts anything that converts to a float or int, such as NumPy numbers, and a `timedelta`.
 fn seconds(name: &str, value: &Bound<'_, PyAny>, wanted: &str) -> PyResult<f64> {
     if value.is_instance_of::<PyBool>() {
         return Err(wrong_type(name, value, wanted));
@@ -104,6 +104,7 @@ fn seconds(name: &str, value: &Bound<'_, PyAny>, wanted: &str) -> PyResult<f64> 
         Ok(seconds) => Ok(seconds),
         // An int outside the range of floats.
         Err(_) if value.is_instance_of::<PyInt>() => Ok(f64::INFINITY),
+        Err(_) if value.is_instance_of::<PyDelta>() => value.call_method0("total_seconds")?.extract(),
         Err(_) => Err(wrong_type(name, value, wanted)),
     }
 }

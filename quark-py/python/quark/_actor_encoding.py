@@ -1,18 +1,27 @@
 """Converts the arguments, results and state of actors to bytes and back, according to their annotations."""
 
+import copy
 import functools
 import inspect
 import re
 import typing
 from functools import cached_property
-from typing import Any, Callable, Dict, FrozenSet, List, Mapping, NamedTuple, Optional, Sequence, Tuple, cast
+from typing import Any, Callable, Dict, List, Mapping, NamedTuple, Optional, Sequence, Tuple, cast
 
 import msgspec
 
 from ._actor_errors import ArgumentsError
+from ._actor_functions import Member, functions_of
 from ._actor_interleaving import Function
-from ._actors import Actor
+from ._actors import Actor, StateT
 from ._errors import InvalidArgumentError, ProtocolError
+from ._values.annotations import resolved, substituted, type_arguments
+from ._values.codecs import CODECS as CODECS
+from ._values.codecs import Codec, RawCodec
+from ._values.converter import Converter, Role
+from ._values.forms import NOTE, NOTE_BYTES
+from ._values.messages import cut, name_of, problem
+from ._values.messages import shortened as shortened
 
 #: Positional and keyword arguments.
 Arguments = Tuple[Sequence[Any], Mapping[str, Any]]
@@ -20,94 +29,11 @@ Arguments = Tuple[Sequence[Any], Mapping[str, Any]]
 _NO_NAMES: Dict[str, Any] = {}
 _NO_ARGUMENTS: Arguments = ((), _NO_NAMES)
 EMPTY: Any = inspect.Parameter.empty
-_MAX_TEXT = 120
 
 
 def cached(function: Function) -> Function:
     """Caches all results. Unlike ``functools.lru_cache``, keeps the function's type."""
     return cast(Function, functools.lru_cache(maxsize=None)(function))
-
-
-def shortened(value: object) -> str:
-    """Returns the repr of a value, cut to a length that fits into a message.
-
-    Returns only ``…`` for private keys and for Redis URLs with a login.
-    """
-    try:
-        text = repr(value)
-    except Exception as error:
-        return f"<{type(value).__name__} whose __repr__ raised {type(error).__name__}>"
-    has_login = "redis" in text and ":/" in text and ("@" in text or "password=" in text)
-    return "…" if has_login or "-----BEGIN " in text else _cut(text)
-
-
-def _cut(text: str) -> str:
-    return text if len(text) <= _MAX_TEXT else text[:_MAX_TEXT] + "…"
-
-
-def problem(error: Exception) -> str:
-    """Returns the text of a msgspec error in the style of our messages."""
-    text, _, place = (str(error) or type(error).__name__).replace("`", "").partition(" - at $")
-    if text[1:2].islower():
-        text = text[0].lower() + text[1:]
-    return _cut(text) + (f", at {place}" if place else "")
-
-
-def _to_plain(value: Any) -> Any:
-    """Encodes pydantic models, which msgspec does not know."""
-    if hasattr(value, "model_dump"):
-        return value.model_dump(mode="json", by_alias=True)
-    raise TypeError(f"{type(value).__name__} is not supported")
-
-
-def _from_plain(kind: Any, value: Any) -> Any:
-    if hasattr(kind, "model_validate_json"):  # Strict models accept dates and times as strings only from JSON.
-        return kind.model_validate_json(msgspec.json.encode(value))
-    raise TypeError(f"{getattr(kind, '__name__', kind)} is not supported")
-
-
-class Codec:
-    """The encoder and decoders of one msgspec format."""
-
-    def __init__(self, name: str, module: Any, list_starts: FrozenSet[int]) -> None:
-        self.name, self._module = name, module
-        self.encode: Callable[[Any], bytes] = module.Encoder(enc_hook=_to_plain).encode
-        #: The possible first bytes of a list.
-        self.list_starts = list_starts
-        self.plain = self.decoder(Any)
-        self.raw_list, self.raw_dict = self.decoder(List[msgspec.Raw]), self.decoder(Dict[str, msgspec.Raw])
-
-    def decoder(self, kind: Any) -> Callable[[Any], Any]:
-        decode: Callable[[Any], Any] = self._module.Decoder(kind, dec_hook=_from_plain).decode
-        return decode
-
-
-class _RawCodec(Codec):
-    """Passes bytes through unchanged: a method takes and returns bytes, and the state is bytes."""
-
-    def __init__(self) -> None:
-        self.name, self.list_starts = "raw", frozenset()
-        self.encode, self.plain = _bytes, _bytes
-
-    def decoder(self, kind: Any) -> Callable[[Any], Any]:
-        if kind not in (Any, bytes):
-            raise TypeError(f"with encoding='raw' it must be bytes, not {getattr(kind, '__name__', kind)}")
-        return _bytes
-
-
-def _bytes(value: Any) -> bytes:
-    if value is None:
-        return b""
-    if isinstance(value, (bytes, bytearray, memoryview)):
-        return bytes(value)
-    raise TypeError("must be bytes-like")
-
-
-CODECS: Dict[str, Codec] = {
-    "json": Codec("json", msgspec.json, frozenset(b"[")),
-    "msgpack": Codec("msgpack", msgspec.msgpack, frozenset([*range(0x90, 0xA0), 0xDC, 0xDD])),
-    "raw": _RawCodec(),
-}
 
 
 class _Parameter(NamedTuple):
@@ -116,38 +42,63 @@ class _Parameter(NamedTuple):
     default: Any
     takes_position: bool
     takes_name: bool
-    decode: Callable[[Any], Any]
+    converter: Converter
 
 
 class Method:
     """A method of an actor class that can be called from outside."""
 
-    def __init__(
-        self, actor_type: str, name: str, function: Callable[..., Any], codec: Codec, types: Mapping[Any, Any]
-    ) -> None:
-        self.name, self.full_name, self.function = name, f"{actor_type}.{name}", function
-        is_async_generator = inspect.isasyncgenfunction(function)
-        self.is_async = is_async_generator or inspect.iscoroutinefunction(function)
+    def __init__(self, kind: Any, name: str, member: Member) -> None:
+        self.name, self.full_name, self.member, self._kind = name, f"{kind.type_name}.{name}", member, kind
+        self.codec = CODECS[kind.encoding]
+        try:
+            self.signature = self._resolve(type_arguments(kind).get(member.owner, {}))
+        except (TypeError, ValueError) as error:
+            raise TypeError(f"{self.full_name}: {error}") from error
+        self.function, test = member.function, member.kind(self.signature.return_annotation)
+        self.is_async = test in (inspect.isasyncgenfunction, inspect.iscoroutinefunction)
         #: True if the method is a generator. Generators are always interleaved.
-        self.has_parts = is_async_generator or inspect.isgeneratorfunction(function)
-        self.is_interleaved: bool = self.has_parts or getattr(function, "_quark_is_interleaved", False)
-        self.codec = codec
-        self.signature = self._resolve(types)
+        self.has_parts = test in (inspect.isasyncgenfunction, inspect.isgeneratorfunction)
+        self.is_interleaved = self.has_parts or any(hasattr(layer, "_quark_is_interleaved") for layer in member.layers())
+
+    def without_loop(self) -> "Method":
+        """Returns the method for a silo without an event loop, where a ``def`` wrapper must run what it wraps."""
+        if self.has_parts or not self.is_async or inspect.iscoroutinefunction(self.member.declared):
+            return self
+        method = copy.copy(self)
+        method.function, method.is_async = self.member.plain, False
+        return method
 
     def _resolve(self, types: Mapping[Any, Any]) -> inspect.Signature:
         """Returns the signature without ``self``, with string annotations and type variables resolved."""
+        function = self.member.declared
         try:
-            hints = typing.get_type_hints(self.function, include_extras=True)
+            hints = typing.get_type_hints(function, include_extras=True)
         except Exception as error:
-            raise TypeError(f"{self.full_name}: an annotation cannot be resolved: {error}") from error
-        signature, parameters = inspect.signature(self.function), []
-        for parameter in list(signature.parameters.values())[1:]:
+            raise TypeError(f"an annotation cannot be resolved: {error}") from error
+        signature, parameters = inspect.signature(function), []
+        for parameter in list(signature.parameters.values())[self.member.takes_self :]:
             if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
-                raise TypeError(f"{self.full_name}: {parameter} is not supported: take a list or a dict")
+                is_wrapper = "<locals>" in function.__qualname__ and function.__name__ != self.name
+                way_out = "its decorator needs functools.wraps" if is_wrapper else "take a list or a dict"
+                raise TypeError(f"{parameter} is not supported: {way_out}")
             hint = substituted(hints.get(parameter.name, EMPTY), types)
             parameters.append(parameter.replace(annotation=hint))
         returned = substituted(hints.get("return", EMPTY), types)
         return signature.replace(parameters=parameters, return_annotation=returned)
+
+    def _converter(self, annotation: Any, role: Role, what: str) -> Converter:
+        try:
+            subject = f"{self.full_name}: {what}"
+            return Converter(Any if annotation is EMPTY else annotation, self.codec, role, self._kind, subject)
+        except Exception as error:
+            raise TypeError(f"{self.full_name}: {what}: {problem(error)}") from error
+
+    def check_types(self) -> None:
+        """Reports parameters and results whose types are not supported."""
+        self.arguments
+        for converter in [*(parameter.converter for parameter in self._parameters), self._result]:
+            converter.check_types()
 
     @property
     def part_annotation(self) -> Any:
@@ -162,18 +113,37 @@ class Method:
 
     @cached_property
     def _parameters(self) -> List[_Parameter]:
-        """The parameters with their decoders."""
+        """The parameters with their converters."""
         found = []
         for name, parameter in self.signature.parameters.items():
             annotation = Any if parameter.annotation is EMPTY else parameter.annotation
-            try:
-                decode = self.codec.decoder(annotation)
-            except Exception as error:
-                raise TypeError(f"{self.full_name}: {name}: {problem(error)}") from error
+            converter = self._converter(annotation, Role.ARGUMENT, name)
             takes_position = parameter.kind is not parameter.KEYWORD_ONLY
             takes_name = parameter.kind is not parameter.POSITIONAL_ONLY
-            found.append(_Parameter(name, annotation, parameter.default, takes_position, takes_name, decode))
+            found.append(_Parameter(name, annotation, parameter.default, takes_position, takes_name, converter))
         return found
+
+    @cached_property
+    def _returned(self) -> Any:
+        """The annotation of the result or the parts; None if typed callers ignore what is returned."""
+        annotation = self.part_annotation if self.has_parts else self.signature.return_annotation
+        return None if annotation is type(None) else annotation
+
+    @cached_property
+    def _result(self) -> Converter:
+        return self._converter(Any if self._returned is None else self._returned, Role.RESULT, "the result")
+
+    @cached_property
+    def result(self) -> Callable[[bytes], Any]:
+        """Decodes a result as annotated."""
+        return (lambda reply: None) if self._returned is None else checked(self.full_name, self._result)
+
+    @cached_property
+    def payload(self) -> Callable[[Sequence[Any], Mapping[str, Any]], bytes]:
+        """Encodes the arguments of a call."""
+        by_position = [parameter.converter for parameter in self._parameters if parameter.takes_position]
+        by_name = {parameter.name: parameter.converter for parameter in self._parameters}
+        return payload_encoder(self.full_name, self.codec, by_position, by_name)
 
     @cached_property
     def arguments(self) -> Callable[[bytes], Arguments]:
@@ -181,11 +151,12 @@ class Method:
         because callers do not need it.
         """
         parameters, starts = self._parameters, self.codec.list_starts
-        if isinstance(self.codec, _RawCodec):
+        if isinstance(self.codec, RawCodec):
             if len(parameters) > 1 or not all(parameter.takes_position for parameter in parameters):
                 raise TypeError(f"{self.full_name}: with encoding='raw' it can take one argument only, by position")
             return self._raw_arguments
-        if any(parameter.default is EMPTY and not parameter.takes_position for parameter in parameters):
+        needs_name = any(parameter.default is EMPTY and not parameter.takes_position for parameter in parameters)
+        if needs_name or not all(parameter.converter.native for parameter in parameters):
             return self._bind
         allows_none = all(parameter.default is not EMPTY for parameter in parameters)
         # Decodes all positional arguments at once. Missing ones get their defaults.
@@ -202,7 +173,7 @@ class Method:
         def arguments(payload: bytes) -> Arguments:
             if not payload and allows_none:
                 return _NO_ARGUMENTS
-            if payload and payload[0] in starts:
+            if payload and payload[0] in starts and NOTE_BYTES not in payload:
                 try:
                     return values(decode(payload)), _NO_NAMES
                 except Exception:
@@ -223,7 +194,7 @@ class Method:
         positions, names = self._split(payload)
         values: List[Any] = []
         named: Dict[str, Any] = {}
-        for position, (name, _, default, takes_position, takes_name, decode) in enumerate(self._parameters):
+        for position, (name, _, default, takes_position, takes_name, converter) in enumerate(self._parameters):
             content = names.pop(name, None) if takes_name else None
             if takes_position and position < len(positions):
                 if content is not None:
@@ -235,7 +206,7 @@ class Method:
                 value = default
             else:
                 try:
-                    value = decode(content)
+                    value = converter.read(bytes(content))
                 except Exception as error:
                     text = f"{self.full_name}: {name}={self._shown(content)}: {problem(error)}"
                     raise ArgumentsError(text) from error
@@ -251,11 +222,17 @@ class Method:
         """Returns the error for the first argument without a parameter."""
         name, content = next(iter(names.items())) if names else ("", positions[0])
         value = self._shown(content)
-        given = f"{_cut(name)}={value} has no parameter" if names else f"{value} is one argument too many"
+        given = f"{cut(name)}={value} has no parameter" if names else f"{value} is one argument too many"
         return ArgumentsError(f"{self.full_name}: {given}; the method is {self.name}{self.signature_text}")
+
+    @property
+    def _has_secrets(self) -> bool:
+        return any(parameter.converter.has_secrets for parameter in self._parameters)
 
     def _shown(self, content: Any) -> str:
         """Formats an encoded argument for an error message, as bytes if it cannot be decoded."""
+        if self._has_secrets:
+            return "…"
         try:
             value = self.codec.plain(content)
         except Exception:
@@ -273,64 +250,80 @@ class Method:
             names = self.codec.raw_dict(payload)
             return self.codec.raw_list(names.pop("", None) or self.codec.encode([])), names
         except Exception as error:
-            text = f"{self.full_name}: the arguments {shortened(payload)} cannot be decoded: {problem(error)}"
-            raise ArgumentsError(text) from error
+            shown = "…" if self._has_secrets else shortened(payload)
+            raise ArgumentsError(f"{self.full_name}: the arguments {shown} cannot be decoded: {problem(error)}") from error
 
     def reply(self, result: Any) -> bytes:
         """Encodes the result of the method."""
         try:
-            return self.codec.encode(result)
+            return self._result.write(result)
         except Exception as error:
             reason = problem(error)
         if inspect.iscoroutine(result):
             result.close()
-            reason = "the method is not a coroutine function; make it an `async def`"
+            reason = "an await is missing" if self.is_async else "the method is not a coroutine function; make it an `async def`"
         raise TypeError(f"{self.full_name}: the result {shortened(result)} cannot be encoded: {reason}")
 
 
-def payload(full_name: str, codec: Codec, values: Sequence[Any], names: Mapping[str, Any]) -> bytes:
-    """Encodes arguments: ``["apple", 3]``, or ``{"": ["apple"], "quantity": 3}`` with names. Empty if there are none."""
-    content: Any = values if not names else {"": values, **names} if values else names
-    if not content:
-        return b""
-    if codec is CODECS["raw"]:
-        if names or len(values) > 1:
-            raise TypeError(f"{full_name}: takes one bytes-like argument, without a name")
-        content = values[0]
-    try:
-        return codec.encode(content)
-    except Exception as error:
-        reason = error
-    for argument, value in [*enumerate(values, 1), *names.items()]:
+def payload_encoder(
+    full_name: str, codec: Codec, by_position: Sequence[Converter] = (), by_name: Optional[Mapping[str, Converter]] = None
+) -> Callable[[Sequence[Any], Mapping[str, Any]], bytes]:
+    """Returns the function that encodes arguments: ``["apple", 3]``, or ``{"": ["apple"], "quantity": 3}`` with names.
+    Its result is empty if there are none.
+    """
+    other, named, is_raw = untyped(codec), by_name or {}, isinstance(codec, RawCodec)
+    tests = [converter.is_plain for converter in by_position]
+
+    def one(argument: Any, value: Any) -> Any:
+        if isinstance(argument, str):
+            converter = named.get(argument, other)
+        else:
+            converter = by_position[argument] if argument < len(by_position) else other
         try:
-            codec.encode(value)
+            return converter.write(value)
         except Exception as error:
-            what = argument if isinstance(argument, str) else f"argument {argument}"
+            what = argument if isinstance(argument, str) else f"argument {argument + 1}"
             raise TypeError(f"{full_name}: {what}={shortened(value)} cannot be encoded: {problem(error)}") from error
-    raise reason
+
+    def payload(values: Sequence[Any], names: Mapping[str, Any]) -> bytes:
+        if not values and not names:
+            return b""
+        if is_raw:
+            if names or len(values) > 1:
+                raise TypeError(f"{full_name}: takes one bytes-like argument, without a name")
+            return cast(bytes, one(0, values[0]))
+        if not names:
+            try:
+                for is_plain, value in zip(tests if len(values) <= len(tests) else [other.is_plain] * len(values), values):
+                    if not is_plain(value):
+                        break
+                else:
+                    return codec.encode(values)
+            except Exception:
+                pass  # Raised again below, where the argument is known.
+        positions = [msgspec.Raw(one(position, value)) for position, value in enumerate(values)]
+        content = {name: msgspec.Raw(one(name, value)) for name, value in names.items()}
+        return codec.encode(positions if not names else {"": positions, **content} if values else content)
+
+    return payload
 
 
-def result_decoder(method: Method) -> Callable[[bytes], Any]:
-    """Returns the function that decodes a method's results as annotated."""
-    annotation = method.part_annotation if method.has_parts else method.signature.return_annotation
-    if annotation in (None, type(None)):
-        return lambda reply: None
-    try:
-        decode = method.codec.decoder(Any if annotation is EMPTY else annotation)
-    except Exception as error:
-        raise TypeError(f"{method.full_name}: the result: {problem(error)}") from error
-    return checked(method.full_name, decode)
+@cached
+def untyped(codec: Codec) -> Converter:
+    """Returns the converter for calls to an actor whose class is unknown."""
+    return Converter(Any, codec, Role.ARGUMENT)
 
 
-def checked(full_name: str, decode: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
-    """Wraps a result decoder so that it raises a ``ProtocolError`` naming the method."""
+def checked(full_name: str, converter: Converter) -> Callable[[bytes], Any]:
+    """Returns a result decoder that raises a ``ProtocolError`` naming the method."""
+    decode = converter.read
 
     def result(reply: bytes) -> Any:
         try:
             return decode(reply)
         except Exception as error:
-            text = f"{full_name}: the result {shortened(reply)} does not fit: {problem(error)}"
-            raise ProtocolError(text, delivered="yes") from error
+            shown = "…" if converter.has_secrets else shortened(reply)
+            raise ProtocolError(f"{full_name}: the result {shown} does not fit: {problem(error)}", delivered="yes") from error
 
     return result
 
@@ -340,61 +333,41 @@ def _field(default: Any) -> Any:
     return msgspec.field(default_factory=lambda: default)
 
 
-def substituted(annotation: Any, types: Mapping[Any, Any]) -> Any:
-    """Replaces type variables."""
-    if isinstance(annotation, typing.TypeVar):
-        return types.get(annotation, annotation.__bound__ or Any)
-    variables = getattr(annotation, "__parameters__", ())
-    return annotation[tuple(types.get(variable, Any) for variable in variables)] if variables else annotation
+class Methods(NamedTuple):
+    """The functions of an actor class without a leading ``_``, those of its bases first."""
 
-
-def type_arguments(kind: type) -> Dict[Any, Dict[Any, Any]]:
-    """Returns the types that a class gives for the type variables of each of its generic bases."""
-    found: Dict[Any, Dict[Any, Any]] = {kind: {}}
-
-    def visit(kind: Any) -> None:
-        for base in vars(kind).get("__orig_bases__", kind.__bases__):
-            origin = typing.get_origin(base) or base
-            values = [substituted(value, found[kind]) for value in typing.get_args(base)]
-            if values or origin not in found:
-                found[origin] = dict(zip(getattr(origin, "__parameters__", ()), values))
-                visit(origin)
-
-    visit(kind)
-    return found
+    callable: Dict[str, Method]
+    #: For each helper that cannot be called from outside, the reason.
+    left_out: Dict[str, str]
 
 
 @cached
-def methods_of(kind: Any) -> Dict[str, Method]:
-    """Returns the methods of an actor class that can be called from outside, those of its bases first."""
-    codec, types = CODECS[kind.encoding], type_arguments(kind)
-    return {
-        name: Method(kind.type_name, name, value, codec, types.get(base, {}))
-        for name, (value, base) in functions_of(kind).items()
-        if not name.startswith("_")
-    }
-
-
-def functions_of(kind: Any) -> Dict[str, Tuple[Any, type]]:
-    """Returns the functions of an actor class and its bases, including private ones, each with its defining class."""
-    found: Dict[str, Tuple[Any, type]] = {}
-    for base in reversed(kind.__mro__[: kind.__mro__.index(Actor)]):
-        found.update({name: (value, base) for name, value in vars(base).items()})
-    return {
-        name: (value, base)
-        for name, (value, base) in found.items()
-        if inspect.isfunction(value) and name not in vars(Actor) and not name.startswith("__")
-    }
+def methods_of(kind: Any) -> Methods:
+    """Returns the methods of an actor class."""
+    found = Methods({}, {})
+    for name, member in functions_of(kind).items():
+        if name.startswith("_"):
+            continue
+        try:
+            method = Method(kind, name, member)
+            if not member.is_ordinary:
+                method.arguments, method.result
+            found.callable[name] = method
+        except TypeError as error:
+            if member.is_ordinary:
+                raise
+            found.left_out[name] = f"{error}; it cannot be called from outside, so begin its name with _"
+    return found
 
 
 @cached
 def turn_method(kind: Any, name: str) -> Method:
     """Returns a method that a timer or reminder can call. Its name may begin with ``_``."""
-    function, base = functions_of(kind).get(name, (None, kind))
-    if function is None:
+    member = functions_of(kind).get(name)
+    if member is None:
         there = ", ".join(functions_of(kind))
         raise InvalidArgumentError(f"method={shortened(name)}: {kind.__name__} has no such method; it has {there}")
-    method = Method(kind.type_name, name, function, CODECS[kind.encoding], type_arguments(kind).get(base, {}))
+    method = Method(kind, name, member)
     if method.is_interleaved:
         raise InvalidArgumentError(f"method={name!r}: is interleaved; timers and reminders call the others")
     return method
@@ -407,30 +380,24 @@ _NO_FIELDS: Dict[str, Any] = {}
 class State:
     """Creates, encodes and decodes the state of an actor class."""
 
-    def __init__(self, actor_type: str, kind: Any, codec: Codec, schema: int) -> None:
-        self._actor_type, self._codec, self._schema = actor_type, codec, schema
-        if kind is Any and isinstance(codec, _RawCodec):
-            kind = bytes
+    def __init__(self, kind: Any) -> None:
+        self._actor_type, self._codec, self._schema = kind.type_name, CODECS[kind.encoding], kind.schema
+        annotation = _state_annotation(kind)
         try:
-            self.encode, self._decode = codec.encode, codec.decoder(kind)
-            self._create = _default(kind)
-            default = self._create()
+            self._converter = Converter(annotation, self._codec, Role.STATE, kind, f"{kind.type_name}: the state")
+            self._create = self._converter.create
             #: The encoded state of an actor that has none yet.
-            self.default = self.encode(default)
-            self._decode(self.default)
+            self.default = self._converter.write(self._create(), reports=False)
         except Exception as error:
-            text = f"the state {getattr(kind, '__name__', kind)} needs a default that can be stored"
-            raise TypeError(f"{actor_type}: {text}: {problem(error)}") from error
-        #: True if the state is an object with declared fields, rather than a dict or a plain value.
-        self._has_fields = not isinstance(default, Mapping) and self._fields(self.default) is not None
+            text = f"the state {name_of(annotation)} needs a default that can be stored"
+            raise TypeError(f"{kind.type_name}: {text}: {problem(error)}") from error
+        self._converter.check_types()
+        self._has_fields = self._converter.has_fields
 
-    def _fields(self, encoded: bytes) -> Optional[Dict[str, Any]]:
-        """Returns the encoded fields of a state; None if it has no fields."""
-        try:
-            fields: Dict[str, Any] = self._codec.raw_dict(encoded)
-        except Exception:
-            return None
-        return fields
+    def _fields(self, encoded: bytes) -> Dict[str, Any]:
+        """Returns the encoded fields of a state. In place of the note stands the class that it names, or None."""
+        fields = self._codec.fields(encoded) or {}
+        return {**fields, NOTE: self._codec.plain(fields[NOTE]).get("class") if NOTE in fields else None}
 
     def load(
         self, stored: Optional[Tuple[int, bytes]], upgrade: Callable[[int, Any], Any]
@@ -446,50 +413,63 @@ class State:
         state, encoded = self.read(data)
         if not self._has_fields or encoded == data:
             return state, encoded, _NO_FIELDS
-        known = self._fields(encoded) or {}
-        unknown = {name: value for name, value in (self._fields(data) or {}).items() if name not in known}
-        return state, encoded, unknown
+        known = self._fields(encoded)
+        unknown = {name: value for name, value in self._fields(data).items() if name not in known}
+        return state, encoded, {**unknown, NOTE: known[NOTE]} if unknown else _NO_FIELDS
 
     def _upgraded(self, schema: int, data: bytes, upgrade: Callable[[int, Any], Any]) -> bytes:
-        converted = upgrade(schema, self._codec.plain(data))
+        plain = self._codec.plain(data)
+        # Hidden from calls such as `Basket(**data)`, unless it names a class.
+        note = plain.pop(NOTE) if isinstance(plain, dict) and "class" not in plain.get(NOTE, ["class"]) else None
+        converted = upgrade(schema, plain)
         if converted is None:
             text = f"the stored state has schema {schema}, the class has {self._schema}, and upgrade() does not convert it"
             raise TypeError(f"{self._actor_type}: {text}")
-        return self.encode(converted)
+        if note and self._has_fields and isinstance(converted, dict):
+            converted = {**converted, NOTE: note}
+        try:
+            return self._converter.write(converted, reports=False)
+        except Exception as error:
+            raise TypeError(f"{self._actor_type}: what upgrade() returned cannot be read: {problem(error)}") from error
 
     def complete(self, encoded: bytes, unknown: Dict[str, Any]) -> bytes:
         """Restores the stored fields that the state's class lacks; another version of the program uses them."""
-        return self.encode({**unknown, **(self._fields(encoded) or {})}) if unknown else encoded
+        if not unknown:
+            return encoded
+        fields = self._codec.fields(encoded)
+        if fields is None or self._fields(encoded)[NOTE] != unknown[NOTE]:
+            unknown.clear()  # They belong to a value that is gone.
+            return encoded
+        return self._codec.encode({**{name: value for name, value in unknown.items() if name != NOTE}, **fields})
 
     def read(self, stored: Optional[bytes]) -> Tuple[Any, bytes]:
         """Returns the stored state, or the default, and its re-encoded bytes. These may differ from `stored` if another
         version of the program wrote it.
         """
         try:
-            state = self._create() if stored is None else self._decode(stored)
+            state = self._create() if stored is None else self._converter.read(stored)
         except Exception as error:
             raise TypeError(f"{self._actor_type}: the stored state cannot be read: {problem(error)}") from error
-        encoded = self.encode(state)
+        encoded = self._converter.write(state, stored, reports=False)
         return state, self.default if encoded == self.default else encoded
 
     def changed(self, state: Any, before: Optional[bytes]) -> Optional[bytes]:
-        """Returns the encoded state if it differs from `before`. Raises ``TypeError`` unless it can be encoded and decoded."""
+        """Returns the encoded state if it differs from `before`. Raises ``TypeError`` if it would not come back."""
         try:
-            encoded = self.encode(state)
-            if encoded == before:
-                return None
-            self._decode(encoded)
+            encoded = self._converter.write(state, before)
         except Exception as error:
             text = f"{self._actor_type}: the state {shortened(state)} cannot be stored: {problem(error)}"
             raise TypeError(text) from error
-        return encoded
+        return None if encoded == before else encoded
 
 
-def _default(kind: Any) -> Callable[[], Any]:
-    """Returns the function that creates the default of a type."""
-    origin = typing.get_origin(kind)
-    is_union = origin is typing.Union or type(kind).__name__ == "UnionType"
-    if kind is Any or (is_union and type(None) in typing.get_args(kind)):
-        return lambda: None
-    create: Callable[[], Any] = origin or kind  # `dict` for `Dict[str, int]`.
-    return create
+def _state_annotation(kind: Any) -> Any:
+    annotation = type_arguments(kind)[Actor].get(StateT, Any)
+    if "ForwardRef" not in repr(annotation) and "'" not in repr(annotation):
+        return annotation
+    # The name is written where the last class with type arguments is defined.
+    owner = next(base for base in kind.__mro__ if "__orig_bases__" in vars(base))
+    try:
+        return resolved(annotation, owner.__module__)
+    except Exception as error:
+        raise TypeError(f"{kind.type_name}: the type of the state cannot be resolved: {error}") from error

@@ -1,10 +1,13 @@
 """Passes exceptions from actor methods to callers. Refusals (``ActorError``) keep their class and fields."""
 
 import weakref
-from typing import Any, Dict, List, MutableMapping, Optional, Tuple, Type, get_type_hints
+from typing import TYPE_CHECKING, Any, Dict, List, MutableMapping, Optional, Tuple, Type, get_type_hints
 
-from . import _handlers
+from . import _handlers, _logging
 from ._errors import HandlerFailedError, InvalidArgumentError, QuarkError
+
+if TYPE_CHECKING:
+    from ._values.converter import Converter
 
 
 class ArgumentsError(InvalidArgumentError):
@@ -34,7 +37,7 @@ class ActorError(Exception):
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
         if not issubclass(cls, HandlerFailedError):
-            _classes[cls.__name__] = cls
+            _classes[cls.__name__] = _classes[_full_name(cls)] = cls
 
     def __init__(self, *values: object, **fields: object) -> None:
         kind, names = type(self), _field_names(type(self))
@@ -67,8 +70,12 @@ class ActorError(Exception):
         return _restore, (raised or type(self), raised is not None, self.args, vars(self))
 
 
-#: This program's refusal classes, by name. The latest definition wins.
+#: This program's refusal classes, by name, and by module and name. The latest definition wins.
 _classes: "MutableMapping[str, Type[ActorError]]" = weakref.WeakValueDictionary()
+
+
+def _full_name(kind: type) -> str:
+    return f"{kind.__module__}.{kind.__qualname__}"
 
 
 def _field_names(kind: Type[ActorError]) -> List[str]:
@@ -121,13 +128,49 @@ def failure(error: BaseException) -> Tuple[str, Optional[bytes], bool]:
     import msgspec
 
     message = _handlers._describe(error)
-    content = {"type": type(error).__name__, "text": message.partition(": ")[2]}
-    fields = {name: value for name, value in vars(error).items() if not name.startswith("_")}
+    kind = vars(type(error)).get("_quark_raised", type(error))
+    content = {"type": kind.__name__, "class": _full_name(kind), "text": message.partition(": ")[2]}
+    fields = {name: _encoded(kind, name, value) for name, value in vars(error).items() if not name.startswith("_")}
+    return message, msgspec.json.encode({**content, "fields": fields}), True
+
+
+def _converter(kind: Type[ActorError], name: str) -> "Converter":
+    """Returns the converter for a field of a refusal."""
+    if "_quark_converters" not in vars(kind):
+        setattr(kind, "_quark_converters", {})
+    converters: "Dict[str, Converter]" = vars(kind)["_quark_converters"]
+    if name not in converters:
+        from ._values.codecs import CODECS
+        from ._values.converter import Converter, Role
+
+        try:
+            hint = {**get_type_hints(kind.__init__), **get_type_hints(kind)}.get(name, Any)
+        except Exception:
+            hint = Any
+        converters[name] = Converter(hint, CODECS["json"], Role.RESULT, _Lenient, f"{kind.__name__}.{name}")
+    return converters[name]
+
+
+class _Lenient:
+    """The owner of the fields of refusals, which are never refused in turn."""
+
+
+def _encoded(kind: Type[ActorError], name: str, value: Any) -> Any:
+    """Encodes a field. One that cannot be encoded becomes text, because the refusal matters more than its fields."""
+    import msgspec
+
+    from ._values.messages import problem
+
     try:
-        data = msgspec.json.encode({**content, "fields": fields}, enc_hook=str)
-    except Exception:  # Such as text with surrogates. The refusal matters more than its fields.
-        data = msgspec.json.encode({**content, "fields": {}})
-    return message, data, True
+        return msgspec.Raw(_converter(kind, name).write(value))
+    except Exception as error:
+        if f"_quark_warned_{name}" not in vars(kind):
+            setattr(kind, f"_quark_warned_{name}", True)
+            _logging.logger("quark.handler").warning("%s.%s arrives as text: %s", kind.__name__, name, problem(error))
+    try:
+        return _handlers.encodable(str(value))
+    except Exception:
+        return type(value).__name__
 
 
 def received(message: str, data: bytes, *, delivered: str = "yes", retryable: bool = False) -> HandlerFailedError:
@@ -139,7 +182,7 @@ def received(message: str, data: bytes, *, delivered: str = "yes", retryable: bo
         name, text, fields = str(sent["type"]), str(sent["text"]), dict(sent["fields"])
     except Exception:
         return HandlerFailedError(message, delivered=delivered, retryable=retryable)
-    raised = _classes.get(name, ActorError)
+    raised = _classes.get(str(sent.get("class"))) or _classes.get(name, ActorError)
     attributes = {"message": message, "delivered": delivered, "retryable": retryable, "view_version": None}
     attributes.update(name=name, data=fields, _quark_sent=(message, data))
     if raised is not ActorError:
@@ -152,14 +195,10 @@ def _typed(kind: Type[ActorError], fields: Dict[str, Any]) -> Dict[str, Any]:
     """Converts fields to their annotated types where possible. Another program version may send other types."""
     import msgspec
 
-    try:
-        hints = get_type_hints(kind)
-    except Exception:
-        hints = {}
-    typed = {}
-    for name, value in fields.items():
+    typed = {name: value for name, value in fields.items() if not name.startswith("_")}
+    for name, value in typed.items():
         try:
-            typed[name] = msgspec.convert(value, hints[name], str_keys=True) if name in hints else value
+            typed[name] = _converter(kind, name).read(msgspec.json.encode(value))
         except Exception:
-            typed[name] = value
-    return {name: value for name, value in typed.items() if not name.startswith("_")}
+            pass
+    return typed

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Any, Awaitable, Callable, Mapping, Optional, P
 
 from . import _handlers, _logging, _parts, _quark
 from ._actor_errors import ArgumentsError, failure, is_own, own
-from ._actor_encoding import CODECS, Method, State, payload, shortened, turn_method
+from ._actor_encoding import Method, State, shortened, turn_method
 from ._actor_interleaving import NO_TURN, Turn, View, running
+from ._actors import in_seconds
 from ._errors import InvalidArgumentError, QuarkError
 from ._handlers import current
 from ._process import Done, has_running_loop
@@ -107,9 +108,9 @@ class Runner:
         has_loop: bool,
     ) -> None:
         kind: Any = create.func
-        self._has_loop, self._codec = has_loop, CODECS[kind.encoding]
+        self._has_loop = has_loop
         self._kind, self.actor_type = kind, kind.type_name
-        self.turn_timeout, self.start_timeout = kind.turn_timeout, kind.start_timeout
+        self.turn_timeout, self.start_timeout = in_seconds(kind.turn_timeout), in_seconds(kind.start_timeout)
         self.state, self.silo, self.executor = state, silo, executor
         self._create, self._methods, self._handler_context = create, methods, handler_context
         self._on_activate, self._on_deactivate = hooks
@@ -169,7 +170,7 @@ class Runner:
 
     def reminder_arguments(self, name: str, values: Sequence[Any]) -> bytes:
         """Encodes the arguments of a reminder's call. Raises an error if they do not fit the method."""
-        encoded = payload(f"{self.actor_type}.{name}", self._codec, tuple(values), {})
+        encoded = turn_method(self._kind, name).payload(tuple(values), {}) if isinstance(name, str) else b""
         self._check_call(name, encoded)
         return encoded
 

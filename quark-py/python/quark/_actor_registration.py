@@ -6,10 +6,12 @@ import weakref
 from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Optional, Tuple, Type
 
 from . import _handlers
-from ._actor_encoding import CODECS, State, functions_of, methods_of, result_decoder, type_arguments
+from ._actor_encoding import Method, State, methods_of
+from ._actor_functions import functions_of, member_of
 from ._actor_lifecycle import Hook, Runner, new_thread_pool, run_on_loop
-from ._actors import Actor, StateT
+from ._actors import Actor, hidden_by_actor
 from ._proxies import is_async
+from ._values.converter import warn
 
 if TYPE_CHECKING:
     from concurrent.futures import Executor
@@ -56,7 +58,8 @@ def _native_actor(
 ) -> NativeActor:
     """Returns an actor class in the form that the native module expects."""
     kind: Any = create.func
-    methods = methods_of(kind)
+    has_loop = is_async(silo())
+    methods = _methods(kind, has_loop)
     if not methods:
         raise TypeError(f"{kind.__name__} has no methods without a leading _")
     try:
@@ -64,20 +67,21 @@ def _native_actor(
     except TypeError as error:
         how = f"pass dependencies as functools.partial({kind.__name__}, …)"
         raise TypeError(f"{kind.__name__}: {error}; {how}") from error
-    functions = [*(method.function for method in methods.values()), kind.on_activate, kind.on_deactivate]
-    coroutine = next(filter(_needs_loop, functions), None)
-    has_loop = is_async(silo())
+    given_hooks = [_hook(kind, name, has_loop) for name in ("on_activate", "on_deactivate")]
+    needs_loop = [method.function for method in methods.values() if method.is_async]
+    coroutine = next(iter(needs_loop + list(filter(inspect.iscoroutinefunction, given_hooks))), None)
     if coroutine is not None and not has_loop:
         raise TypeError(f"{coroutine.__qualname__} is an `async def`, which needs an event loop: use quark.Silo")
     if has_loop and coroutine is None:  # Timers may call coroutine functions with a leading `_`.
-        coroutine = next(filter(_needs_loop, (function for function, _ in functions_of(kind).values())), None)
+        members = functions_of(kind).values()
+        coroutine = next((member.value for member in members if member.kind() is inspect.iscoroutinefunction), None)
     for method in methods.values():
-        method.arguments, result_decoder(method)  # Unsupported types fail early.
+        method.check_types()
     hooks = [
         Hook(_do_nothing if coroutine is not None and function in vars(Actor).values() else function)
-        for function in functions[-2:]
+        for function in given_hooks
     ]
-    state = State(kind.type_name, type_arguments(kind)[Actor].get(StateT, Any), CODECS[kind.encoding], kind.schema)
+    state = State(kind)
     runner = Runner(create, methods, (hooks[0], hooks[1]), state, handler_context, silo, executor, coroutine is not None)
     options = {name: getattr(kind, name) for name in _SETTINGS}
     options["default_state"] = state.default
@@ -95,8 +99,45 @@ def _supervisor(find: Callable[[str], Any], actor_id: str) -> Optional[Tuple[str
     return None if found is None else (getattr(found[0], "type_name", found[0]), found[1])
 
 
-def _needs_loop(function: Any) -> bool:
+def _methods(kind: Any, has_loop: bool) -> Dict[str, Method]:
+    """Returns the methods that a silo can run, and warns of everything else that looks like one."""
+    found = methods_of(kind)
+    methods, reasons = {}, [*found.left_out.values(), *hidden_by_actor(kind)]
+    for name, method in found.callable.items():
+        method = method if has_loop else method.without_loop()
+        if method.is_async and not has_loop and not (method.member.is_ordinary and _is_async(method.member.value)):
+            reasons.append(f"{method.full_name} cannot be called: it needs an event loop, so use quark.Silo")
+        else:
+            methods[name] = method
+    for reason in reasons:
+        warn(kind, reason)
+    return methods
+
+
+def _is_async(function: Any) -> bool:
     return inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
+
+
+def _hook(kind: Any, name: str, has_loop: bool) -> Callable[..., Any]:
+    member = member_of(kind, name)
+    if member.kind() in (inspect.isgeneratorfunction, inspect.isasyncgenfunction) and member.is_ordinary:
+        warn(kind, f"{kind.__name__}.{name} yields, so its code never runs; a hook must return")
+    if not any(map(inspect.isfunction, member.layers())):
+        function: Callable[..., Any] = getattr(kind, name)
+        return function
+    function = member.function if has_loop or inspect.iscoroutinefunction(member.declared) else member.plain
+    if member.owner is Actor or inspect.iscoroutinefunction(function):
+        return function
+
+    @functools.wraps(function)
+    def checked(*values: Any) -> None:
+        result = function(*values)
+        if inspect.iscoroutine(result):
+            result.close()
+            way_out = "make it an `async def`, and give its decorators functools.wraps"
+            warn(kind, f"{kind.__name__}.{name} returned a coroutine, which does not run; {way_out}")
+
+    return checked
 
 
 async def _do_nothing(*arguments: object) -> None:

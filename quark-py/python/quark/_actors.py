@@ -2,12 +2,14 @@
 
 import inspect
 import math
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, ClassVar, Dict, Generic
-from typing import Optional, Sequence, Tuple, Type, Union, overload
+from typing import List, Optional, Sequence, Tuple, Type, Union, overload
 
 from ._actor_interleaving import Turn, View, running
 from ._errors import InvalidArgumentError
 from ._process import Done
+from ._types import Seconds
 
 if TYPE_CHECKING:
     from typing import Literal
@@ -58,8 +60,9 @@ class Actor(Generic[StateT]):
     even across ``await``; each such run is a turn. The reply is sent once the changed ``state`` is stored. A method that
     raises changes nothing. :func:`quark.interleaved` methods run concurrently with turns.
 
-    Arguments, results and the state are converted by msgspec according to their annotations. The type of the state
-    must be optional, or constructible without arguments. Methods cannot have ``*args`` or ``**kwargs``.
+    Arguments, results and the state are converted according to their annotations; see ``exact_values``. The type of
+    the state must be optional, or constructible without arguments. Methods cannot have ``*args`` or ``**kwargs``.
+    Wherever seconds are given, a ``timedelta`` works too.
     """
 
     __slots__ = ("id", "_quark_runner", "_quark_turn", "_quark_state", "_quark_stored", "_quark_unknown", "_quark_end")
@@ -78,7 +81,7 @@ class Actor(Generic[StateT]):
     #: The name of the class for other programs. Its Python name unless set; subclasses do not inherit it.
     type_name: ClassVar[str] = "Actor"
     #: Seconds without a call after which an actor is deactivated.
-    idle: ClassVar[float] = 900.0
+    idle: ClassVar[Seconds] = 900.0
     #: The maximum number of queued calls per actor. Further calls raise :class:`quark.OverloadedError`.
     mailbox: ClassVar[int] = 1024
     #: The actor's reaction to a failed turn.
@@ -88,11 +91,14 @@ class Actor(Generic[StateT]):
     #: The version of the state's structure, stored with it. :meth:`upgrade` converts states of other versions.
     schema: ClassVar[int] = 1
     #: If set, replies do not wait for the store, and changes are saved within this many seconds.
-    save_every: ClassVar[Optional[float]] = None
+    save_every: ClassVar[Optional[Seconds]] = None
     #: Seconds after which a turn is cancelled. A ``def`` method keeps running, but stores nothing more.
-    turn_timeout: ClassVar[float] = 300.0
+    turn_timeout: ClassVar[Seconds] = 300.0
     #: Seconds after which an activation or deactivation is cancelled.
-    start_timeout: ClassVar[float] = 30.0
+    start_timeout: ClassVar[Seconds] = 30.0
+    #: A value whose content would be lost is always refused. One that would come back in another form, such as a tuple
+    #: as a list, causes one warning in the log for each field. If this is True, such warnings are errors.
+    exact_values: ClassVar[bool] = False
 
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
@@ -101,6 +107,11 @@ class Actor(Generic[StateT]):
         for base in cls.__mro__[: cls.__mro__.index(Actor)]:
             for name in _OWN_NAMES.intersection(vars(base)):
                 raise TypeError(f"{base.__name__}.{name}: the name belongs to quark.Actor; choose another one")
+        for base in _later_bases(cls):  # Python would prefer the defaults of Actor to what a later mixin says.
+            for name in _ATTRIBUTES.keys() & vars(base).keys() - _FORMAT:
+                is_default = not any(name in vars(earlier) for earlier in cls.__mro__[: cls.__mro__.index(Actor)])
+                if is_default and _ATTRIBUTES[name][0](getattr(base, name)):
+                    setattr(cls, name, vars(base)[name])
         for name, (is_valid, expected) in _ATTRIBUTES.items():
             value = getattr(cls, name)
             if not is_valid(value):
@@ -113,7 +124,8 @@ class Actor(Generic[StateT]):
 
     def on_activate(self) -> Optional[Awaitable[None]]:
         """Called before the first method. May be ``async def``."""
-        return None
+        following: Callable[[], Optional[Awaitable[None]]] = getattr(super(), "on_activate", lambda: None)
+        return following()
 
     def on_deactivate(self, reason: str) -> Optional[Awaitable[None]]:
         """Called after the last method. May be ``async def``. Its changes to the state are stored, unless the actor was
@@ -121,7 +133,8 @@ class Actor(Generic[StateT]):
 
         The reason is ``idle``, ``moved``, ``stopped``, ``failed`` or ``deleted``.
         """
-        return None
+        following: Callable[[str], Optional[Awaitable[None]]] = getattr(super(), "on_deactivate", lambda reason: None)
+        return following(reason)
 
     def upgrade(self, schema: int, data: Any) -> Any:
         """Converts a stored state whose ``schema`` is lower or higher than the class's.
@@ -170,7 +183,7 @@ class Actor(Generic[StateT]):
         self._quark_require_turn("save() works")
         return self._quark_runner.save(self)
 
-    def set_timer(self, method: str, every: float, *, keep_alive: bool = False) -> None:
+    def set_timer(self, method: str, every: Seconds, *, keep_alive: bool = False) -> None:
         """Calls a method without arguments every ``every`` seconds, as a turn, until the actor ends. The first call is
         due one interval after this turn. The method's name may begin with ``_``. Replaces the method's existing timer.
 
@@ -189,8 +202,8 @@ class Actor(Generic[StateT]):
     def remind(
         self,
         method: str,
-        after: Optional[float] = None,
-        every: Optional[float] = None,
+        after: Optional[Seconds] = None,
+        every: Optional[Seconds] = None,
         args: Sequence[Any] = (),
         name: Optional[str] = None,
     ) -> Awaitable[None]:
@@ -252,6 +265,29 @@ async def call(method: Callable[..., Any], /, *values: Any, **names: Any) -> Any
     return await result if inspect.isawaitable(result) else result
 
 
+def in_seconds(value: Seconds) -> float:
+    return value.total_seconds() if isinstance(value, timedelta) else value
+
+
+def _later_bases(kind: type) -> Tuple[type, ...]:
+    return kind.__mro__[kind.__mro__.index(Actor) + 1 :]
+
+
+def hidden_by_actor(kind: type) -> List[str]:
+    """Returns a warning for each attribute of a mixin that has no effect, because ``Actor`` comes before it."""
+    return [
+        f"{base.__name__}.{name} is hidden by quark.Actor; rename it, or name {base.__name__} first among the bases"
+        for base in _later_bases(kind)
+        for name in vars(base)
+        if name in _OWN_NAMES
+        or (name in _ATTRIBUTES and getattr(kind, name) == getattr(Actor, name) != getattr(base, name))
+    ]
+
+
+def _is_time(value: object) -> bool:
+    return _is_positive(in_seconds(value) if isinstance(value, timedelta) else value)
+
+
 def _is_positive(value: object) -> bool:
     return isinstance(value, (int, float)) and not isinstance(value, bool) and 0 < value < math.inf
 
@@ -259,17 +295,20 @@ def _is_positive(value: object) -> bool:
 #: For each class attribute, its validator and a description of the valid values.
 _ATTRIBUTES: Dict[str, Tuple[Callable[[Any], bool], str]] = {
     "type_name": (lambda value: isinstance(value, str) and value != "", "a name"),
-    "idle": (_is_positive, "a positive number of seconds"),
+    "idle": (_is_time, "a positive number of seconds"),
     "mailbox": (lambda value: _is_positive(value) and isinstance(value, int), "a positive int"),
     "on_failure": (lambda value: value in ("resume", "restart", "stop"), "resume, restart or stop"),
     "supervisor": (lambda value: value is None or callable(value), "None or a function of the id"),
     "encoding": (lambda value: value in ("json", "msgpack", "raw"), "json, msgpack or raw"),
     "schema": (lambda value: type(value) is int and 0 <= value < 2**32, "an int from 0 on"),
     "upgrade": (lambda value: callable(value) and not inspect.iscoroutinefunction(value), "a `def` method"),
-    "save_every": (lambda value: value is None or _is_positive(value), "None or a positive number of seconds"),
-    "turn_timeout": (_is_positive, "a positive number of seconds"),
-    "start_timeout": (_is_positive, "a positive number of seconds"),
+    "save_every": (lambda value: value is None or _is_time(value), "None or a positive number of seconds"),
+    "turn_timeout": (_is_time, "a positive number of seconds"),
+    "start_timeout": (_is_time, "a positive number of seconds"),
+    "exact_values": (lambda value: isinstance(value, bool), "True or False"),
     "on_activate": (callable, "a method"),
     "on_deactivate": (callable, "a method"),
 }
+#: Attributes that a mixin after ``Actor`` cannot set: states that are stored without them would become unreadable.
+_FORMAT = {"type_name", "encoding", "schema"}
 _OWN_NAMES = {name for name in vars(Actor) if not name.startswith("_")} - set(_ATTRIBUTES)

@@ -10,7 +10,7 @@ from ._errors import NotRunningError, QuarkError
 from ._handlers import current
 from ._parts import AsyncParts
 from ._quark import CancelHandle, Envelope, OwnershipWatch
-from ._types import Call, MembershipEvent, OwnershipChange, Payload, SiloInfo, events_between
+from ._types import Call, events_between, MembershipEvent, OwnershipChange, Payload, Seconds, SiloInfo
 
 
 async def _wait_for(operation: "Tuple[asyncio.Future[Any], CancelHandle]") -> Any:
@@ -32,7 +32,7 @@ class _AsyncMethods(Base):
         self._context.capture()
         await _wait_for(self._native.start(_event_loop.bridge()))
 
-    async def stop(self, drain: float = 10.0) -> None:
+    async def stop(self, drain: Seconds = 10.0) -> None:
         """Leaves the cluster: notifies its peers, answers received requests and waits for running handlers.
 
         ``drain`` is the maximum waiting time in seconds. Stopping twice has no effect. Inside a handler this
@@ -66,7 +66,7 @@ class _AsyncMethods(Base):
         method: str,
         payload: Payload = b"",
         *,
-        timeout: Optional[float] = None,
+        timeout: Optional[Seconds] = None,
         correlation_id: Optional[str] = None,
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
@@ -82,7 +82,7 @@ class _AsyncMethods(Base):
         method: str,
         payload: Payload = b"",
         *,
-        timeout: Optional[float] = None,
+        timeout: Optional[Seconds] = None,
         correlation_id: Optional[str] = None,
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
@@ -97,7 +97,7 @@ class _AsyncMethods(Base):
         method: str,
         payload: Payload = b"",
         *,
-        timeout: Optional[float] = None,
+        timeout: Optional[Seconds] = None,
         correlation_id: Optional[str] = None,
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
@@ -133,7 +133,7 @@ class _AsyncMethods(Base):
         method: str,
         payload: Payload = b"",
         *,
-        timeout: Optional[float] = None,
+        timeout: Optional[Seconds] = None,
         correlation_id: Optional[str] = None,
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
@@ -150,16 +150,16 @@ class _AsyncMethods(Base):
 
     @overload
     async def call_many(
-        self, calls: Iterable[Call], *, timeout: Optional[float] = None, return_exceptions: Literal[False] = False
+        self, calls: Iterable[Call], *, timeout: Optional[Seconds] = None, return_exceptions: Literal[False] = False
     ) -> List[bytes]: ...
 
     @overload
     async def call_many(
-        self, calls: Iterable[Call], *, timeout: Optional[float] = None, return_exceptions: Literal[True]
+        self, calls: Iterable[Call], *, timeout: Optional[Seconds] = None, return_exceptions: Literal[True]
     ) -> List[Union[bytes, QuarkError]]: ...
 
     async def call_many(
-        self, calls: Iterable[Call], *, timeout: Optional[float] = None, return_exceptions: bool = False
+        self, calls: Iterable[Call], *, timeout: Optional[Seconds] = None, return_exceptions: bool = False
     ) -> List[Any]:
         """Makes several calls at once and returns their replies in the same order, after the last one has ended.
 
@@ -180,7 +180,7 @@ class _AsyncMethods(Base):
         method: str,
         payload: Payload = b"",
         *,
-        timeout: Optional[float] = None,
+        timeout: Optional[Seconds] = None,
         correlation_id: Optional[str] = None,
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
@@ -193,7 +193,7 @@ class _AsyncMethods(Base):
         if begun is not None:
             await _wait_for(begun)
 
-    async def send(self, envelope: Envelope, *, timeout: Optional[float] = None) -> Envelope:
+    async def send(self, envelope: Envelope, *, timeout: Optional[Seconds] = None) -> Envelope:
         """Sends an envelope to the owner of its actor and returns the response envelope."""
         response: Envelope = await _wait_for(self._native.send(_event_loop.bridge(), envelope, timeout, current.get()))
         return response
@@ -322,7 +322,7 @@ class Transport(TransportBase):
         self._context.capture()
         await _wait_for(self._native.start(_event_loop.bridge()))
 
-    async def stop(self, drain: float = 10.0) -> None:
+    async def stop(self, drain: Seconds = 10.0) -> None:
         """Answers received requests, for at most ``drain`` seconds, and closes all links."""
         await _wait_for(self._native.stop(_event_loop.bridge(), drain))
 
@@ -330,7 +330,7 @@ class Transport(TransportBase):
         """Registers a silo's endpoint and links to it."""
         await _wait_for(self._native.connect(_event_loop.bridge(), info.silo_id, info.endpoint))
 
-    async def send(self, target: str, envelope: Envelope, *, timeout: Optional[float] = None) -> Envelope:
+    async def send(self, target: str, envelope: Envelope, *, timeout: Optional[Seconds] = None) -> Envelope:
         """Sends a request envelope and returns the response envelope."""
         begun = self._native.send(_event_loop.bridge(), target, envelope, timeout, current.get())
         response: Envelope = await _wait_for(begun)

@@ -2,24 +2,27 @@
 
 import functools
 import inspect
-from typing import TYPE_CHECKING, Any, Callable, Optional, Type, TypeVar
+from typing import TYPE_CHECKING, Any, Callable, Mapping, Optional, Sequence, Type, TypeVar
 
-from ._actor_encoding import CODECS, Codec, cached, checked, methods_of, payload, result_decoder
+from ._actor_encoding import cached, checked, methods_of, payload_encoder, untyped
 from ._actors import Actor
 from ._errors import InvalidArgumentError
 from ._parts import AsyncParts, BlockingParts
+from ._types import Seconds
+from ._values.codecs import CODECS, Codec
 
 if TYPE_CHECKING:
     from ._actors import _Encoding
 
 ActorT = TypeVar("ActorT", bound=Actor[Any])
+_Encode = Callable[[Sequence[Any], Mapping[str, Any]], bytes]
 
 
 def proxy(
     caller: Any,
     actor: Any,
     actor_id: str,
-    timeout: Optional[float] = None,
+    timeout: Optional[Seconds] = None,
     one_way: bool = False,
     encoding: "Optional[_Encoding]" = None,
 ) -> Any:
@@ -57,7 +60,7 @@ class _Proxy:
 
     __slots__ = ("_caller", "_type", "_id", "_timeout", "_one_way")
 
-    def __init__(self, caller: Any, actor_type: str, actor_id: str, timeout: Optional[float], one_way: bool) -> None:
+    def __init__(self, caller: Any, actor_type: str, actor_id: str, timeout: Optional[Seconds], one_way: bool) -> None:
         self._caller, self._type, self._id = caller, actor_type, actor_id
         self._timeout, self._one_way = timeout, one_way
 
@@ -71,7 +74,7 @@ class _Untyped(_Proxy):
     __slots__ = ("_codec",)
 
     def __init__(
-        self, caller: Any, actor_type: str, actor_id: str, timeout: Optional[float], one_way: bool, codec: Codec
+        self, caller: Any, actor_type: str, actor_id: str, timeout: Optional[Seconds], one_way: bool, codec: Codec
     ) -> None:
         super().__init__(caller, actor_type, actor_id, timeout, one_way)
         self._codec = codec
@@ -79,9 +82,7 @@ class _Untyped(_Proxy):
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):
             raise AttributeError(f"{self!r} has no attribute {name!r}")
-        codec = self._codec
-        full_name = f"{self._type}.{name}"
-        function = _function(full_name, name, codec, checked(full_name, codec.plain), is_async(self._caller))
+        function = _untyped_function(_function, self._type, name, self._codec, is_async(self._caller))
         return _UntypedMethod(function, self)
 
 
@@ -92,38 +93,50 @@ class _UntypedMethod(functools.partial):  # type: ignore[type-arg]
     def parts(self) -> Callable[..., Any]:
         """Calls a method that yields: ``async for part in actor.ask.parts("hello")``."""
         [proxy] = self.args
-        name, codec = self.func.__name__, proxy._codec
-        full_name = f"{proxy._type}.{name}"
-        function = _parts_function(full_name, name, codec, checked(full_name, codec.plain), is_async(proxy._caller))
+        function = _untyped_function(_parts_function, proxy._type, self.func.__name__, proxy._codec, is_async(proxy._caller))
         return functools.partial(function, proxy)
+
+
+@functools.lru_cache(maxsize=1024)
+def _untyped_function(make: Any, actor_type: str, name: str, codec: Codec, has_async_calls: bool) -> Any:
+    full_name = f"{actor_type}.{name}"
+    return make(full_name, name, codec, payload_encoder(full_name, codec), checked(full_name, untyped(codec)), has_async_calls)
+
+
+def _left_out(reason: str) -> property:
+    def explain(proxy: _Proxy) -> None:
+        raise AttributeError(reason)
+
+    return property(explain)
 
 
 @cached
 def _proxy_class(actor: Any, caller: Any) -> Type[_Proxy]:
     """Returns the class of the proxies for an actor class and a class of silos or clients."""
     names: "dict[str, Any]" = {"__slots__": (), "__doc__": actor.__doc__}
-    for name, method in methods_of(actor).items():
+    names.update({name: _left_out(reason) for name, reason in methods_of(actor).left_out.items()})
+    for name, method in methods_of(actor).callable.items():
         make = _parts_function if method.has_parts else _function
-        function = make(method.full_name, name, method.codec, result_decoder(method), _has_async_calls(caller))
+        function = make(method.full_name, name, method.codec, method.payload, method.result, _has_async_calls(caller))
         function.__name__, function.__qualname__, function.__doc__ = name, method.full_name, method.function.__doc__
         names[name] = function
     return type(actor.__name__, (_Proxy,), names)
 
 
 def _function(
-    full_name: str, name: str, codec: Codec, decode: Callable[[bytes], Any], has_async_calls: bool
+    full_name: str, name: str, codec: Codec, encode: _Encode, decode: Callable[[bytes], Any], has_async_calls: bool
 ) -> Callable[..., Any]:
     """Returns a proxy method with a single reply."""
     encoding = codec.name
 
     async def call(proxy: Any, /, *values: Any, **names: Any) -> Any:
-        caller, content = proxy._caller, payload(full_name, codec, values, names)
+        caller, content = proxy._caller, encode(values, names)
         if proxy._one_way:
             return await caller.notify(proxy._type, proxy._id, name, content, timeout=proxy._timeout, encoding=encoding)
         return decode(await caller.call(proxy._type, proxy._id, name, content, timeout=proxy._timeout, encoding=encoding))
 
     def call_blocking(proxy: Any, /, *values: Any, **names: Any) -> Any:
-        caller, content = proxy._caller, payload(full_name, codec, values, names)
+        caller, content = proxy._caller, encode(values, names)
         if proxy._one_way:
             return caller.notify(proxy._type, proxy._id, name, content, timeout=proxy._timeout, encoding=encoding)
         return decode(caller.call(proxy._type, proxy._id, name, content, timeout=proxy._timeout, encoding=encoding))
@@ -134,7 +147,7 @@ def _function(
 
 
 def _parts_function(
-    full_name: str, name: str, codec: Codec, decode: Callable[[bytes], Any], has_async_calls: bool
+    full_name: str, name: str, codec: Codec, encode: _Encode, decode: Callable[[bytes], Any], has_async_calls: bool
 ) -> Callable[..., Any]:
     """Returns a proxy method whose answer comes in parts."""
     kind: Any = AsyncParts if has_async_calls else BlockingParts
@@ -142,7 +155,7 @@ def _parts_function(
     def call(proxy: Any, /, *values: Any, **names: Any) -> Any:
         if proxy._one_way:
             raise TypeError(f"{full_name}: answers in parts, which one_way=True does not wait for")
-        message = (proxy._type, proxy._id, name, payload(full_name, codec, values, names))
+        message = (proxy._type, proxy._id, name, encode(values, names))
         options = {"timeout": proxy._timeout, "encoding": codec.name}
         return kind(functools.partial(proxy._caller._begin_parts, *message, **options), decode)
 

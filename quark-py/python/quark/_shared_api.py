@@ -11,7 +11,7 @@ from . import _handlers, _process, _quark
 from ._errors import InvalidArgumentError, QuarkError
 from ._placement import Placement
 from ._quark import Request
-from ._types import Credentials, Explanation, Health, SiloInfo, Tls, _health
+from ._types import _health, Credentials, Explanation, Health, Seconds, SiloInfo, Tls
 
 if TYPE_CHECKING:
     from functools import partial
@@ -46,7 +46,7 @@ class Base:
     _context: _handlers.HandlerContext
 
     def _begin_parts(
-        self, actor_type: str, actor_id: str, method: str, payload: bytes, *, timeout: Optional[float], encoding: str
+        self, actor_type: str, actor_id: str, method: str, payload: bytes, *, timeout: Optional[Seconds], encoding: str
     ) -> _quark.Parts:
         """Calls a method of an actor that answers in parts."""
         message = (actor_type, actor_id, method, payload, None, None, None, encoding)
@@ -54,7 +54,7 @@ class Base:
 
     @overload
     def actor(
-        self, actor: "Type[ActorT]", actor_id: str, *, timeout: Optional[float] = None, one_way: bool = False
+        self, actor: "Type[ActorT]", actor_id: str, *, timeout: Optional[Seconds] = None, one_way: bool = False
     ) -> "ActorT": ...
 
     @overload
@@ -63,7 +63,7 @@ class Base:
         actor: str,
         actor_id: str,
         *,
-        timeout: Optional[float] = None,
+        timeout: Optional[Seconds] = None,
         one_way: bool = False,
         encoding: "Optional[_Encoding]" = None,
     ) -> Any: ...
@@ -73,7 +73,7 @@ class Base:
         actor: Any,
         actor_id: str,
         *,
-        timeout: Optional[float] = None,
+        timeout: Optional[Seconds] = None,
         one_way: bool = False,
         encoding: "Optional[_Encoding]" = None,
     ) -> Any:
@@ -174,7 +174,7 @@ class SiloBase(Base):
         cluster: str = "quark",
         placement: Optional[Mapping[str, Placement]] = None,
         virtual_nodes: int = 150,
-        default_timeout: Optional[float] = None,
+        default_timeout: Optional[Seconds] = None,
         max_payload: Optional[int] = None,
         inbox_capacity: Optional[int] = None,
         inbox_bytes: Optional[int] = None,
@@ -187,7 +187,7 @@ class SiloBase(Base):
         max_links_per_peer: Optional[int] = None,
         max_connections: Optional[int] = None,
         max_connections_per_address: Optional[int] = None,
-        handshake_timeout: Optional[float] = None,
+        handshake_timeout: Optional[Seconds] = None,
         handler_threads: Optional[int] = None,
         max_state: Optional[int] = None,
         transport: str = "http2",
@@ -196,9 +196,9 @@ class SiloBase(Base):
         allow_plaintext: bool = False,
         zone: Optional[str] = None,
         labels: Optional[Mapping[str, str]] = None,
-        ttl: Optional[float] = None,
-        heartbeat: Optional[float] = None,
-        start_timeout: Optional[float] = None,
+        ttl: Optional[Seconds] = None,
+        heartbeat: Optional[Seconds] = None,
+        start_timeout: Optional[Seconds] = None,
         redis_credentials: Optional[Credentials] = None,
         min_silos: int = 1,
     ) -> None:
@@ -368,11 +368,11 @@ class ClientBase(Base):
         cluster: str = "quark",
         placement: Optional[Mapping[str, Placement]] = None,
         zone: Optional[str] = None,
-        default_timeout: Optional[float] = None,
+        default_timeout: Optional[Seconds] = None,
         max_payload: Optional[int] = None,
         outbox_capacity: Optional[int] = None,
         max_pending: Optional[int] = None,
-        start_timeout: Optional[float] = None,
+        start_timeout: Optional[Seconds] = None,
         redis_credentials: Optional[Credentials] = None,
         transport: str = "http2",
         tls: Optional[Tls] = None,
@@ -439,9 +439,9 @@ class MembershipBase:
         url: str,
         *,
         cluster: str = "quark",
-        ttl: Optional[float] = None,
-        heartbeat: Optional[float] = None,
-        start_timeout: Optional[float] = None,
+        ttl: Optional[Seconds] = None,
+        heartbeat: Optional[Seconds] = None,
+        start_timeout: Optional[Seconds] = None,
         redis_credentials: Optional[Credentials] = None,
         allow_plaintext: bool = False,
     ) -> None:

@@ -14,7 +14,7 @@ from ._errors import NotRunningError, QuarkError
 from ._handlers import current
 from ._parts import BlockingParts
 from ._quark import Envelope, OwnershipWatch
-from ._types import Call, MembershipEvent, OwnershipChange, Payload, SiloInfo, events_between
+from ._types import Call, events_between, MembershipEvent, OwnershipChange, Payload, Seconds, SiloInfo
 
 __all__ = ["Client", "Membership", "Silo", "Transport"]
 
@@ -28,7 +28,7 @@ class _BlockingMethods(Base):
         self._context.capture()
         self._native.start(None)
 
-    def stop(self, drain: float = 10.0) -> None:
+    def stop(self, drain: Seconds = 10.0) -> None:
         """Leaves the cluster: notifies its peers, answers received requests and waits for running handlers.
 
         ``drain`` is the maximum waiting time in seconds. Stopping twice has no effect. Inside a handler this
@@ -62,7 +62,7 @@ class _BlockingMethods(Base):
         method: str,
         payload: Payload = b"",
         *,
-        timeout: Optional[float] = None,
+        timeout: Optional[Seconds] = None,
         correlation_id: Optional[str] = None,
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
@@ -78,7 +78,7 @@ class _BlockingMethods(Base):
         method: str,
         payload: Payload = b"",
         *,
-        timeout: Optional[float] = None,
+        timeout: Optional[Seconds] = None,
         correlation_id: Optional[str] = None,
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
@@ -93,7 +93,7 @@ class _BlockingMethods(Base):
         method: str,
         payload: Payload = b"",
         *,
-        timeout: Optional[float] = None,
+        timeout: Optional[Seconds] = None,
         correlation_id: Optional[str] = None,
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
@@ -112,7 +112,7 @@ class _BlockingMethods(Base):
         method: str,
         payload: Payload = b"",
         *,
-        timeout: Optional[float] = None,
+        timeout: Optional[Seconds] = None,
         correlation_id: Optional[str] = None,
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
@@ -124,16 +124,16 @@ class _BlockingMethods(Base):
 
     @overload
     def call_many(
-        self, calls: Iterable[Call], *, timeout: Optional[float] = None, return_exceptions: Literal[False] = False
+        self, calls: Iterable[Call], *, timeout: Optional[Seconds] = None, return_exceptions: Literal[False] = False
     ) -> List[bytes]: ...
 
     @overload
     def call_many(
-        self, calls: Iterable[Call], *, timeout: Optional[float] = None, return_exceptions: Literal[True]
+        self, calls: Iterable[Call], *, timeout: Optional[Seconds] = None, return_exceptions: Literal[True]
     ) -> List[Union[bytes, QuarkError]]: ...
 
     def call_many(
-        self, calls: Iterable[Call], *, timeout: Optional[float] = None, return_exceptions: bool = False
+        self, calls: Iterable[Call], *, timeout: Optional[Seconds] = None, return_exceptions: bool = False
     ) -> List[Any]:
         """Makes several calls at once and returns their replies in the same order; see
         :meth:`quark.Silo.call_many`.
@@ -147,7 +147,7 @@ class _BlockingMethods(Base):
         method: str,
         payload: Payload = b"",
         *,
-        timeout: Optional[float] = None,
+        timeout: Optional[Seconds] = None,
         correlation_id: Optional[str] = None,
         traceparent: Optional[str] = None,
         tracestate: Optional[str] = None,
@@ -157,7 +157,7 @@ class _BlockingMethods(Base):
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
         self._native.notify(None, message, timeout, current.get())
 
-    def send(self, envelope: Envelope, *, timeout: Optional[float] = None) -> Envelope:
+    def send(self, envelope: Envelope, *, timeout: Optional[Seconds] = None) -> Envelope:
         """Sends an envelope to the owner of its actor and returns the response envelope."""
         response: Envelope = self._native.send(None, envelope, timeout, current.get())
         return response
@@ -254,7 +254,7 @@ class Transport(TransportBase):
         self._context.capture()
         self._native.start(None)
 
-    def stop(self, drain: float = 10.0) -> None:
+    def stop(self, drain: Seconds = 10.0) -> None:
         """Answers received requests, for at most ``drain`` seconds, and closes all links."""
         self._native.stop(None, drain)
 
@@ -262,7 +262,7 @@ class Transport(TransportBase):
         """Registers a silo's endpoint and links to it."""
         self._native.connect(None, info.silo_id, info.endpoint)
 
-    def send(self, target: str, envelope: Envelope, *, timeout: Optional[float] = None) -> Envelope:
+    def send(self, target: str, envelope: Envelope, *, timeout: Optional[Seconds] = None) -> Envelope:
         """Sends a request envelope and returns the response envelope."""
         response: Envelope = self._native.send(None, target, envelope, timeout, current.get())
         return response

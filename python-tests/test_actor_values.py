@@ -1,0 +1,418 @@
+"""States, arguments, results and refusals come back as they went in, or Quark says so."""
+
+import abc
+import dataclasses
+import datetime as dt
+import enum
+import functools
+import ipaddress
+import json
+import math
+import random
+import re
+import types
+import typing
+import uuid
+from collections import Counter, OrderedDict, defaultdict, deque
+from dataclasses import dataclass, field
+from decimal import Decimal
+from fractions import Fraction
+from pathlib import Path
+from typing import Annotated, Any, Dict, Generic, List, Literal, NamedTuple, Optional, Tuple, TypeVar, Union
+from zoneinfo import ZoneInfo
+
+import attrs
+import msgspec
+import numpy as np
+import pydantic
+import pytest
+from pydantic import BaseModel, Field, SecretStr
+
+import quark
+from fake_silos import BlockingSilo
+from quark._actor_encoding import State
+
+T = TypeVar("T")
+BERLIN = dt.datetime(2026, 3, 28, 9, tzinfo=ZoneInfo("Europe/Berlin"))
+ENCODINGS = pytest.mark.parametrize("encoding", ["json", "msgpack"])
+
+
+@dataclass
+class Event:
+    user: str = ""
+
+
+@dataclass
+class Paid(Event):
+    cents: int = 0
+
+
+@dataclass
+class Left(Event):
+    pass
+
+
+class Shape(abc.ABC):
+    pass
+
+
+@dataclass
+class Circle(Shape):
+    radius: float
+
+
+@dataclass
+class Meeting:
+    times: List[dt.datetime]
+
+
+@dataclass
+class Votes:
+    count: Dict[str, Dict[str, int]] = field(default_factory=lambda: defaultdict(Counter))
+
+
+@dataclass
+class Price:
+    cents: int
+
+    def __post_init__(self):
+        self.cents *= 100
+
+
+@dataclass
+class Tree(Generic[T]):
+    value: T
+    below: "List[Tree[T]]" = field(default_factory=list)
+
+
+@attrs.define
+class Private:
+    _key: str
+    doubled: int = attrs.field(default=1, converter=lambda value: value * 2)
+
+
+class Point(NamedTuple):
+    x: float
+    file: Optional[Path] = None
+
+
+class Row(typing.TypedDict, total=False):
+    at: dt.datetime
+
+
+class Tagged(msgspec.Struct, tag=True, rename="camel"):
+    first_event: Event
+
+
+class Colour(enum.Enum):
+    RED = (255, 0)
+
+
+class Size(str, enum.Enum):
+    LARGE = "large"
+
+
+class Name(str):
+    pass
+
+
+class Login(BaseModel):
+    password: SecretStr = Field(min_length=12)
+    avatar: bytes = b"ab"
+    note: str = Field("", exclude=True)
+
+
+class Account(BaseModel):
+    credit: int = Field(0, serialization_alias="creditCents")
+    debit: int = Field(0, validation_alias="debitCents")
+    logins: List[Login] = []
+
+
+class Order(BaseModel):
+    cents: int = Field(ge=0)
+    at: Optional[dt.datetime] = None
+
+    @pydantic.field_validator("cents")
+    @classmethod
+    def from_euros(cls, value):
+        return value * 100
+
+
+class Urgent(Order):
+    reason: str
+
+
+class Recent(BaseModel):
+    seen: typing.Deque[int] = Field(default_factory=lambda: deque([1], maxlen=3))
+
+
+class Added(BaseModel, extra="forbid"):
+    kind: Literal["added"] = "added"
+
+    @pydantic.computed_field
+    @property
+    def size(self) -> int:
+        return 1
+
+
+class Removed(BaseModel):
+    kind: Literal["removed"] = "removed"
+
+
+LOGIN = Login(password="a long secret", note="x")
+#: Values of types that earlier releases take, too.
+RELEASED = [
+    (List[Event], [Event("a"), Paid("b", 5), Left("c")]),
+    (Meeting, Meeting([BERLIN, BERLIN.replace(month=10, day=25, hour=2, fold=1), BERLIN.replace(year=1800)])),
+    (Votes, Votes(defaultdict(Counter, a=Counter("aab")))),
+    (Price, Price(2)),
+    (Private, Private("k", 2)),
+    (Row, {"at": BERLIN}),
+    (Tagged, Tagged(Paid("a", 1))),
+    (Login, LOGIN),
+    (Account, Account(credit=5, debitCents=2, logins=[LOGIN])),
+    (List[Order], [Order(cents=3, at=BERLIN), Urgent(cents=1, reason="now")]),
+    (Dict[int, Tuple[Decimal, Size]], {1: (Decimal("1.10"), Size.LARGE)}),
+    (Dict[str, Any], {"a": [1, 2.5, None], "$quark": {"class": "x"}}),
+]
+VALUES = RELEASED + [
+    (List[Union[Paid, Left, Price]], [Left(), Paid(), Price(1)]),
+    (List[Annotated[Union[Added, Removed], Field(discriminator="kind")]], [Removed(), Added()]),
+    (List[Union[str, Path, dt.date, int, None]], ["2026-01-01", Path("a"), dt.date(2026, 1, 1), 1, None]),
+    (List[Shape], [Circle(1.5)]),
+    (Recent, Recent()),
+    (Tree[Path], Tree(Path("a"), [Tree(Path("b"))])),
+    (Point, Point(1.5, Path("a"))),
+    (typing.Deque[int], deque([1, 2], maxlen=2)),
+    (typing.Counter[Size], Counter([Size.LARGE])),
+    (typing.DefaultDict[str, List[int]], defaultdict(list, a=[1])),
+    (typing.OrderedDict[Path, bool], OrderedDict([(Path("b"), True), (Path("a"), False)])),
+    (Dict[Tuple[int, int], Dict[bool, str]], {(1, 2): {True: "yes"}}),
+    (Tuple[np.float32, np.int64, np.bool_], (np.float32(0.1), np.int64(2**62), np.bool_(True))),
+    (np.ndarray, np.arange(4, dtype="int8").reshape(2, 2)),
+    (Tuple[Fraction, complex, ipaddress.IPv4Address], (Fraction(1, 3), 1 + 2j, ipaddress.IPv4Address("10.0.0.1"))),
+    (Tuple[Colour, Name, SecretStr, pydantic.HttpUrl], (Colour.RED, Name("a"), SecretStr("b"), pydantic.HttpUrl("http://a/"))),
+    (typing.NewType("Files", List[Path]), [Path("a")]),
+]
+
+
+def holder(annotation, encoding="json", **settings):
+    def swap(self, value):
+        held, self.state = self.state, value
+        self.deactivate()
+        return held
+
+    swap.__annotations__ = {"value": annotation, "return": Optional[annotation]}
+    names = {"swap": swap, "encoding": encoding, **settings}
+    return types.new_class("Holder", (quark.Actor[Optional[annotation]],), {}, lambda space: space.update(names))
+
+
+def there_and_back(annotation, value, encoding="json", **settings):
+    """Passes a value as an argument, stores and loads it, and returns it as a result, with what was stored."""
+    kind = holder(annotation, encoding, **settings)
+    silo = BlockingSilo(kind)
+    silo.actor(kind, "1").swap(value)
+    return silo.actor(kind, "1").swap(value), silo.mailbox("Holder", "1").state
+
+
+def same(one, other):
+    # Only `repr` shows classes and zones, and only `==` shows secrets. Times in a repeated hour never equal others.
+    return repr(one) == repr(other) and (isinstance(one, (np.ndarray, Meeting)) or one == other)
+
+
+@ENCODINGS
+@pytest.mark.parametrize("annotation, value", VALUES, ids=range(len(VALUES)))
+def test_a_value_comes_back_the_same(annotation, value, encoding):
+    got, _ = there_and_back(annotation, value, encoding, exact_values=True)
+    assert same(got, value)
+
+
+@ENCODINGS
+@pytest.mark.parametrize("annotation, value", RELEASED, ids=range(len(RELEASED)))
+def test_earlier_releases_and_this_one_read_each_others_states(annotation, value, encoding):
+    module, state = getattr(msgspec, encoding), State(holder(annotation, encoding))
+    earlier = functools.partial(
+        module.decode, type=annotation, dec_hook=lambda kind, plain: kind.model_validate_json(msgspec.json.encode(plain))
+    )
+    earlier(state.changed(value, None))
+    if annotation not in (Login, Account, Private):  # Earlier releases could not read these from themselves.
+        stored = module.encode(value, enc_hook=lambda model: model.model_dump(mode="json", by_alias=True))
+        assert state.read(stored)[0] == earlier(stored)
+
+
+def test_plain_values_are_stored_without_a_note_and_aliases_for_display_are_read():
+    assert there_and_back(List[Event], [Event("a")])[1] == b'[{"user":"a"}]'
+    account = State(holder(Account)).read(b'{"creditCents":5,"debit":2}')[0]
+    assert (account.credit, account.debit) == (5, 2)
+
+
+def generated(rng, depth):
+    """Returns a random annotation, and a function that makes its values."""
+    leaves = [
+        (int, lambda: rng.randrange(-(2**63), 2**63)),
+        (float, lambda: rng.random() * 10 ** rng.randrange(-300, 300)),
+        (str, lambda: "".join(rng.choices('a1"\\\0ö😀', k=rng.randrange(4)))),
+        (bool, lambda: rng.random() < 0.5),
+        (bytes, lambda: rng.randbytes(3)),
+        (Path, lambda: Path(str(rng.random()))),
+        (uuid.UUID, lambda: uuid.UUID(int=rng.getrandbits(128))),
+        (dt.date, lambda: dt.date.fromordinal(rng.randrange(1, 10**6))),
+        (Decimal, lambda: Decimal(rng.randrange(10**6)) / 100),
+    ]
+    if depth == 0:
+        records = [
+            (Event, lambda: rng.choice([Event("a"), Paid("b", 1), Left()])),
+            (Meeting, lambda: Meeting([BERLIN + dt.timedelta(days=rng.randrange(300))])),
+            (Order, lambda: Order(cents=rng.randrange(9))),
+            (Login, lambda: LOGIN),
+        ]
+        return rng.choice(leaves + records)
+    (one, make), (other, make_other), (key, make_key) = generated(rng, depth - 1), generated(rng, 0), rng.choice(leaves)
+
+    def several():
+        return [make() for _ in range(rng.randrange(3))]
+
+    record = dataclasses.make_dataclass(f"Record{depth}", [("one", one), ("other", other)])
+    return rng.choice([
+        (List[one], several),
+        (typing.Deque[one], lambda: deque(several(), rng.choice([None, 5]))),
+        (Tuple[one, other], lambda: (make(), make_other())),
+        (Dict[key, one], lambda: {make_key(): item for item in several()}),
+        (typing.OrderedDict[key, one], lambda: OrderedDict((make_key(), item) for item in several())),
+        (Optional[one], lambda: rng.choice([None, make()])),
+        (Union[one, other], lambda: rng.choice([make, make_other])()),
+        (record, lambda: record(make(), make_other())),
+    ])  # fmt: skip
+
+
+@ENCODINGS
+def test_generated_types_and_values_come_back_the_same(encoding):
+    for seed in range(150):
+        annotation, make = generated(random.Random(seed), seed % 4)
+        state = State(holder(annotation, encoding, exact_values=True))
+        for value in (make(), make(), make()):
+            stored = state.changed(value, None)
+            got, again = state.read(stored)
+            assert same(got, value) and state.changed(got, again) is None, f"seed {seed}: {annotation}"
+
+
+@pytest.mark.parametrize(
+    "annotation, value, text",
+    [
+        (Dict[str, Any], {"seen": BERLIN, "tags": {1}}, "the datetime comes back as str, at ['seen']; annotate it as"),
+        (dict, {1: "a"}, "as a key, the int comes back as str"),
+        (List[str], [Size.LARGE], "the Size comes back as str, at [0]"),
+        (Dict[str, int], Counter("a"), "the Counter comes back as dict"),
+        (List[float], [np.float64(1.5)], "the float64 comes back as float"),
+        (dt.datetime, BERLIN, "the datetime comes back with another tzinfo"),
+    ],
+)
+def test_another_form_is_one_warning_or_with_exact_values_an_error(annotation, value, text, caplog):
+    state = State(holder(annotation))
+    assert state.changed(value, None) == state.changed(value, None) is not None
+    [warning] = caplog.messages
+    assert warning.startswith(f"Holder: the state: {text}")
+    with pytest.raises(TypeError, match=re.escape(text)):
+        State(holder(annotation, exact_values=True)).changed(value, None)
+
+
+def changed(value, **attributes):
+    vars(value).update(attributes)
+    return value
+
+
+@pytest.mark.parametrize(
+    "annotation, value, text",
+    [
+        (List[Optional[float]], [1.0, math.inf], "JSON has no float inf, at [1]; use None"),
+        (Dict[str, Any], {"mean": math.nan}, "JSON has no float nan, at ['mean']"),
+        (float, 2**60 + 1, "the int comes back as float"),
+        (str, b"hello", "expected str, got bytes"),
+        (bytes, "test", "expected bytes, got str"),
+        (dict, {1: "a", "1": "b"}, "the key 1 would be lost"),
+        (dict, {(1, 2): "a"}, "a key of the type tuple needs an annotation"),
+        (Row, {"colour": "red"}, "the key 'colour' would be lost"),
+        (Event, {"colour": "red"}, "the key 'colour' would be lost"),
+        (Event, changed(Event(), usre="ann"), "the str is not stored, because it is no field, at .usre"),
+        (Event, Price(1), "Event does not have it, at .cents"),
+        (typing.Set[int], [1, 1], "the list comes back as set"),
+        (Order, changed(Order(cents=1), cents=-1), "cents: Input should be greater than or equal to 0"),
+    ],
+)
+def test_a_state_that_would_lose_content_is_refused(annotation, value, text):
+    with pytest.raises(TypeError, match=f"Holder: the state .* cannot be stored: .*{re.escape(text)}"):
+        State(holder(annotation)).changed(value, None)
+
+
+def test_a_loss_is_noticed_even_if_the_bytes_stay_the_same():
+    with pytest.raises(TypeError, match="JSON has no float inf"):
+        State(holder(float)).changed(math.inf, b"null")
+    with pytest.raises(TypeError, match="Holder.swap: argument 1=inf cannot be encoded: JSON has no float inf"):
+        there_and_back(Optional[float], math.inf)
+    assert there_and_back(float, math.inf, "msgpack")[0] == math.inf
+
+
+def test_an_unsupported_type_is_named_at_the_start(caplog):
+    BlockingSilo(holder(List[random.Random]))
+    assert caplog.messages[0].startswith("Holder.swap: value: Random is not supported; use a dataclass")
+    with pytest.raises(TypeError, match="Random is not supported"):
+        BlockingSilo(holder(random.Random, exact_values=True))
+
+
+def test_a_subclass_that_the_program_lacks_is_not_taken_for_its_base():
+    with pytest.raises(TypeError, match="shop.Refunded is not among the subclasses of Event"):
+        State(holder(Event)).read(b'{"$quark":{"class":"shop.Refunded"}}')
+    assert State(holder(Event)).read(b'{"cents":1,"$quark":{"class":"moved.Paid"}}')[0] == Paid("", 1)
+
+
+@pytest.mark.parametrize("annotation, value", [(Event, Event("b")), (Row, {})])
+def test_unknown_fields_stay_until_their_value_is_gone(annotation, value):
+    state = State(holder(annotation))
+    _, _, unknown = state.load((1, b'{"coupon":"x"}'), None)
+    assert json.loads(state.complete(state.changed(value, None), unknown))["coupon"] == "x"
+    assert state.complete(b"null", unknown) == b"null"
+    assert b"coupon" not in state.complete(state.changed(value, None), unknown)
+
+
+def test_an_upgrade_sees_only_fields_and_keeps_zones():
+    stored = State(holder(Meeting)).changed(Meeting([BERLIN]), None)
+    got = State(holder(Meeting, schema=2)).load((1, stored), lambda schema, data: vars(Meeting(**data)))[0]
+    assert same(got, Meeting([BERLIN]))
+
+
+class Denied(quark.ActorError):
+    login: Login
+    events: List[Event]
+
+
+class Door(quark.Actor):
+    def open(self, login: Login) -> None:
+        raise Denied(login, [Paid("a", 1)])
+
+    def show(self):
+        return LOGIN
+
+    def patch(self, change: Account) -> List[str]:
+        return list(change.model_dump(exclude_unset=True))
+
+
+def test_a_refusal_keeps_its_fields_and_its_class_beside_one_of_the_same_name():
+    other = type("Denied", (quark.ActorError,), {"__module__": "other"})
+    with pytest.raises(Denied) as caught:
+        BlockingSilo(Door).actor(Door, "1").open(LOGIN)
+    assert (caught.value.login, caught.value.events) == (LOGIN, [Paid("a", 1)]) and not isinstance(caught.value, other)
+
+
+def test_secrets_stay_out_of_messages_and_of_results_without_an_annotation(caplog):
+    door = BlockingSilo(Door).actor("Door", "1")
+    with pytest.raises(quark.InvalidArgumentError, match="login=…: password: .*at least 12") as caught:
+        door.open({"password": "short one"})
+    assert "short one" not in str(caught.value)
+    assert door.show()["password"] == "**********" and "the Login comes back as dict" in caplog.text
+    with pytest.raises(Denied) as denied:
+        door.open(LOGIN)
+    assert denied.value.login == LOGIN
+
+
+def test_a_model_as_an_argument_knows_which_fields_were_set():
+    assert BlockingSilo(Door).actor(Door, "1").patch(Account(credit=0)) == ["credit"]

@@ -1,0 +1,98 @@
+"""Finds the functions of an actor class, and sees through their decorators."""
+
+import collections.abc as abc
+import functools
+import inspect
+import typing
+from typing import Any, Callable, Dict, Iterator, NamedTuple
+
+from ._actors import Actor
+
+_STREAMS = (abc.Iterator, abc.Iterable, abc.Generator, abc.AsyncIterator, abc.AsyncIterable, abc.AsyncGenerator)
+
+
+class Member(NamedTuple):
+    """A function of an actor class, as it stands in the class `owner`."""
+
+    value: Any
+    owner: type
+    #: True for plain functions before ``Actor`` in the order of bases. Others may be helpers that nobody is to call.
+    is_ordinary: bool
+
+    def layers(self) -> Iterator[Any]:
+        """Returns the value, and what it wraps, from the outside in."""
+        layer = self.value
+        for _ in range(100):
+            yield layer
+            layer = getattr(layer, "__func__", None) or getattr(layer, "__wrapped__", None)
+            if layer is None:
+                return
+
+    @property
+    def declared(self) -> Any:
+        """The function that has the signature. Raises ``TypeError`` if a decorator hides it."""
+        found = next(filter(inspect.isfunction, self.layers()), None)
+        if found is None:
+            raise TypeError(f"its decorator {type(self.value).__name__} hides the function; use functools.wraps")
+        return found
+
+    @property
+    def takes_self(self) -> bool:
+        return not isinstance(self.value, staticmethod)
+
+    @property
+    def plain(self) -> Callable[..., Any]:
+        """A function that takes the actor first, and calls the member as Python would."""
+        value = self.value
+        if type(value) is type(_bound):
+            return typing.cast(Callable[..., Any], value)
+        return functools.wraps(self.declared)(lambda actor, /, *values, **names: _bound(value, actor)(*values, **names))
+
+    def kind(self, returned: Any = inspect.Parameter.empty) -> Callable[[Any], bool]:
+        """Returns the test of `inspect` that holds for the outermost layer that is more than a plain function. A
+        wrapped generator does not count if the annotation `returned` says that the decorator collects its items.
+        """
+        may_stream = returned is inspect.Parameter.empty or (typing.get_origin(returned) or returned) in _STREAMS
+        for layer in self.layers():
+            for test in (inspect.iscoroutinefunction, inspect.isasyncgenfunction, inspect.isgeneratorfunction):
+                if test(layer) and (test is inspect.iscoroutinefunction or may_stream or layer is self.value):
+                    return test
+        return inspect.isfunction
+
+    @property
+    def function(self) -> Callable[..., Any]:
+        """Like `plain`, but a coroutine function if the member wraps one."""
+        plain = self.plain
+        if self.kind() is not inspect.iscoroutinefunction or inspect.iscoroutinefunction(plain):
+            return plain
+
+        @functools.wraps(plain)
+        async def awaited(*values: Any, **names: Any) -> Any:
+            result = plain(*values, **names)
+            return await result if inspect.isawaitable(result) else result
+
+        return awaited
+
+
+def _bound(value: Any, actor: Any) -> Any:
+    return value.__get__(actor, type(actor))
+
+
+def member_of(kind: Any, name: str) -> Member:
+    """Returns an attribute of an actor class."""
+    owner = next(base for base in kind.__mro__ if name in vars(base))
+    value = vars(owner)[name]
+    return Member(value, owner, inspect.isfunction(value) and kind.__mro__.index(owner) <= kind.__mro__.index(Actor))
+
+
+def functions_of(kind: Any) -> Dict[str, Member]:
+    """Returns the functions of an actor class and its bases, including private ones, those of the bases first."""
+    names = (name for base in reversed(kind.__mro__) for name in vars(base))
+    members = {name: member_of(kind, name) for name in names if name not in vars(Actor) and not name.startswith("__")}
+    return {name: member for name, member in members.items() if _is_function(member.value)}
+
+
+def _is_function(value: Any) -> bool:
+    if isinstance(value, (staticmethod, classmethod, functools.partialmethod, functools.singledispatchmethod)):
+        return True
+    return callable(value) and hasattr(type(value), "__get__") and not isinstance(value, type)

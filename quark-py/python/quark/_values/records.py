@@ -1,0 +1,376 @@
+"""The forms of classes with declared fields: dataclasses, attrs, ``msgspec.Struct`` and ``TypedDict``."""
+
+import dataclasses
+import typing
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, NamedTuple, Optional, Set, Tuple
+
+import msgspec
+
+from .annotations import field_hints
+from .comparison import differences
+from .forms import NOTE, Choice, Code, Form, Writing, Zones, indented, require, unsupported, unwrapped
+from .messages import Unfit, within
+
+if TYPE_CHECKING:
+    from .catalog import Catalog
+
+Members = Dict[str, Any]
+_ABSENT: Any = msgspec.UNSET
+
+
+class Field(NamedTuple):
+    name: str
+    #: The name in the encoded object.
+    key: str
+    form: Form
+    #: Creates the default; None if there is none.
+    default: Optional[Callable[[], Any]]
+
+
+def constant(value: Any) -> Callable[[], Any]:
+    return lambda: value
+
+
+class Record(Form):
+    """A class with declared fields, stored as an object. Its note may have:
+
+    - ``class``: the value's class, if the annotation does not tell it;
+    - ``zones``: for each field, the zones of its times;
+    - ``kept``: the fields that get their stored values back after the class's own code has changed them.
+    """
+
+    #: True if the class refuses unknown fields. Earlier releases would then refuse a note, too.
+    is_closed = False
+
+    def __init__(self, catalog: "Catalog", annotation: Any, cls: Any) -> None:
+        super().__init__(catalog, annotation, cls)
+        self._name = _full_name(cls)
+        self._classes: Dict[str, Record] = {self._name: self}
+
+    def declared(self) -> Iterable[Field]:
+        raise NotImplementedError
+
+    def construct(self, values: Members) -> Any:
+        """Creates a value from its fields, as msgspec does."""
+        raise NotImplementedError
+
+    def restore(self, value: Any, name: str, item: Any) -> None:
+        object.__setattr__(value, name, item)
+
+    @cached_property
+    def fields(self) -> List[Field]:
+        return list(self.declared())
+
+    @cached_property
+    def keys(self) -> Set[str]:
+        return {field.key for field in self.fields}
+
+    @cached_property
+    def hints(self) -> Dict[str, Any]:
+        try:
+            return field_hints(self.annotation)
+        except Exception as error:
+            self.problem = f"an annotation of {self.cls.__name__} cannot be resolved: {error}"
+            return {}
+
+    def field(self, name: str, default: Optional[Callable[[], Any]], key: Optional[str] = None) -> Field:
+        return Field(name, key or name, self.catalog.form(self.hints.get(name, Any), default), default)
+
+    @cached_property
+    def is_told_apart(self) -> bool:
+        """True if a union must recognize this class by its fields: it has a discriminator, or takes no note."""
+        return self.is_closed or any(isinstance(unwrapped(field.form), Choice) for field in self.fields)
+
+    def parts(self) -> Iterable[Form]:
+        return [field.form for field in self.fields]
+
+    def own_checks(self, value: str, code: Code) -> List[str]:
+        lines = require(f"type({value}) is {code.name(self.cls)}")
+        if self.cls.__dictoffset__:  # Other attributes would be lost.
+            lines += require(f"len({value}.__dict__) == {self._in_dict}")
+        for field in self.fields:
+            item = code.name()
+            lines += [f"{item} = {value}.{field.name}", *field.form.checks(item, code)]
+        return lines
+
+    def checks(self, value: str, code: Code) -> List[str]:
+        return require(f"{code.function(self)}({value})")
+
+    def dump(self, value: Any, writing: Writing) -> Any:
+        try:
+            return super().dump(value, writing)
+        except AttributeError:  # A field has no value.
+            return self.take_apart(value, writing)
+
+    def vouches_for(self, value: Any) -> bool:
+        return True
+
+    @cached_property
+    def _in_dict(self) -> int:
+        """The number of fields that are in the `__dict__` of a value."""
+        return sum(not _is_slot(self.cls, field.name) for field in self.fields)
+
+    def take_apart(self, value: Any, writing: Writing, is_named: bool = False) -> Any:
+        form = self
+        if type(value) is not self.cls and self.cls is not dict:
+            found = self.catalog.form(type(value))
+            if not isinstance(found, Record):
+                return self.as_it_is(value, writing)
+            form = self._classes[found._name] = found
+            is_named = is_named or not self.is_closed or not form.keys <= self.keys
+        writing.needs_care |= form.runs_code
+        has_only_fields = form.cls is not dict and len(getattr(value, "__dict__", ())) == form._in_dict
+        writing.is_sure &= has_only_fields and not self.is_closed and not form.is_closed
+        members, note = form.members(value, writing)
+        if is_named:
+            note = {"class": form._name, **note}
+        return {**members, NOTE: note} if note and writing.is_typed and isinstance(members, dict) else members
+
+    def members(self, value: Any, writing: Writing) -> Tuple[Any, Members]:
+        """Returns the object for a value of exactly this class, and its note."""
+        members: Members = {}
+        note: Members = {}
+        for field in self.fields:
+            item = self.item(value, field)
+            if item is _ABSENT:
+                writing.is_sure = False
+            elif type(item) is field.form.cls and type(item) in (str, int, bool):
+                members[field.key] = item
+            else:
+                members[field.key] = self.dump_field(field, item, writing, note)
+        if self.runs_code and writing.is_careful and writing.is_typed and not self.is_closed:
+            kept = [field.name for field in self.changed_fields(value, members, note)]
+            note.update({"kept": kept} if kept else {})
+        return members, note
+
+    def item(self, value: Any, field: Field) -> Any:
+        return getattr(value, field.name, _ABSENT)
+
+    def dump_field(self, field: Field, item: Any, writing: Writing, note: Members) -> Any:
+        outer = writing.zones
+        writing.zones = outer if self.is_closed else {}
+        try:
+            dumped = field.form.dump(item, writing)
+            if writing.zones and not self.is_closed:
+                note.setdefault("zones", {})[field.key] = writing.zones
+            return dumped
+        except Exception as error:
+            raise within(f".{field.name}", error) from error
+        finally:
+            writing.zones = outer
+
+    def changed_fields(self, value: Any, members: Members, note: Members) -> List[Field]:
+        """Returns the fields that would come back different."""
+        got = self.build(self.codec.raw_dict(self.codec.encode(members)), note, None)
+        return [field for field in self.fields if differences(self.item(value, field), self.item(got, field))]
+
+    def put_together(self, data: bytes, zones: Zones) -> Any:
+        members = self.codec.raw_dict(data)
+        note = self.codec.plain(members.pop(NOTE)) if NOTE in members else {}
+        form = self._class_called(note["class"]) if "class" in note else self
+        value = form.build(members, note, zones)
+        for field in form.fields if "kept" in note else ():
+            if field.name in note["kept"] and form.has(members, field):
+                form.restore(value, field.name, form.load_field(field, members, note, zones))
+        return value
+
+    def has(self, members: Members, field: Field) -> bool:
+        return field.key in members
+
+    def build(self, members: Members, note: Members, zones: Zones) -> Any:
+        """Creates a value of exactly this class from encoded members."""
+        values = {}
+        for field in self.fields:
+            if field.key in members:
+                values[field.name] = self.load_field(field, members, note, zones)
+            elif field.default is None:
+                raise Unfit(f"object missing required field {field.key}")
+            elif (default := field.default()) is not _ABSENT:
+                values[field.name] = default
+        return self.construct(values)
+
+    def load_field(self, field: Field, members: Members, note: Members, zones: Zones) -> Any:
+        try:
+            own = note["zones"].get(field.key) if "zones" in note else None
+            return field.form.load(bytes(members[field.key]), zones if self.is_closed else own)
+        except Exception as error:
+            raise within(f".{field.key}", error) from error
+
+    def includes(self, name: str) -> bool:
+        """True if this class or a subclass has exactly this name."""
+        return name in self._classes or (self.cls is not dict and name in map(_full_name, family_of(self.cls)))
+
+    def _class_called(self, name: str) -> "Record":
+        """Finds this class or a subclass among those that the program has defined. Never imports anything."""
+        if name not in self._classes:
+            family = [] if self.cls is dict else family_of(self.cls)
+            short = name.rpartition(".")[2]
+            # The module may have been renamed, or be `__main__` in one of the programs.
+            moved = {_full_name(cls): cls for cls in family if _full_name(cls).rpartition(".")[2] == short}
+            cls = moved.get(name) or (moved.popitem()[1] if len(moved) == 1 else None)
+            found = self if cls is self.cls else cls and self.catalog.form(cls)
+            if not isinstance(found, Record):
+                raise Unfit(f"{name} is not among the subclasses of {self.cls.__name__}; import its module")
+            self._classes[name] = found
+        return self._classes[name]
+
+
+def family_of(base: type) -> List[type]:
+    """Returns a class and all that derive from it."""
+    family = [base]
+    for cls in family:
+        family += type.__subclasses__(cls)
+    return family
+
+
+def _full_name(cls: type) -> str:
+    return f"{cls.__module__}.{cls.__qualname__.partition('[')[0]}"
+
+
+def _is_slot(cls: type, name: str) -> bool:
+    return type(getattr(cls, name, None)).__name__ == "member_descriptor"
+
+
+def _filled(cls: Any, values: Members) -> Any:
+    value = cls.__new__(cls)
+    for name, item in values.items():
+        object.__setattr__(value, name, item)
+    return value
+
+
+class Dataclass(Record):
+    def __init__(self, catalog: "Catalog", annotation: Any, cls: Any) -> None:
+        super().__init__(catalog, annotation, cls)
+        self.runs_code = hasattr(cls, "__post_init__")
+
+    def declared(self) -> Iterable[Field]:
+        for field in dataclasses.fields(self.cls):
+            default: Any = field.default_factory if field.default is dataclasses.MISSING else constant(field.default)
+            yield self.field(field.name, None if default is dataclasses.MISSING else default)
+
+    def construct(self, values: Members) -> Any:
+        value = _filled(self.cls, values)
+        # The arguments of an `InitVar` are gone, and what was made of them is in the fields.
+        if self.runs_code and not any(isinstance(hint, dataclasses.InitVar) for hint in self.hints.values()):
+            value.__post_init__()
+        return value
+
+
+class Base(Record):
+    """A class without fields of its own, such as an abstract one, whose subclasses have fields."""
+
+    is_native = False
+
+    def declared(self) -> Iterable[Field]:
+        return ()
+
+    def own_checks(self, value: str, code: Code) -> List[str]:
+        return ["return False"]
+
+    def members(self, value: Any, writing: Writing) -> Tuple[Any, Members]:
+        raise Unfit(unsupported(self.cls))
+
+    def construct(self, values: Members) -> Any:
+        raise Unfit(f"expected the name of a subclass of {self.cls.__name__}")
+
+
+class Attrs(Record):
+    def __init__(self, catalog: "Catalog", annotation: Any, cls: Any) -> None:
+        super().__init__(catalog, annotation, cls)
+        self._declared = cls.__attrs_attrs__
+        self.runs_code = hasattr(cls, "__attrs_post_init__") or any(field.validator for field in self._declared)
+
+    def declared(self) -> Iterable[Field]:
+        for field in self._declared:
+            if field.type is not None:
+                self.hints.setdefault(field.name, field.type)
+            default = getattr(field.default, "factory", constant(field.default))
+            is_required = repr(field.default) == "NOTHING" or getattr(field.default, "takes_self", False)
+            yield self.field(field.name, None if is_required else default)
+
+    def own_checks(self, value: str, code: Code) -> List[str]:
+        has_private = any(field.name.startswith("_") for field in self._declared)  # msgspec leaves them out.
+        return ["return False"] if has_private else super().own_checks(value, code)
+
+    def construct(self, values: Members) -> Any:
+        value = _filled(self.cls, values)
+        for field in self._declared:
+            if field.validator is not None:
+                field.validator(value, field, values[field.name])
+        if hasattr(value, "__attrs_post_init__"):
+            value.__attrs_post_init__()
+        return value
+
+
+class Struct(Record):
+    def __init__(self, catalog: "Catalog", annotation: Any, cls: Any) -> None:
+        super().__init__(catalog, annotation, cls)
+        self._config = cls.__struct_config__
+        self.is_closed = self._config.forbid_unknown_fields or self._config.array_like
+        self.runs_code = hasattr(cls, "__post_init__")
+        self._tag = {} if self._config.tag is None else {self._config.tag_field: self._config.tag}
+
+    def declared(self) -> Iterable[Field]:
+        names, defaults = self.cls.__struct_fields__, self.cls.__struct_defaults__
+        defaults = [msgspec.NODEFAULT] * (len(names) - len(defaults)) + list(defaults)
+        for name, key, given in zip(names, self.cls.__struct_encode_fields__, defaults):
+            default = given.factory if type(given).__name__ == "Factory" else constant(given)
+            yield self.field(name, None if given is msgspec.NODEFAULT else default, key)
+
+    def members(self, value: Any, writing: Writing) -> Tuple[Any, Members]:
+        members, note = super().members(value, writing)
+        members = {**self._tag, **members}
+        return list(members.values()) if self._config.array_like else members, note
+
+    def put_together(self, data: bytes, zones: Zones) -> Any:
+        if not self._config.array_like:
+            return super().put_together(data, zones)
+        keys = [*self._tag, *(field.key for field in self.fields)]
+        return self.build(dict(zip(keys, self.codec.raw_list(data))), {}, zones)
+
+    def build(self, members: Members, note: Members, zones: Zones) -> Any:
+        for key, tag in self._tag.items():
+            if key in members and self.codec.plain(members[key]) != tag:
+                raise Unfit(f"expected the tag {tag!r}", f".{key}")
+        for key in members.keys() - self.keys - self._tag.keys() if self._config.forbid_unknown_fields else ():
+            raise Unfit(f"object contains unknown field {key}")
+        return super().build(members, note, zones)
+
+    def construct(self, values: Members) -> Any:
+        return self.cls(**values)
+
+    def restore(self, value: Any, name: str, item: Any) -> None:
+        msgspec.structs.force_setattr(value, name, item)
+
+
+class TypedDict(Record):
+    def __init__(self, catalog: "Catalog", annotation: Any, cls: Any) -> None:
+        super().__init__(catalog, annotation, cls)
+        self._required, self.cls = cls.__required_keys__, dict
+
+    def declared(self) -> Iterable[Field]:
+        for name, hint in self.hints.items():
+            # With annotations in quotes, `__required_keys__` overlooks these marks.
+            mark = getattr(typing.get_origin(hint), "_name", None)
+            is_required = mark == "Required" or (mark != "NotRequired" and name in self._required)
+            yield Field(name, name, self.catalog.form(hint), None if is_required else constant(_ABSENT))
+
+    def own_checks(self, value: str, code: Code) -> List[str]:
+        required = code.name({field.key for field in self.fields if field.default is None})
+        lines = require(f"type({value}) is dict and {required} <= {value}.keys() <= {code.name(self.keys)}")
+        for field in self.fields:
+            item, key = code.name(), code.name(field.key)
+            lines += [f"if {key} in {value}:", *indented([f"{item} = {value}[{key}]", *field.form.checks(item, code)])]
+        return lines
+
+    def members(self, value: Any, writing: Writing) -> Tuple[Any, Members]:
+        members, note = super().members(value, writing)
+        others = {key: item for key, item in value.items() if key not in self.keys}
+        return {**members, **self.catalog.anything.dump(others, writing)}, note
+
+    def item(self, value: Any, field: Field) -> Any:
+        return value.get(field.name, _ABSENT)
+
+    def construct(self, values: Members) -> Any:
+        return values
