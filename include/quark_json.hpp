@@ -172,6 +172,8 @@ private:
     std::vector<Open> open_;
 };
 
+inline constexpr char open_object = '{', close_object = '}', open_array = '[', close_array = ']';
+
 /// Calls `visit(name, value)` with the text of each member of a valid JSON object.
 template <class F>
 void each_member(std::string_view object, F visit) {
@@ -180,14 +182,14 @@ void each_member(std::string_view object, F visit) {
         const char sign = object[at];
         if (sign == '"') {
             while (object[++at] != '"') at += object[at] == '\\';
-        } else if (sign == '{' || sign == '[') {
+        } else if (sign == open_object || sign == open_array) {
             if (depth++ == 0) begin = at + 1;
         } else if (depth == 1 && sign == ':') {
             colon = at;
-        } else if (depth == 1 && (sign == ',' || sign == '}')) {
+        } else if (depth == 1 && (sign == ',' || sign == close_object)) {
             if (colon > begin) visit(object.substr(begin, colon - begin), object.substr(colon + 1, at - colon - 1));
             begin = at + 1;
-        } else if (sign == '}' || sign == ']') {
+        } else if (sign == close_object || sign == close_array) {
             --depth;
         }
     }
@@ -427,7 +429,7 @@ struct Json {
         for (const auto &[key, value] : rest.items()) {
             text += (text.size() > 1 ? "," : "") + Value(key).dump() + ':' + (value.is_string() ? value.template get<std::string>() : value.dump());
         }
-        return text + '}';
+        return text + detail::json::close_object;
     }
     static Result<std::string> encode_state(const NoState &, const Rest &) { return std::string("null"); }
 

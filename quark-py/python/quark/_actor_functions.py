@@ -48,7 +48,7 @@ class Member(NamedTuple):
             return typing.cast(Callable[..., Any], value)
         return functools.wraps(self.declared)(lambda actor, /, *values, **names: _bound(value, actor)(*values, **names))
 
-    def kind(self, returned: Any = inspect.Parameter.empty) -> Callable[[Any], bool]:
+    def kind(self, returned: Any = abc.Iterator) -> Callable[[Any], bool]:
         """Returns the test of `inspect` that holds for the outermost layer that is more than a plain function. A
         wrapped generator does not count if the annotation `returned` says that the decorator collects its items.
         """

@@ -97,10 +97,12 @@ class _UntypedMethod(functools.partial):  # type: ignore[type-arg]
         return functools.partial(function, proxy)
 
 
-@functools.lru_cache(maxsize=1024)
-def _untyped_function(make: Any, actor_type: str, name: str, codec: Codec, has_async_calls: bool) -> Any:
+def _new_untyped_function(make: Any, actor_type: str, name: str, codec: Codec, has_async_calls: bool) -> Any:
     full_name = f"{actor_type}.{name}"
     return make(full_name, name, codec, payload_encoder(full_name, codec), checked(full_name, untyped(codec)), has_async_calls)
+
+
+_untyped_function: Callable[..., Any] = functools.lru_cache(maxsize=1024)(_new_untyped_function)
 
 
 def _left_out(reason: str) -> property:

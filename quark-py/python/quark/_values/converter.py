@@ -17,9 +17,9 @@ _catalog = functools.lru_cache(maxsize=None)(Catalog)
 
 
 class Role(enum.Enum):
-    STATE = enum.auto()
-    ARGUMENT = enum.auto()
-    RESULT = enum.auto()
+    STATE = "state"
+    ARGUMENT = "argument"
+    RESULT = "result"
 
 
 def warn(owner: Any, text: str) -> None:
