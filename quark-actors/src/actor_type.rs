@@ -110,7 +110,7 @@ impl<H: Host> ActorType<H> {
         let silo = match this.options.store.clone() {
             Some(store) => {
                 let silo = reminders::reader::add_to(silo, &store, &this.options.clock);
-                silo.storage_id(move || store.id())
+                silo.storage_id_with_retries(move || store.id())
             }
             None => silo,
         };

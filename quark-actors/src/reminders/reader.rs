@@ -23,6 +23,8 @@ const SOON: &str = "quark.soon";
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after a failed read.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// A clock that goes back by less is not reported: the shards of a store may differ a little.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
 /// The maximum number of new reminders read from a partition at a time.
 const MAX_NEW: usize = 64;
 
@@ -62,7 +64,8 @@ pub(crate) fn add_to(silo: SiloBuilder, store: &Arc<dyn Store>, clock: &Clock) -
                 poll_requests,
                 seen: Weak::new(),
                 next_polls: BTreeMap::new(),
-                has_failed: false,
+                failed_lanes: BTreeSet::new(),
+                last_time: SystemTime::UNIX_EPOCH,
             };
             tokio::spawn(reader.run(calls, caller.watch()));
         })
@@ -118,8 +121,10 @@ struct Reader {
     seen: Weak<View>,
     /// The partitions that this silo owns, each with the time of its next poll, if one is scheduled.
     next_polls: BTreeMap<u16, Option<Instant>>,
-    /// The store could not be read last time.
-    has_failed: bool,
+    /// The lanes of the store that could not be read last time.
+    failed_lanes: BTreeSet<u64>,
+    /// The last reading of the store's clock.
+    last_time: SystemTime,
 }
 
 impl Reader {
@@ -181,16 +186,24 @@ impl Reader {
         let now = self.clock.instant();
         let is_due = |poll: &Option<Instant>| poll.is_some_and(|poll| poll <= now);
         let due = self.next_polls.iter().filter(|(_, poll)| is_due(poll)).map(|(partition, _)| *partition);
-        let due: Vec<u16> = due.collect();
-        if !due.is_empty() {
-            let read = self.read(due.clone()).await;
-            let has_failed = std::mem::replace(&mut self.has_failed, read.is_err());
-            if let Err(error) = read {
-                if !has_failed {
-                    tracing::warn!(target: quark_core::HANDLER, %error, "reminders cannot be read");
-                }
-                self.next_polls.extend(due.iter().map(|partition| (*partition, Some(now + RETRY_DELAY))));
+        // Each lane is read by itself, so that a shard which is away stops only its own reminders.
+        let (commits, mut lanes) = (self.store.commits(), BTreeMap::<u64, Vec<u16>>::new());
+        for partition in due {
+            lanes
+                .entry(commits.as_ref().map_or(0, |store| store.lane(partition)))
+                .or_default()
+                .push(partition);
+        }
+        for (lane, due) in lanes {
+            let Err(error) = self.read(due.clone()).await else {
+                self.failed_lanes.remove(&lane);
+                continue;
+            };
+            if self.failed_lanes.insert(lane) {
+                tracing::warn!(target: quark_core::HANDLER, %error, "reminders cannot be read");
             }
+            let again = self.clock.instant() + RETRY_DELAY;
+            self.next_polls.extend(due.iter().map(|partition| (*partition, Some(again))));
         }
         if let Some(next) = self.next_polls.values().flatten().min() {
             self.poll_requests.alarm.set(*next);
@@ -203,7 +216,14 @@ impl Reader {
         let Some(reminders) = store.reminders() else { return Ok(()) };
         // The local clock is read first, so that the next poll is never late. An early poll is repeated.
         let instant = self.clock.instant();
-        let now = reminders.now().await? + self.clock.ahead();
+        let time = reminders.now().await?;
+        if let Ok(back) = std::mem::replace(&mut self.last_time, time).duration_since(time)
+            && back > CLOCK_TOLERANCE
+        {
+            tracing::warn!(target: quark_core::HANDLER, seconds = back.as_secs(),
+                "the clock of the store was set back; reminders wait until it shows their time");
+        }
+        let now = time + self.clock.ahead();
         self.next_polls.extend(partitions.iter().map(|partition| (*partition, None)));
         // Reads only one reminder per partition at first, because few partitions have any that are due.
         let first = reminders.next_reminders(partitions, 1).await?;

@@ -138,9 +138,10 @@ pub struct Head {
 }
 
 /// What a store has of an actor.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Found {
     /// Neither a record nor a mark.
+    #[default]
     Nothing,
     /// A tag without a state.
     Mark {
@@ -204,8 +205,9 @@ pub trait CommitStore: Send + Sync + 'static {
         Some(1)
     }
 
-    /// Returns the lane of an actor's commits. Parts of a store that can be slow by themselves have different lanes.
-    fn lane(&self, _actor: &ActorKey) -> u64 {
+    /// Returns the lane of a [partition](ActorKey::partition). Parts of a store that can fail by themselves have different
+    /// lanes.
+    fn lane(&self, _partition: u16) -> u64 {
         0
     }
 
@@ -213,6 +215,27 @@ pub trait CommitStore: Send + Sync + 'static {
     fn max_state(&self) -> Option<usize> {
         None
     }
+
+    /// Returns a problem that fails no operation, for the silo's health. Asked at intervals.
+    fn problem(&self) -> Option<String> {
+        None
+    }
+}
+
+/// Fails the commits whose states are too large, and has `decide` take the others.
+pub(super) async fn within_limit<F: Future<Output = Vec<Result<Outcome>>>>(
+    mut batch: Vec<Commit>,
+    max_state: usize,
+    decide: impl FnOnce(Vec<Commit>) -> F,
+) -> Vec<Result<Outcome>> {
+    let checked: Vec<_> = batch.iter().map(|commit| commit.check_size(max_state)).collect();
+    let mut fits = checked.iter().map(Result::is_ok);
+    batch.retain(|_| fits.next() == Some(true));
+    let mut results = if batch.is_empty() { Vec::new() } else { decide(batch).await }.into_iter();
+    checked
+        .into_iter()
+        .filter_map(|checked| checked.map_or_else(|error| Some(Err(error)), |()| results.next()))
+        .collect()
 }
 
 const EXPIRED: &str = "storage: a write reached the store after its time limit, and was not carried out";
@@ -220,7 +243,7 @@ const EXPIRED: &str = "storage: a write reached the store after its time limit, 
 /// Returns the error of a commit that came after its expiry.
 #[must_use]
 pub fn expired() -> Error {
-    Error::new(ErrorKind::StorageUnavailable, EXPIRED).with_delivered(Delivered::No)
+    Error::new(ErrorKind::StorageUnavailable, EXPIRED).with_delivered(Delivered::No).with_retryable(true)
 }
 
 pub(super) fn is_expired(error: &Error) -> bool {

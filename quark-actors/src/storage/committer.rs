@@ -55,6 +55,9 @@ impl Committer {
     pub(crate) fn new(store: &Arc<dyn Store>, durations: Arc<Durations>, health: Arc<StoreHealth>) -> Self {
         let native = store.commits();
         let clock = native.as_ref().map(|_| StoreClock { store: store.clone(), reading: Mutex::default() });
+        if let Some(native) = &native {
+            health.follow(native.clone());
+        }
         Self(Arc::new(Shared {
             system: store.system(),
             store: native.unwrap_or_else(|| Arc::new(Adapter::new(store.clone()))),
@@ -124,7 +127,7 @@ impl Shared {
         let Some(at_once) = self.store.batches_at_once() else {
             return only(self.send_batch(vec![commit]).await);
         };
-        let (number, (answer, answered)) = (self.store.lane(&commit.actor), oneshot::channel());
+        let (number, (answer, answered)) = (self.store.lane(commit.actor.partition()), oneshot::channel());
         let needs_sender = {
             let mut lanes = self.lanes();
             let lane = lanes.entry(number).or_default();
@@ -193,12 +196,13 @@ impl Shared {
     }
 }
 
-/// Sends a commit, and once more if the answer was lost, or if it expired because the store's clock has jumped.
+/// Sends a commit. Repeats it once if it was not carried out for a reason that may be over, such as a former primary or a jump
+/// of the store's clock, and once if the answer was lost.
 pub(super) async fn send_until_decided<F: Future<Output = Result<Outcome>>>(
     send: impl Fn() -> F,
 ) -> Result<Outcome> {
     let mut first = send().await;
-    if first.as_ref().is_err_and(is_expired) {
+    if first.as_ref().is_err_and(|error| error.is_retryable() && error.delivered() == Delivered::No) {
         first = send().await;
     }
     let lost = match first {
@@ -288,7 +292,7 @@ mod tests {
         Hangs,
     }
 
-    /// A store that answers after a second. The length of an actor's id is its lane.
+    /// A store that answers after a second. The actor `far` has a lane of its own.
     #[derive(Clone, Default)]
     struct Slow {
         store: MemoryStore,
@@ -325,8 +329,8 @@ mod tests {
             })
         }
 
-        fn lane(&self, actor: &ActorKey) -> u64 {
-            actor.actor_id.len() as u64
+        fn lane(&self, partition: u16) -> u64 {
+            u64::from(partition == ActorKey::new("Cart", "far").partition())
         }
     }
 
@@ -347,9 +351,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn commits_that_wait_share_batches_of_bounded_size() {
         let (committer, store) = slow(&[]);
-        let first = tokio::spawn(committer.commit(keep("000", None)));
+        let again = keep("a", None);
+        let first = tokio::spawn(committer.commit(again.clone()));
         sleep(SECOND / 2).await;
-        let results = join_all((100..400).map(|id| committer.commit(keep(&id.to_string(), None)))).await;
+        let results = join_all((0..300).map(|_| committer.commit(again.clone()))).await;
         assert!(results.into_iter().all(|result| result.unwrap() == Outcome::Stored));
         assert_eq!(first.await.unwrap().unwrap(), Outcome::Stored);
         assert_eq!(*store.sizes.lock().unwrap(), [1, MAX_BATCH, 300 - MAX_BATCH]);
@@ -360,7 +365,7 @@ mod tests {
         let ((committer, _), began) = (slow(&[Fault::Hangs]), Instant::now());
         let hung = tokio::spawn(committer.commit(keep("a", None)));
         sleep(SECOND).await;
-        assert_eq!(committer.commit(keep("bb", None)).await.unwrap(), Outcome::Stored);
+        assert_eq!(committer.commit(keep("far", None)).await.unwrap(), Outcome::Stored);
         assert_eq!(began.elapsed(), 2 * SECOND);
         assert_eq!(hung.await.unwrap().unwrap_err().delivered(), Delivered::Unknown);
         assert_eq!(began.elapsed(), DEADLINE);

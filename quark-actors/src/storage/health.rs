@@ -1,38 +1,77 @@
 //! Tracks recent store failures for the silo's health.
 
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::commit::CommitStore;
+
 /// A problem is reported for this long after the last failure. A success does not clear it: a full store still serves reads,
 /// and monitoring would miss a short outage.
-const REPORTED_FOR: Duration = Duration::from_secs(30);
+pub(super) const REPORTED_FOR: Duration = Duration::from_secs(30);
 
-/// The message of the first failure in a series, and the timestamp of the last.
 #[derive(Default)]
-pub(crate) struct StoreHealth(Mutex<Option<(String, Instant)>>);
+pub(crate) struct StoreHealth {
+    recent: Mutex<Recent>,
+    store: OnceLock<Arc<dyn CommitStore>>,
+}
+
+#[derive(Default)]
+struct Recent {
+    /// The last failure.
+    failure: Option<(String, Instant)>,
+    /// The last time at which a write was found to be lost.
+    rollback: Option<Instant>,
+}
 
 impl StoreHealth {
-    fn recent(&self) -> MutexGuard<'_, Option<(String, Instant)>> {
-        let mut problem = self.0.lock().expect("no panic while locked");
-        problem.take_if(|(_, last)| last.elapsed() >= REPORTED_FOR);
-        problem
+    fn recent(&self) -> MutexGuard<'_, Recent> {
+        self.recent.lock().expect("no panic while locked")
+    }
+
+    /// Includes the problems that the store notices by itself.
+    pub(super) fn follow(&self, store: Arc<dyn CommitStore>) {
+        let _ = self.store.set(store);
     }
 
     pub(crate) fn report(&self, problem: &str) {
-        let mut recent = self.recent();
-        let first = recent.take().map_or_else(|| problem.to_owned(), |(first, _)| first);
-        *recent = Some((first, Instant::now()));
+        self.recent().failure = Some((problem.to_owned(), Instant::now()));
     }
 
-    /// Reports that the store has lost writes. This replaces the report of the outage that usually comes first.
+    /// Reports that the store has lost writes.
     pub(crate) fn report_rollback(&self) {
-        let problem = "the store was set back to an older copy and has lost writes";
-        *self.recent() = Some((problem.to_owned(), Instant::now()));
+        self.recent().rollback = Some(Instant::now());
     }
 
+    /// Returns a recent loss, which matters more than the outage that usually comes with it, or else the latest failure.
     pub(crate) fn problem(&self) -> Option<String> {
-        self.recent().as_ref().map(|(first, _)| first.clone())
+        let (own, recent) = (self.store.get().and_then(|store| store.problem()), self.recent());
+        let rollback = recent.rollback.filter(|at| at.elapsed() < REPORTED_FOR);
+        let rollback =
+            rollback.map(|_| "the store was set back to an older copy and has lost writes".to_owned());
+        let failure = recent.failure.as_ref().filter(|(_, at)| at.elapsed() < REPORTED_FOR);
+        own.or(rollback).or_else(|| failure.map(|(problem, _)| problem.clone()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_latest_failure_is_reported_unless_writes_were_lost() {
+        let health = StoreHealth::default();
+        health.report("away");
+        health.report("full");
+        assert_eq!(health.problem().as_deref(), Some("full"));
+        health.report_rollback();
+        tokio::time::sleep(REPORTED_FOR / 2).await;
+        health.report("slow");
+        assert!(health.problem().unwrap().contains("lost writes"));
+        tokio::time::sleep(REPORTED_FOR / 2).await;
+        assert_eq!(health.problem().as_deref(), Some("slow"));
+        tokio::time::sleep(REPORTED_FOR).await;
+        assert_eq!(health.problem(), None);
     }
 }

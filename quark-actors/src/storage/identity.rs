@@ -1,6 +1,9 @@
 //! Detects a store that was replaced, or that has the format of a later release.
 
 use std::sync::Mutex;
+use std::time::SystemTime;
+
+use super::{from_millis, to_millis};
 
 /// Remembers the id of a store, to detect that it was replaced.
 #[derive(Default)]
@@ -39,7 +42,12 @@ pub(super) fn check_format(found: u32, newest: u32) -> Result<(), String> {
     ))
 }
 
-/// Creates the id of a new store.
+/// Creates the id of a new store: 48 bits of the time in milliseconds, and 80 random bits.
 pub(super) fn new_store_id() -> String {
-    format!("{:032x}", fastrand::u128(..))
+    format!("{:012x}{:020x}", to_millis(SystemTime::now()), fastrand::u128(..1 << 80))
+}
+
+/// Returns the time at which an id was created. Ids of Quark 0.1.0 are all random, and give a meaningless time.
+pub(super) fn created(id: &str) -> Option<SystemTime> {
+    i64::from_str_radix(id.get(..12)?, 16).ok().map(from_millis)
 }

@@ -6,6 +6,7 @@ use std::time::{Instant, SystemTime};
 use quark_core::metrics::Durations;
 use quark_core::{BoxFuture, ErrorKind, Result, Text};
 
+use super::commit::CommitStore;
 use super::health::StoreHealth;
 use super::{ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Store, Tag};
 
@@ -78,6 +79,10 @@ impl Store for MeasuredStore {
 
     fn system(&self) -> &'static str {
         self.store.system()
+    }
+
+    fn commits(&self) -> Option<Arc<dyn CommitStore>> {
+        self.store.commits()
     }
 }
 

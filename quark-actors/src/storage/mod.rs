@@ -120,7 +120,8 @@ pub fn open(url: &StorageUrl, cluster: &str) -> Result<Arc<dyn Store>> {
 
 /// Opens the store of a URL. Clusters with different names have separate records.
 ///
-/// The store connects lazily, so problems show up only in its first operation, such as [`Store::id`].
+/// The store connects lazily, so problems show up only in its first operation. [`Store::id`] and writes create a store that
+/// does not exist; reads find it empty, and change nothing.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` if an argument cannot be used.
@@ -134,7 +135,7 @@ pub fn open_with(url: &StorageUrl, cluster: &str, options: StoreOptions) -> Resu
         StorageUrl::Sqlite(path) => Ok(Arc::new(sqlite::SqliteStore::open(path, cluster, &options)?)),
         #[cfg(feature = "redis")]
         StorageUrl::Redis { server, replicas } => {
-            Ok(Arc::new(redis::RedisStateStore::new(server, *replicas, cluster, options)?))
+            Ok(Arc::new(redis::RedisStore::new(server, *replicas, cluster, options)?))
         }
         StorageUrl::Memory(name) => Ok(Arc::new(MemoryStore::named(name, cluster, &options))),
         #[cfg(not(all(feature = "sqlite", feature = "redis")))]

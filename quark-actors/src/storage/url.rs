@@ -54,7 +54,7 @@ impl FromStr for StorageUrl {
             }
             return Ok(Self::Memory(name.to_owned()));
         }
-        if text.starts_with("redis") {
+        if text.starts_with("redis") || text.starts_with("valkey") {
             let (server, replicas) = split_replicas(text);
             let server = RedisUrl::new("storage", &server)?;
             let number = replicas.map_or(Ok(0), str::parse);
@@ -70,7 +70,7 @@ fn sqlite(path: &str) -> std::result::Result<PathBuf, &'static str> {
     if path.starts_with("//") && !path.starts_with("///") {
         return Err("has no // before the path, as in sqlite:carts.db and sqlite:/var/lib/carts.db");
     }
-    if path == ":memory:" {
+    if path.trim_start_matches('/') == ":memory:" {
         return Err("memory://name is the store in memory");
     }
     if path.is_empty() || path.ends_with('/') || path.chars().any(char::is_control) {
@@ -126,6 +126,7 @@ mod tests {
             "redis://localhost?replicas=2",
             "rediss+sentinel://a:1,b:2/service/0?ca=/x/ca.pem&replicas=1",
             "redis+cluster://a:1,b:2",
+            "valkey://localhost?replicas=1",
         ] {
             assert_eq!(text.parse::<StorageUrl>().unwrap().to_string(), text);
         }
@@ -143,6 +144,7 @@ mod tests {
             ("sqlite:folder/", "must name a file"),
             ("sqlite://carts.db", "has no //"),
             ("sqlite::memory:", "memory://name"),
+            ("sqlite:///:memory:", "memory://name"),
             ("sqlite:a.db?mode=ro", "no options"),
             ("memory://", "needs a name"),
             ("redis://", "the host must"),
@@ -164,6 +166,7 @@ mod tests {
             "redis://ann:canary-s3cret@h:99999",
             "redis://ann:canary-s3cret@h?replicas=x",
             "redis:/ann:canary-s3cret@h",
+            "valkey://ann:canary-s3cret@h:99999",
             "postgres://ann:canary-s3cret@h",
             "ann:canary-s3cret@h",
             "redis+sentinel://h:1/s?sentinel_password=canary-s3cret&replicas=x",

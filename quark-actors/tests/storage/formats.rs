@@ -1,9 +1,11 @@
 //! The formats of stored data. Every release must read the files in `testdata`, and its own writes must match the files
-//! of the newest format exactly. These files never change; a new format adds others.
+//! of the newest format exactly. These files never change; a new format adds others. The files `format-1-marks` have
+//! what releases after 0.1.0 add to format 1.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use quark_actors::storage::commit::{Found, Outcome};
 use quark_actors::storage::{ActorKey, Record, Reminder, ReminderChange, Store, Tag, open};
 use redis::Value;
 use redis::aio::MultiplexedConnection;
@@ -11,7 +13,7 @@ use rusqlite::Connection;
 
 use crate::servers::Folder;
 use crate::support::{eventually, raw, redis_url, unique};
-use crate::{ann, record, sqlite_url, store};
+use crate::{ann, commit, fence, record, sqlite_url, store};
 
 const STORE_ID: &str = "0123456789abcdef0123456789abcdef";
 
@@ -73,6 +75,24 @@ async fn write_records(store: &dyn Store) {
     }
 }
 
+const MARK: Tag = Tag(u64::MAX - 1);
+
+fn bob() -> ActorKey {
+    ActorKey::new("Cart", "bob")
+}
+
+async fn write_mark(store: &dyn Store) {
+    assert!(matches!(commit(store, vec![fence(bob(), MARK)]).await[..], [Ok(Outcome::Stored)]));
+}
+
+async fn read(store: &dyn Store, actor: ActorKey) -> Found {
+    store.commits().unwrap().read(actor).await.unwrap()
+}
+
+fn add_marks(file: &Connection) {
+    file.execute_batch(&std::fs::read_to_string(testdata("format-1-marks.sql")).unwrap()).unwrap();
+}
+
 /// Checks that a store has the records and reminders, and that they can be replaced.
 async fn has_records(store: &dyn Store) {
     let mut found = store.reminders().unwrap().list_reminders(None, None, 100).await.unwrap();
@@ -95,8 +115,35 @@ async fn sqlite_files_of_format_1_are_read() {
     let folder = Folder::new();
     std::fs::copy(testdata("format-1.db"), folder.path().join("states.db")).unwrap();
     let store = store(&sqlite_url(&folder));
+    assert_eq!(read(&*store, bob()).await, Found::Nothing);
+    assert_eq!(store.list(None, None, 100).await.unwrap().len(), records().len());
+    let log = std::fs::metadata(folder.path().join("states.db-wal")).unwrap();
+    assert_eq!(log.len(), 0, "reads change nothing");
     assert_eq!(store.id().await.unwrap(), STORE_ID);
     has_records(&*store).await;
+}
+
+/// Quark 0.1.0 writes a record without removing the mark.
+#[tokio::test]
+async fn marks_are_read_unless_there_is_a_record() {
+    let folder = Folder::new();
+    std::fs::copy(testdata("format-1.db"), folder.path().join("states.db")).unwrap();
+    let file = Connection::open(folder.path().join("states.db")).unwrap();
+    add_marks(&file);
+    file.execute_batch("INSERT INTO mark SELECT cluster, type, 'ann', tag, silo, ends_ms FROM mark").unwrap();
+    let (cluster, mut redis) = (unique("format"), raw(&redis_url()).await);
+    for words in commands(&cluster, &WITH_MARKS) {
+        redis::cmd(&words[0]).arg(&words[1..]).exec_async(&mut redis).await.unwrap();
+    }
+    let key = format!("{cluster}:{{27c}}:mark:Cart:ann");
+    redis::cmd("SET").arg(key).arg(format!("{} a", MARK.0)).exec_async(&mut redis).await.unwrap();
+    for store in [store(&sqlite_url(&folder)), open(&redis_url().parse().unwrap(), &cluster).unwrap()] {
+        assert_eq!(read(&*store, bob()).await, Found::Mark { tag: MARK, silo: "web 1".into() });
+        let head = read(&*store, ann()).await.head().filter(|head| head.has_state).unwrap();
+        let outcome = commit(&*store, vec![fence(ann(), MARK)]).await.remove(0);
+        assert_eq!(outcome.unwrap(), Outcome::OtherTag(Some(head)));
+        has_records(&*store).await;
+    }
 }
 
 #[tokio::test]
@@ -105,15 +152,19 @@ async fn sqlite_files_are_written_in_format_1() {
     let path = folder.path().join("states.db");
     let store = store(&sqlite_url(&folder));
     write_records(&*store).await;
+    write_mark(&*store).await;
     drop(store);
     eventually("the file is closed", || async { (!path.with_extension("db-wal").exists()).then_some(()) })
         .await;
     let written = Connection::open(&path).unwrap();
     written.execute("UPDATE quark_store SET id = ?1", [STORE_ID]).unwrap();
+    written.execute_batch("UPDATE mark SET ends_ms = 4102444800000").unwrap();
     // Opens a copy, because SQLite would create its WAL files in `testdata`.
     let copy = folder.path().join("expected.db");
     std::fs::copy(testdata("format-1.db"), &copy).unwrap();
-    assert_eq!(tables(&written), tables(&Connection::open(copy).unwrap()));
+    let expected = Connection::open(copy).unwrap();
+    add_marks(&expected);
+    assert_eq!(tables(&written), tables(&expected));
 }
 
 /// Returns the definitions and rows of all tables.
@@ -124,6 +175,7 @@ fn tables(file: &Connection) -> Vec<String> {
         "SELECT * FROM quark_store",
         "SELECT * FROM state",
         "SELECT * FROM reminder",
+        "SELECT * FROM mark",
     ] {
         let mut statement = file.prepare(query).unwrap();
         let columns = statement.column_count();
@@ -136,9 +188,11 @@ fn tables(file: &Connection) -> Vec<String> {
     lines
 }
 
+const WITH_MARKS: [&str; 2] = ["format-1.redis", "format-1-marks.redis"];
+
 /// Reads the commands that create the keys, for this cluster. They have the syntax of `redis-cli`.
-fn commands(cluster: &str) -> Vec<Vec<String>> {
-    let text = std::fs::read_to_string(testdata("format-1.redis")).unwrap();
+fn commands(cluster: &str, files: &[&str]) -> Vec<Vec<String>> {
+    let text: String = files.iter().map(|file| std::fs::read_to_string(testdata(file)).unwrap()).collect();
     let words = |line: &str| {
         let (command, arguments) = line.split_once(' ').unwrap();
         let arguments =
@@ -147,13 +201,15 @@ fn commands(cluster: &str) -> Vec<Vec<String>> {
         words[1] = words[1].replacen("quark", cluster, 1);
         words
     };
-    text.lines().map(words).collect()
+    let mut commands: Vec<_> = text.lines().map(words).collect();
+    commands.sort_by(|one, other| one[1].cmp(&other[1]));
+    commands
 }
 
 #[tokio::test]
 async fn redis_keys_of_format_1_are_read() {
     let (cluster, mut redis) = (unique("format"), raw(&redis_url()).await);
-    for words in commands(&cluster) {
+    for words in commands(&cluster, &["format-1.redis"]) {
         redis::cmd(&words[0]).arg(&words[1..]).exec_async(&mut redis).await.unwrap();
     }
     let store = open(&redis_url().parse().unwrap(), &cluster).unwrap();
@@ -166,8 +222,13 @@ async fn redis_keys_are_written_in_format_1() {
     let (cluster, mut redis) = (unique("format"), raw(&redis_url()).await);
     let id = format!("1 {STORE_ID}");
     redis::cmd("SET").arg(format!("{cluster}:store")).arg(id).exec_async(&mut redis).await.unwrap();
-    write_records(&*open(&redis_url().parse().unwrap(), &cluster).unwrap()).await;
-    assert_eq!(keys(&mut redis, &cluster).await, commands(&cluster));
+    let store = open(&redis_url().parse().unwrap(), &cluster).unwrap();
+    write_records(&*store).await;
+    write_mark(&*store).await;
+    assert_eq!(keys(&mut redis, &cluster).await, commands(&cluster, &WITH_MARKS));
+    let mark = format!("{cluster}:{{2ff}}:mark:Cart:bob");
+    let seconds: u64 = redis::cmd("TTL").arg(mark).query_async(&mut redis).await.unwrap();
+    assert!((3_000..=3_600).contains(&seconds), "a mark expires after an hour, not {seconds} s");
 }
 
 /// Returns the commands that create all keys of a cluster, in the order of the keys.

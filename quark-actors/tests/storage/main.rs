@@ -11,14 +11,17 @@ mod rules;
 #[path = "../../../quark-core/tests/redis_forms/servers.rs"]
 #[allow(dead_code, reason = "other suites use the rest")]
 mod servers;
+mod silos;
 mod sqlite;
 #[path = "../../../quark-core/tests/support/mod.rs"]
 #[allow(dead_code, reason = "other suites use the rest")]
 mod support;
 
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
-use quark_actors::storage::{ActorKey, Record, Store, open};
+use quark_actors::storage::commit::{Commit, Outcome, RecordChange, StateChange};
+use quark_actors::storage::{ActorKey, Record, Store, Tag, open};
 use quark_actors::{Error, ErrorKind};
 
 use self::servers::Folder;
@@ -38,6 +41,17 @@ fn ann() -> ActorKey {
 
 fn record(data: &'static str) -> Record {
     Record::new("json", 1, "silo", data)
+}
+
+/// Returns a commit that gives an actor without a tag one.
+fn fence(actor: ActorKey, tag: Tag) -> Commit {
+    let (silo, written) = ("web 1".into(), SystemTime::UNIX_EPOCH);
+    let record = Some(RecordChange { expects: None, tag, silo, written, state: StateChange::Keep });
+    Commit { actor, record, conditions: Vec::new(), rows: Vec::new() }
+}
+
+async fn commit(store: &dyn Store, batch: Vec<Commit>) -> Vec<Result<Outcome, Error>> {
+    store.commits().unwrap().commit(batch, SystemTime::now() + Duration::from_secs(600)).await
 }
 
 /// Returns the message of the error with which the first operation on a store fails.

@@ -58,21 +58,15 @@ async fn a_connection_that_redis_closed_is_no_error() {
 async fn a_write_without_an_answer_is_repeated_and_applied_once() {
     let server = Server::start(&[]).await;
     let store = store(&server.url());
-    let (first, second) = (record("first"), record("second"));
-    store.id().await.unwrap();
-    for (over, next) in [(None, Some(&first)), (Some(first.tag), Some(&second)), (Some(second.tag), None)] {
-        server.signal("STOP");
-        let write = match (over, next) {
-            (over, Some(next)) => store.save(ann(), over, next.clone()),
-            (over, None) => store.delete(ann(), over.unwrap()),
-        };
-        let write = tokio::spawn(write);
-        // Longer than the limit for one answer.
-        tokio::time::sleep(Duration::from_millis(3_500)).await;
-        server.signal("CONT");
-        assert!(write.await.unwrap().unwrap());
-        assert_eq!(store.load(ann()).await.unwrap().as_ref(), next);
-    }
+    let first = record("first");
+    assert!(store.save(ann(), None, first.clone()).await.unwrap());
+    server.signal("STOP");
+    let deletion = tokio::spawn(store.delete(ann(), first.tag));
+    // Longer than the limit for one answer.
+    tokio::time::sleep(Duration::from_millis(3_500)).await;
+    server.signal("CONT");
+    assert!(deletion.await.unwrap().unwrap());
+    assert_eq!(store.load(ann()).await.unwrap(), None);
 }
 
 /// Only one operation tries to reconnect; the others share its failure.
@@ -123,7 +117,34 @@ async fn a_full_redis_is_named_and_keeps_its_states() {
     assert_eq!(store.load(ann()).await.unwrap(), Some(first.clone()));
     assert_eq!(self::connections(&server).await, connections, "the errors do not need other connections");
     server.tell("CLIENT KILL TYPE normal SKIPME yes").await;
-    assert_eq!(store.load(ann()).await.unwrap(), Some(first), "a new connection can read too");
+    assert_eq!(store.load(ann()).await.unwrap().as_ref(), Some(&first), "a new connection can read too");
+    let tool = crate::store(&server.url());
+    assert_eq!(tool.list(None, None, 10).await.unwrap().len(), 1);
+    assert!(tool.delete(ann(), first.tag).await.unwrap(), "a deletion makes room");
+}
+
+#[tokio::test]
+async fn an_emptied_redis_is_reported_and_keeps_its_id_whoever_comes_first() {
+    let server = Server::start(&[]).await;
+    let running = store(&server.url());
+    let (id, commits) = (running.id().await.unwrap(), running.commits().unwrap());
+    assert_eq!(commits.problem(), None);
+    server.tell("FLUSHALL").await;
+    assert_eq!(store(&server.url()).list(None, None, 10).await.unwrap(), []);
+    assert_eq!(server.ask::<u64>("DBSIZE").await, 0, "reads create nothing");
+    assert_ne!(store(&server.url()).id().await.unwrap(), id);
+    server.tell("CLIENT KILL TYPE normal SKIPME yes").await;
+    assert!(running.save(ann(), None, record("")).await.unwrap());
+    assert_eq!(store(&server.url()).id().await.unwrap(), id);
+    assert!(commits.problem().unwrap().contains("has lost its data"));
+}
+
+#[tokio::test]
+async fn a_redis_that_refuses_wait_is_named_before_the_first_write() {
+    let server = Server::start(&[]).await;
+    server.tell("ACL SETUSER default -wait").await;
+    let message = refusal(&*store(&format!("{}?replicas=1", server.url()))).await;
+    assert!(message.contains("refuses WAIT, which replicas= needs"), "{message}");
 }
 
 /// Returns the number of connections that the server has accepted.

@@ -1,16 +1,83 @@
 //! The store in all deployments of Redis, and with the rights in docs/STATE.md.
 
-use quark_actors::storage::{StoreOptions, check_store, open, open_with};
+use std::time::Duration;
+
+use quark_actors::storage::commit::Outcome;
+use quark_actors::storage::{ActorKey, StoreOptions, Tag, check_store, open, open_with};
 use quark_actors::{Delivered, RedisCredentials};
 
 use crate::servers::{Folder, Nodes, Server, Watched, free_port, has_tls};
 use crate::support::eventually;
-use crate::{ann, left_out, record, refusal, store, unavailable};
+use crate::{ann, commit, fence, left_out, record, refusal, store, unavailable};
 
 #[tokio::test]
 async fn a_cluster_keeps_all_rules() {
     let nodes = Nodes::start().await;
     check_store(&*store(&nodes.url())).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_write_waits_while_its_slot_is_moved() {
+    let nodes = Nodes::start().await;
+    let store = store(&nodes.url());
+    store.id().await.unwrap();
+    let from = nodes.node_of("{27c}").await;
+    let (from, to) = (&nodes.0[from], &nodes.0[(from + 1) % 3]);
+    let slot: u16 = from.ask("CLUSTER KEYSLOT {27c}").await;
+    let (source, target): (String, String) = (from.ask("CLUSTER MYID").await, to.ask("CLUSTER MYID").await);
+    to.tell(&format!("CLUSTER SETSLOT {slot} IMPORTING {source}")).await;
+    from.tell(&format!("CLUSTER SETSLOT {slot} MIGRATING {target}")).await;
+    let write = tokio::spawn(store.save(ann(), None, record("first")));
+    while !to.ask::<String>("INFO errorstats").await.contains("TRYAGAIN") && !write.is_finished() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    for node in [to, from] {
+        node.tell(&format!("CLUSTER SETSLOT {slot} NODE {target}")).await;
+    }
+    assert!(write.await.unwrap().unwrap());
+    assert!(to.has_key("quark:{27c}:state:Cart:ann").await);
+}
+
+/// As in a planned failover, the former primary keeps its connections and accepts writes.
+#[tokio::test]
+async fn writes_follow_the_sentinels_without_a_broken_connection() {
+    let (old, new) = (Server::start(&[]).await, Server::start(&[]).await);
+    let sentinel = Server::sentinel("service", old.port, 60_000, "").await;
+    let store = store(&format!("redis+sentinel://{}/service", sentinel.address()));
+    assert!(store.save(ann(), None, record("")).await.unwrap());
+    sentinel.tell("SENTINEL REMOVE service").await;
+    sentinel.tell(&format!("SENTINEL MONITOR service 127.0.0.1 {} 1", new.port)).await;
+    eventually("a write reaches the new primary", || async {
+        store.save(ann(), None, record("")).await.ok()?;
+        new.has_key("quark:{27c}:state:Cart:ann").await.then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_cluster_may_announce_by_address_the_nodes_whose_certificates_name_its_host() {
+    if !has_tls() {
+        return left_out("tls_and_passwords_work: redis-server has no TLS");
+    }
+    for (name, is_accepted) in [("localhost", true), ("other.example", false)] {
+        let (folder, port) = (Folder::new(), free_port().to_string());
+        let certified = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+        let certificate = folder.file("server.pem", &certified.cert.pem()).display().to_string();
+        let key = folder.file("server.key", &certified.signing_key.serialize_pem()).display().to_string();
+        let options = format!(
+            "--tls-cert-file {certificate} --tls-key-file {key} --tls-ca-cert-file {certificate} --tls-auth-clients no \
+             --tls-port {port} --tls-cluster yes --cluster-enabled yes --cluster-announce-ip 127.0.0.1"
+        );
+        let server = Server::start(&options.split(' ').collect::<Vec<_>>()).await;
+        let slots: Vec<_> = (0..16_384).map(|slot| slot.to_string()).collect();
+        server.tell(&format!("CLUSTER ADDSLOTS {}", slots.join(" "))).await;
+        let store = store(&format!("rediss+cluster://localhost:{port}?ca={certificate}"));
+        if is_accepted {
+            eventually("the cluster serves", || async { store.id().await.ok() }).await;
+        } else {
+            assert!(refusal(&*store).await.contains("certificate"));
+        }
+    }
 }
 
 #[tokio::test]
@@ -82,6 +149,24 @@ async fn a_write_waits_for_the_replicas_that_the_url_demands() {
         !at(1).save(ann(), Some(first.tag), record("third")).await.unwrap(),
         "the second write was stored"
     );
+}
+
+#[tokio::test]
+async fn a_batch_waits_for_the_replicas_once_also_when_it_is_repeated() {
+    let redis = Watched::start(60_000).await;
+    let store = store(&format!("{}?replicas=1", redis.primary.url()));
+    store.id().await.unwrap();
+    let batch: Vec<_> = (0..100).map(|id| fence(ActorKey::new("Cart", id.to_string()), Tag(1))).collect();
+    for _ in 0..2 {
+        redis.primary.tell("CONFIG RESETSTAT").await;
+        let results = commit(&*store, batch.clone()).await;
+        assert!(results.into_iter().all(|result| result.unwrap() == Outcome::Stored));
+        let counts: String = redis.primary.ask("INFO commandstats").await;
+        assert!(
+            counts.contains("cmdstat_wait:calls=1,") && counts.contains("cmdstat_set:calls=100,"),
+            "{counts}"
+        );
+    }
 }
 
 /// Returns the words of the documented ACL line.

@@ -5,11 +5,11 @@ use std::task::{Context, Poll, Waker};
 
 use futures_util::FutureExt as _;
 use quark_actors::ErrorKind;
-use quark_actors::storage::open;
+use quark_actors::storage::{ActorKey, Tag, open};
 use rusqlite::Connection;
 
 use crate::servers::Folder;
-use crate::{ann, left_out, record, refusal, sqlite_url, store, unavailable};
+use crate::{ann, commit, fence, left_out, record, refusal, sqlite_url, store, unavailable};
 
 /// The environment variable that passes the folder of the small disk to `on_a_small_disk`.
 const SMALL_DISK: &str = "QUARK_TEST_SMALL_DISK";
@@ -39,18 +39,75 @@ async fn files_that_cannot_be_used_are_refused_with_the_way_out() {
     assert_eq!(mode, "delete", "the file of another program was changed");
 }
 
+#[test]
+fn a_tilde_is_not_taken_for_a_folder() {
+    let error = open(&"sqlite:~/carts.db".parse().unwrap(), "quark").err().unwrap();
+    assert!(error.message().contains("only a shell replaces ~"), "{error}");
+}
+
 #[tokio::test]
-async fn a_file_that_is_deleted_or_replaced_loses_no_write_silently() {
+async fn reads_create_no_file() {
     let folder = Folder::new();
     let store = store(&sqlite_url(&folder));
-    let first = record("first");
+    assert_eq!(store.load(ann()).await.unwrap(), None);
+    assert_eq!(store.list(None, None, 10).await.unwrap(), []);
+    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
+    assert!(crate::store(&sqlite_url(&folder)).save(ann(), None, record("")).await.unwrap());
+    assert!(store.load(ann()).await.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn a_file_or_companion_that_is_moved_loses_no_write_and_can_come_back() {
+    for name in ["states.db", "states.db-wal", "states.db-shm"] {
+        let (folder, elsewhere) = (Folder::new(), Folder::new());
+        let (store, first) = (store(&sqlite_url(&folder)), record("first"));
+        assert!(store.save(ann(), None, first.clone()).await.unwrap());
+        let (place, away) = (folder.path().join(name), folder.path().join("away"));
+        std::fs::rename(&place, &away).unwrap();
+        let error = store.delete(ann(), first.tag).await.unwrap_err();
+        assert!(unavailable(&error).contains(&format!("{name} was moved or deleted")), "{error}");
+        assert!(store.load(ann()).await.is_err() && !place.exists());
+
+        // Another process copies it, because closing the file here would remove this one's locks.
+        let file = if name == "states.db" { away.clone() } else { folder.path().join("states.db") };
+        assert!(
+            Command::new("cp").arg(file).arg(elsewhere.path().join("states.db")).status().unwrap().success()
+        );
+        let copied = crate::store(&sqlite_url(&elsewhere)).load(ann()).await.unwrap();
+        assert_eq!(copied.as_ref(), Some(&first), "without {name}, the file is complete by itself");
+
+        std::fs::rename(&away, &place).unwrap();
+        assert!(store.save(ann(), Some(first.tag), record("second")).await.unwrap());
+    }
+}
+
+#[tokio::test]
+async fn a_file_that_is_replaced_by_another_store_is_refused() {
+    let folder = Folder::new();
+    let (store, first) = (store(&sqlite_url(&folder)), record("first"));
     assert!(store.save(ann(), None, first.clone()).await.unwrap());
     for name in ["states.db", "states.db-wal", "states.db-shm"] {
         std::fs::remove_file(folder.path().join(name)).unwrap();
     }
-    let error = store.save(ann(), Some(first.tag), record("second")).await.unwrap_err();
-    assert!(unavailable(&error).contains("is another store than before"), "{error}");
-    assert!(store.load(ann()).await.is_err());
+    crate::store(&sqlite_url(&folder)).id().await.unwrap();
+    for error in [store.delete(ann(), first.tag).await.unwrap_err(), store.load(ann()).await.unwrap_err()] {
+        assert!(unavailable(&error).contains("is another store than before"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn marks_that_have_ended_are_swept_by_later_writes() {
+    let folder = Folder::new();
+    let store = store(&sqlite_url(&folder));
+    let mark = async |id: &str| commit(&*store, vec![fence(ActorKey::new("Cart", id), Tag(1))]).await;
+    mark("old").await;
+    mark("recent").await;
+    let file = Connection::open(folder.path().join("states.db")).unwrap();
+    file.execute_batch("UPDATE mark SET ends_ms = ends_ms - iif(id = 'old', 3601000, 3000000)").unwrap();
+    mark("new").await;
+    let left: String =
+        file.query_row("SELECT group_concat(id ORDER BY id) FROM mark", (), |row| row.get(0)).unwrap();
+    assert_eq!(left, "new,recent");
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! [`SiloBuilder`]: collects the settings and handlers of a silo.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -34,8 +35,8 @@ pub struct SiloBuilder {
     pub(super) tracer: Option<Arc<dyn Tracer>>,
 }
 
-/// Reads the id of the store.
-pub(super) type StorageId = Box<dyn FnOnce() -> BoxFuture<'static, Result<String>> + Send + Sync>;
+/// Reads the id of the store. It may wait for the store as long as its argument says.
+pub(super) type StorageId = Box<dyn FnOnce(Duration) -> BoxFuture<'static, Result<String>> + Send + Sync>;
 
 /// A hook that runs after joining, before the first request.
 pub(super) type BeforeRequests = Box<dyn FnOnce(&Caller) + Send + Sync>;
@@ -208,7 +209,17 @@ impl SiloBuilder {
     where
         F: Future<Output = Result<String>> + Send + 'static,
     {
-        self.storage_ids.push(Box::new(move || Box::pin(read())));
+        self.storage_ids.push(Box::new(move |_| Box::pin(read())));
+        self
+    }
+
+    /// Same as [`storage_id`](Self::storage_id), but calls `read` again after retryable errors, for up to `start_timeout`.
+    #[doc(hidden)]
+    pub fn storage_id_with_retries(
+        mut self,
+        read: impl Fn() -> BoxFuture<'static, Result<String>> + Send + Sync + 'static,
+    ) -> Self {
+        self.storage_ids.push(Box::new(move |limit| Box::pin(super::same_storage::wait_for_id(read, limit))));
         self
     }
 

@@ -65,7 +65,7 @@ impl SiloBuilder {
         info.virtual_nodes = config.virtual_nodes;
         info.actor_types = guard.actor_types.clone();
         info.actors = actors;
-        info.storage = same_storage::only_store(self.storage_ids).await?;
+        info.storage = same_storage::only_store(self.storage_ids, config.timing.start_timeout).await?;
         let described = info.clone();
         info.zone = config.zone;
         info.labels = config.labels;

@@ -302,6 +302,7 @@ mod tests {
             "-----BEGIN PRIVATE KEY-----\nS3cret",
             "redis://ann:S3cret@h",
             "redis:/ann:S3cret@h",
+            "valkey://ann:S3cret@h",
             "redis+sentinel://h:1/s?sentinel_password=S3cret",
         ] {
             assert_eq!(Error::invalid("listen", secret, "is wrong").message(), "listen=…: is wrong");

@@ -1,65 +1,107 @@
 //! The store in Redis.
 
+mod checks;
 mod connection;
-mod keys_and_records;
+mod format;
 mod listing;
-mod lua_scripts;
-mod reminders;
-mod states;
+mod scripts;
 
+use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
-use quark_core::{BoxFuture, RedisClient, RedisUrl, Result, Text};
+use quark_core::{BoxFuture, Error, RedisClient, RedisCommand, RedisUrl, RedisValue, Result, Text};
 
+use self::checks::Checks;
 use self::connection::LazyConnection;
-use super::{ActorKey, Record, ReminderStore, Store, StoreOptions, Tag};
+use self::listing::entries;
+use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
+use super::{
+    ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
+    StoreOptions, Tag, from_millis, single_writes,
+};
+
+/// The maximum number of records, reminders or partitions that one pipeline reads.
+const MAX_READS: usize = 64;
 
 #[derive(Clone)]
-pub(super) struct RedisStateStore(Arc<Inner>);
+pub(super) struct RedisStore(Arc<Inner>);
 
 struct Inner {
-    connection: LazyConnection,
-    /// A separate connection for writes that wait for replicas, because `WAIT` blocks its connection.
-    write_connection: Option<LazyConnection>,
-    /// The URL without passwords, for errors.
-    url: String,
+    reads: Arc<LazyConnection>,
+    /// With replicas, this is another connection, because `WAIT` blocks it.
+    writes: Arc<LazyConnection>,
+    checks: Arc<Checks>,
     cluster: String,
     replicas: u16,
     max_state: usize,
 }
 
-impl RedisStateStore {
+impl RedisStore {
     pub(super) fn new(url: &RedisUrl, replicas: u16, cluster: &str, options: StoreOptions) -> Result<Self> {
-        let connection = || -> Result<LazyConnection> {
+        let checks = Arc::new(Checks::new(url.to_string(), cluster));
+        let connection = || -> Result<_> {
             let client = RedisClient::new("storage", url.clone(), options.redis_credentials.clone())?;
-            Ok(LazyConnection::new(client, url.to_string(), cluster.to_owned()))
+            Ok(Arc::new(LazyConnection::new(client, checks.clone())))
         };
-        Ok(Self(Arc::new(Inner {
-            connection: connection()?,
-            write_connection: (replicas > 0).then(connection).transpose()?,
-            url: url.to_string(),
-            cluster: cluster.to_owned(),
-            replicas,
-            max_state: options.max_state,
-        })))
+        let reads = connection()?;
+        let writes = if replicas > 0 { connection()? } else { reads.clone() };
+        let (cluster, max_state) = (cluster.to_owned(), options.max_state);
+        Ok(Self(Arc::new(Inner { reads, writes, checks, cluster, replicas, max_state })))
     }
 
     /// Runs an operation that holds the store, so that its future can outlive the handle.
-    fn run<T, F: Future<Output = Result<T>> + Send + 'static>(
+    fn run<F: Future + Send + 'static>(
         &self,
         operation: impl FnOnce(Arc<Inner>) -> F,
-    ) -> BoxFuture<'static, Result<T>> {
+    ) -> BoxFuture<'static, F::Output> {
         Box::pin(operation(self.0.clone()))
     }
 }
 
-impl Store for RedisStateStore {
+impl CommitStore for RedisStore {
+    fn read(&self, actor: ActorKey) -> BoxFuture<'static, Result<Found>> {
+        self.run(|store| async move { store.find(&actor).await })
+    }
+
+    fn commit(&self, batch: Vec<Commit>, expires: SystemTime) -> BoxFuture<'static, Vec<Result<Outcome>>> {
+        self.run(|store| {
+            within_limit(
+                batch,
+                store.max_state,
+                move |batch| async move { store.commit(&batch, expires).await },
+            )
+        })
+    }
+
+    /// A second batch would only wait behind the `WAIT` of the first.
+    fn batches_at_once(&self) -> Option<usize> {
+        Some(if self.0.replicas > 0 { 1 } else { 4 })
+    }
+
+    fn lane(&self, partition: u16) -> u64 {
+        let key = || format::partition_key(&self.0.cluster, partition, "");
+        self.0.reads.cluster().map_or(0, |cluster| cluster.server_of(&key()))
+    }
+
+    fn max_state(&self) -> Option<usize> {
+        Some(self.0.max_state)
+    }
+
+    fn problem(&self) -> Option<String> {
+        self.0.reads.check_if_due();
+        self.0.writes.check_if_due();
+        self.0.checks.recent_loss()
+    }
+}
+
+impl Store for RedisStore {
     fn id(&self) -> BoxFuture<'static, Result<String>> {
-        self.run(|store| async move { store.connection.store_id().await })
+        self.run(|store| async move { store.reads.prepare(store.replicas).await })
     }
 
     fn load(&self, actor: ActorKey) -> BoxFuture<'static, Result<Option<Record>>> {
-        self.run(|store| async move { store.load(actor).await })
+        self.run(|store| async move { Ok(store.find(&actor).await?.into_record()) })
     }
 
     fn save(&self, actor: ActorKey, over: Option<Tag>, record: Record) -> BoxFuture<'static, Result<bool>> {
@@ -67,7 +109,7 @@ impl Store for RedisStateStore {
     }
 
     fn delete(&self, actor: ActorKey, over: Tag) -> BoxFuture<'static, Result<bool>> {
-        self.run(move |store| async move { store.delete(actor, over).await })
+        single_writes::delete(self.clone(), actor, over)
     }
 
     fn list(
@@ -85,5 +127,235 @@ impl Store for RedisStateStore {
 
     fn reminders(&self) -> Option<&dyn ReminderStore> {
         Some(self)
+    }
+
+    fn commits(&self) -> Option<Arc<dyn CommitStore>> {
+        Some(Arc::new(self.clone()))
+    }
+}
+
+impl ReminderStore for RedisStore {
+    fn now(&self) -> BoxFuture<'static, Result<SystemTime>> {
+        self.run(|store| async move { store.now().await })
+    }
+
+    fn save_with_reminders(
+        &self,
+        actor: ActorKey,
+        over: Option<Tag>,
+        record: Record,
+        changes: Vec<ReminderChange>,
+    ) -> BoxFuture<'static, Result<bool>> {
+        single_writes::save(self.clone(), actor, over, record, changes)
+    }
+
+    fn load_reminder(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<Reminder>>> {
+        self.run(move |store| async move {
+            let load = store.reminder_command(actor.partition(), &format::reminder_entry(&actor, &name));
+            store.reminder(&actor, &name, &store.reads.read(vec![load]).await?[0])
+        })
+    }
+
+    fn update_reminder(&self, actor: ActorKey, reminder: Reminder) -> BoxFuture<'static, Result<bool>> {
+        single_writes::update_reminder(self.clone(), actor, reminder)
+    }
+
+    fn next_reminders(
+        &self,
+        partitions: Vec<u16>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<DueReminder>>> {
+        self.run(move |store| async move { store.next_reminders(&partitions, most).await })
+    }
+
+    fn list_reminders(
+        &self,
+        actor_type: Option<Text>,
+        after: Option<(ActorKey, Text)>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<(ActorKey, Reminder)>>> {
+        self.run(move |store| async move {
+            store.list_reminders(actor_type.as_deref(), after.as_ref(), most).await
+        })
+    }
+}
+
+impl Inner {
+    async fn commit(&self, batch: &[Commit], expires: SystemTime) -> Vec<Result<Outcome>> {
+        if !self.checks.is_prepared()
+            && let Err(error) = self.reads.prepare(self.replicas).await
+        {
+            return vec![Err(error); batch.len()];
+        }
+        let in_full = |commit| scripts::commit(&self.cluster, commit, expires);
+        // A short command that is undecided comes again after the others, which would reorder the commits of one actor.
+        let are_apart = batch.iter().map(|commit| &commit.actor).collect::<HashSet<_>>().len() == batch.len();
+        let short = |commit| are_apart.then(|| scripts::replace(&self.cluster, commit, expires)).flatten();
+        let commands = batch.iter().map(|commit| short(commit).unwrap_or_else(|| in_full(commit)));
+        let mut results = self.writes.send(commands.collect(), self.replicas).await;
+        let is_undecided = |at: &usize| results[*at].as_ref().is_ok_and(|value| *value == scripts::UNDECIDED);
+        let undecided: Vec<_> = (0..results.len()).filter(is_undecided).collect();
+        if !undecided.is_empty() {
+            let commands = undecided.iter().map(|at| in_full(&batch[*at])).collect();
+            for (at, result) in undecided.iter().zip(self.writes.send(commands, self.replicas).await) {
+                results[*at] = result;
+            }
+        }
+        let outcome = |(commit, result): (&Commit, Result<RedisValue>)| {
+            scripts::outcome(&result?).unwrap_or_else(|| Err(self.unreadable(&commit.actor)))
+        };
+        batch.iter().zip(results).map(outcome).collect()
+    }
+
+    /// A first write between the two commands shows as `Nothing`. That is as outdated as the mark, and a commit notices it.
+    async fn find(&self, actor: &ActorKey) -> Result<Found> {
+        let key = format::mark_key(&self.cluster, actor);
+        let values =
+            self.reads.read(vec![self.record_command(actor), RedisCommand::new("GET").arg(&key)]).await?;
+        match (self.record(actor, &values[0])?, &values[1]) {
+            (Some(record), _) => Ok(Found::Record(record)),
+            (None, RedisValue::Bytes(mark)) => format::parse_mark(mark)
+                .map(|(tag, silo)| Found::Mark { tag, silo })
+                .ok_or_else(|| self.checks.problem(&format!("has an unreadable text in the key {key}"))),
+            (None, _) => Ok(Found::Nothing),
+        }
+    }
+
+    fn record_command(&self, actor: &ActorKey) -> RedisCommand {
+        RedisCommand::new("HMGET").arg(format::record_key(&self.cluster, actor)).arg("meta").arg("data")
+    }
+
+    /// Reads the result of [`record_command`](Self::record_command).
+    fn record(&self, actor: &ActorKey, value: &RedisValue) -> Result<Option<Record>> {
+        let RedisValue::List(fields) = value else { return Ok(None) };
+        let [RedisValue::Bytes(meta), RedisValue::Bytes(data)] = &fields[..] else { return Ok(None) };
+        format::parse_record(meta, data.clone()).map(Some).ok_or_else(|| self.unreadable(actor))
+    }
+
+    fn unreadable(&self, actor: &ActorKey) -> Error {
+        let key = format::record_key(&self.cluster, actor);
+        self.checks.problem(&format!("has an unreadable record in the key {key}"))
+    }
+
+    async fn list(
+        &self,
+        actor_type: Option<&str>,
+        after: Option<&ActorKey>,
+        most: usize,
+    ) -> Result<Vec<(ActorKey, Record)>> {
+        let mut after = after.map(|actor| (actor.partition(), format::index_entry(actor)));
+        loop {
+            let names = listing::find(&self.reads, &self.cluster, "actors", actor_type, after, most).await?;
+            let Some(last) = names.last().cloned() else { return Ok(Vec::new()) };
+            let actors = names.iter().filter_map(|(partition, name)| {
+                // An entry in the wrong partition would restart the listing.
+                format::parse_index_entry(name.as_bytes()).filter(|actor| actor.partition() == *partition)
+            });
+            let records = self.read_records(&actors.collect::<Vec<_>>()).await?;
+            if !records.is_empty() {
+                return Ok(records);
+            }
+            // These records were deleted manually, leaving stale index entries.
+            after = Some(last);
+        }
+    }
+
+    /// Reads the records of these actors, in order, until their size reaches [`MAX_LIST_BYTES`].
+    async fn read_records(&self, actors: &[ActorKey]) -> Result<Vec<(ActorKey, Record)>> {
+        let (mut records, mut bytes) = (Vec::new(), 0);
+        for actors in actors.chunks(MAX_READS) {
+            if bytes >= MAX_LIST_BYTES {
+                break;
+            }
+            let values =
+                self.reads.read(actors.iter().map(|actor| self.record_command(actor)).collect()).await?;
+            for (actor, value) in actors.iter().zip(&values) {
+                if let Some(record) = self.record(actor, value)? {
+                    bytes += record.data.len();
+                    records.push((actor.clone(), record));
+                }
+            }
+        }
+        Ok(records)
+    }
+
+    /// In a Redis Cluster, all silos ask the node with the store's id, and so have one clock. While that node is away, they ask
+    /// the first other one.
+    async fn now(&self) -> Result<SystemTime> {
+        let ask = RedisCommand::new("EVAL").arg(scripts::TIME);
+        let mut answers =
+            self.reads.read(vec![ask.clone().arg("1").arg(format::store_key(&self.cluster))]).await;
+        if let (Err(_), Some(cluster)) = (&answers, self.reads.cluster()) {
+            let others = cluster.run_on_all_servers(ask.arg("0")).await;
+            answers = others.ok().filter(|others| !others.is_empty()).map_or(answers, Ok);
+        }
+        match &answers?[..] {
+            [RedisValue::Integer(micros), ..] => {
+                Ok(SystemTime::UNIX_EPOCH + Duration::from_micros(micros.unsigned_abs()))
+            }
+            other => Err(self.checks.problem(&format!("has no time, but {other:?}"))),
+        }
+    }
+
+    fn reminder_command(&self, partition: u16, entry: &str) -> RedisCommand {
+        RedisCommand::new("HGET").arg(format::partition_key(&self.cluster, partition, "rem")).arg(entry)
+    }
+
+    /// Reads the result of [`reminder_command`](Self::reminder_command).
+    fn reminder(&self, actor: &ActorKey, name: &str, value: &RedisValue) -> Result<Option<Reminder>> {
+        let RedisValue::Bytes(value) = value else { return Ok(None) };
+        format::parse_reminder(name, value).map(Some).ok_or_else(|| {
+            self.checks
+                .problem(&format!("has an unreadable reminder {}", format::reminder_entry(actor, name)))
+        })
+    }
+
+    async fn next_reminders(&self, partitions: &[u16], most: usize) -> Result<Vec<DueReminder>> {
+        let last = (most.max(1) - 1).to_string();
+        let search = |partition: &u16| {
+            let key = format::partition_key(&self.cluster, *partition, "due");
+            RedisCommand::new("ZRANGE").arg(key).arg("0").arg(&last).arg("WITHSCORES")
+        };
+        let mut found = Vec::new();
+        for partitions in partitions.chunks(MAX_READS) {
+            for list in self.reads.read(partitions.iter().map(search).collect()).await? {
+                let entries: Vec<_> = entries(&list).collect();
+                found.extend(entries.chunks_exact(2).filter_map(|pair| {
+                    let (actor, name) = format::parse_reminder_entry(pair[0])?;
+                    let due: f64 = std::str::from_utf8(pair[1]).ok()?.parse().ok()?;
+                    Some(DueReminder { actor, name, due: from_millis(due as i64) })
+                }));
+            }
+        }
+        Ok(found)
+    }
+
+    async fn list_reminders(
+        &self,
+        actor_type: Option<&str>,
+        after: Option<&(ActorKey, Text)>,
+        most: usize,
+    ) -> Result<Vec<(ActorKey, Reminder)>> {
+        let mut after = after.map(|(actor, name)| (actor.partition(), format::reminder_entry(actor, name)));
+        loop {
+            let names =
+                listing::find(&self.reads, &self.cluster, "reminders", actor_type, after, most).await?;
+            let Some(last) = names.last().cloned() else { return Ok(Vec::new()) };
+            let mut reminders = Vec::new();
+            for names in names.chunks(MAX_READS) {
+                let loads = names.iter().map(|(partition, entry)| self.reminder_command(*partition, entry));
+                let values = self.reads.read(loads.collect()).await?;
+                for ((_, entry), value) in names.iter().zip(&values) {
+                    let Some((actor, name)) = format::parse_reminder_entry(entry.as_bytes()) else {
+                        continue;
+                    };
+                    reminders.extend(self.reminder(&actor, &name, value)?.map(|reminder| (actor, reminder)));
+                }
+            }
+            if !reminders.is_empty() {
+                return Ok(reminders);
+            }
+            after = Some(last);
+        }
     }
 }

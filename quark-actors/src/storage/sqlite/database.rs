@@ -1,40 +1,48 @@
 //! The SQLite file: opening it, its settings, and its errors.
 
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use quark_core::{Delivered, Error, Result};
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 
 use super::file_system;
-use super::schema::{CREATE_REMINDER, CREATE_STATE, CREATE_STORE, FORMAT};
-use super::states::Write;
-use crate::storage::{KnownId, check_format, new_store_id, unavailable};
+use super::parts::Parts;
+use super::schema::{CREATE_MARK, CREATE_REMINDER, CREATE_STATE, CREATE_STORE, FORMAT};
+use crate::storage::{KnownId, STORAGE, check_format, new_store_id, unavailable};
 
 /// How long an operation waits while other processes write.
 const LOCK_LIMIT: Duration = Duration::from_secs(5);
 
 /// The location of the database, shared by all its connections.
 pub(super) struct DatabaseFile {
-    pub(super) path: PathBuf,
+    path: PathBuf,
     /// The URL as the program gave it, for errors.
-    pub(super) url: String,
-    pub(super) cluster: String,
-    pub(super) known_id: KnownId,
+    url: String,
+    known_id: KnownId,
+    /// The files of the connections that are open.
+    in_use: Mutex<Weak<Parts>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Access {
+    /// Changes nothing in the file.
+    Read,
+    /// Creates the file and its tables, unless this process has known another file there.
+    Write,
 }
 
 /// A connection that is opened lazily, and reopened after errors. Used by one thread.
 pub(super) struct Database {
     file: Arc<DatabaseFile>,
+    access: Access,
     open: Option<OpenFile>,
 }
 
 struct OpenFile {
     connection: Connection,
-    /// Device and inode number of the file.
-    identity: (u64, u64),
+    parts: Arc<Parts>,
 }
 
 /// The reason why a file cannot be opened.
@@ -56,8 +64,8 @@ impl From<String> for OpenError {
 }
 
 impl Database {
-    pub(super) fn new(file: Arc<DatabaseFile>) -> Self {
-        Self { file, open: None }
+    pub(super) fn new(file: Arc<DatabaseFile>, access: Access) -> Self {
+        Self { file, access, open: None }
     }
 
     /// Returns the id of the store.
@@ -66,49 +74,62 @@ impl Database {
     /// `STORAGE_UNAVAILABLE`.
     pub(super) fn store_id(&mut self) -> Result<String> {
         self.connection()?;
-        Ok(self.file.known_id.get().expect("opening the file reads the id"))
+        self.file.known_id.get().ok_or_else(|| self.file.gone(&self.file.path))
     }
 
-    /// Runs a query.
+    /// Runs a query. Returns `None` if the store was not created yet.
     ///
     /// # Errors
     /// `STORAGE_UNAVAILABLE`.
-    pub(super) fn read<T>(&mut self, query: impl FnOnce(&Connection) -> rusqlite::Result<T>) -> Result<T> {
-        let result = query(self.connection()?);
+    pub(super) fn read<T>(
+        &mut self,
+        query: impl FnOnce(&Connection) -> rusqlite::Result<T>,
+    ) -> Result<Option<T>> {
+        let result = self.connection()?.map(|connection| query(connection)).transpose();
         result.map_err(|error| self.failed(&error, Delivered::No))
     }
 
-    /// Applies all writes in one transaction. Returns for each whether it was accepted.
+    /// Runs statements in one transaction.
     ///
     /// # Errors
     /// `STORAGE_UNAVAILABLE`. Then nothing was written or, if `delivered` is `unknown`, perhaps everything.
-    pub(super) fn write<'a>(&mut self, writes: impl Iterator<Item = &'a Write>) -> Result<Vec<bool>> {
-        let cluster = self.file.cluster.clone();
-        let connection = self.connection()?;
+    pub(super) fn write<T>(
+        &mut self,
+        statements: impl FnOnce(&Connection) -> rusqlite::Result<T>,
+    ) -> Result<T> {
+        let Some(connection) = self.connection()? else { return Err(self.file.gone(&self.file.path)) };
         let mut delivered = Delivered::No;
         let write = || {
             let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-            let accepted = writes.map(|write| write.apply(&transaction, &cluster));
-            let accepted = accepted.collect::<rusqlite::Result<Vec<_>>>()?;
+            let result = statements(&transaction)?;
             delivered = Delivered::Unknown;
             transaction.commit()?;
-            Ok(accepted)
+            Ok(result)
         };
         let written: rusqlite::Result<_> = write();
         written.map_err(|error| self.failed(&error, delivered))
     }
 
-    fn connection(&mut self) -> Result<&mut Connection> {
-        let path = &self.file.path;
-        // Writes to a file that was deleted or replaced would be lost.
-        if self.open.as_ref().is_some_and(|open| identity(path) != Some(open.identity)) {
+    fn connection(&mut self) -> Result<Option<&mut Connection>> {
+        // Writes to a file that was moved, deleted or replaced would be lost.
+        if let Some(OpenFile { connection, parts }) = &self.open
+            && let Some(gone) = parts.gone()
+        {
+            // Moves the latest changes from the `-wal` into the file, wherever the two are now. If that fails, the next
+            // operation tries again.
+            if !parts.has_rival() {
+                let _ = connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", (), |_| Ok(()));
+            }
+            // The connection stays, so that it goes on if the file comes back.
+            if !parts.is_replaced() {
+                return Err(self.file.gone(gone));
+            }
             self.open = None;
         }
-        let open = match self.open.take() {
-            Some(open) => open,
-            None => self.file.open().map_err(|problem| unavailable(&self.file.url, &problem))?,
-        };
-        Ok(&mut self.open.insert(open).connection)
+        if self.open.is_none() {
+            self.open = self.file.open(self.access)?;
+        }
+        Ok(self.open.as_mut().map(|open| &mut open.connection))
     }
 
     /// Describes an error. Closes the connection, unless the file was only locked.
@@ -121,48 +142,141 @@ impl Database {
 }
 
 impl DatabaseFile {
-    fn open(&self) -> Result<OpenFile, String> {
-        file_system::check(self.path.parent().unwrap_or(&self.path))?;
+    /// # Errors
+    /// `INVALID_ARGUMENT` if the path cannot be used.
+    pub(super) fn new(given: &Path) -> Result<Self> {
+        let url = format!("sqlite:{}", given.display());
+        if given.starts_with("~") && !Path::new("~").is_dir() {
+            return Err(Error::invalid("storage", &url, "only a shell replaces ~; write the whole path"));
+        }
+        // Relative paths must not depend on later changes of the working directory.
+        let path = std::path::absolute(given)
+            .map_err(|error| Error::invalid("storage", &url, &format!("is no valid path: {error}")))?;
+        if let Some(relative) = url.strip_prefix("sqlite:///").filter(|rest| !rest.starts_with('/')) {
+            tracing::warn!(target: STORAGE, url, path = %path.display(),
+                "this URL names an absolute path, unlike in SQLAlchemy; write sqlite:/{relative} for it, or sqlite:{relative} \
+                 for a file in the working directory");
+        }
+        Ok(Self { path, url, known_id: KnownId::default(), in_use: Mutex::default() })
+    }
+
+    /// Returns `None` if there is no store to read.
+    fn open(&self, access: Access) -> Result<Option<OpenFile>> {
+        let unusable = |problem: String| unavailable(&self.url, &problem);
+        let folder = self.path.parent().unwrap_or(&self.path);
+        file_system::check(folder).map_err(unusable)?;
+        let in_use = self.in_use.lock().expect("no panic while locked").upgrade();
+        if let Some(gone) =
+            in_use.as_ref().filter(|parts| !parts.is_replaced()).and_then(|parts| parts.gone())
+        {
+            return Err(self.gone(gone));
+        }
+        if !self.path.exists() {
+            // SQLite would delete the `-wal` of the former file when it creates another.
+            if self.known_id.get().is_some() {
+                return Err(self.gone(&self.path));
+            }
+            if access == Access::Read && folder.is_dir() {
+                return Ok(None);
+            }
+        }
         let began = Instant::now();
         loop {
-            match self.try_open() {
+            match self.try_open(access) {
                 Ok(open) => return Ok(open),
                 // SQLite does not wait for some locks while another connection opens or closes the file.
                 Err(OpenError::Sqlite(error)) if is_locked(&error) && began.elapsed() < LOCK_LIMIT => pause(),
-                Err(OpenError::Sqlite(error)) => return Err(problem(&error, &self.path)),
-                Err(OpenError::Unusable(problem)) => return Err(problem),
+                Err(OpenError::Sqlite(error)) => return Err(unusable(problem(&error, &self.path))),
+                Err(OpenError::Unusable(problem)) => return Err(unusable(problem)),
             }
         }
     }
 
-    fn try_open(&self) -> Result<OpenFile, OpenError> {
-        let mut connection = connect(&self.path)?;
-        if let (1.., 0) = count_tables(&connection)? {
-            return Err("is the database of another program; name a file of its own".to_owned().into());
-        }
-        let mode: String = connection.query_row("PRAGMA journal_mode = WAL", (), |row| row.get(0))?;
-        if mode != "wal" {
-            let problem = format!("stays in the journal mode {mode} instead of WAL; put it on a local disk");
-            return Err(problem.into());
-        }
-        // With NORMAL, a power failure loses the last commits.
-        connection.execute_batch("PRAGMA synchronous = FULL")?;
-        if count_tables(&connection)? == (0, 0) {
-            create_tables(&mut connection)?;
+    fn try_open(&self, access: Access) -> Result<Option<OpenFile>, OpenError> {
+        let is_first = self.known_id.get().is_none();
+        let may_create = is_first && access == Access::Write;
+        let mut connection = connect(&self.path, may_create)?;
+        match count_tables(&connection)? {
+            (1.., 0) => {
+                return Err("is the database of another program; name a file of its own".to_owned().into());
+            }
+            (0, _) if may_create => {
+                use_log(&connection)?;
+                self.create_tables(&mut connection)?;
+            }
+            (0, _) if is_first => return Ok(None),
+            (0, _) => {
+                return Err("was replaced by an empty file; bring the former one back".to_owned().into());
+            }
+            _ => {}
         }
         let store = "SELECT format, id FROM quark_store";
         let (format, id): (u32, String) =
             connection.query_row(store, (), |row| Ok((row.get(0)?, row.get(1)?)))?;
         check_format(format, FORMAT)?;
         self.known_id.check(&id)?;
-        let identity = identity(&self.path).ok_or_else(|| "was deleted while it was opened".to_owned())?;
-        Ok(OpenFile { connection, identity })
+        if access == Access::Write {
+            use_log(&connection)?;
+            add_marks(&mut connection)?;
+        }
+        let parts =
+            Arc::new(Parts::of(&self.path).ok_or_else(|| "was deleted while it was opened".to_owned())?);
+        *self.in_use.lock().expect("no panic while locked") = Arc::downgrade(&parts);
+        Ok(Some(OpenFile { connection, parts }))
+    }
+
+    fn create_tables(&self, connection: &mut Connection) -> rusqlite::Result<()> {
+        let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        // Another process may have created them meanwhile.
+        if count_tables(&transaction)? == (0, 0) {
+            transaction.execute_batch(&format!(
+                "{CREATE_STORE}; {CREATE_STATE}; {CREATE_REMINDER}; {CREATE_MARK}"
+            ))?;
+            let store = (FORMAT, new_store_id());
+            transaction.execute("INSERT INTO quark_store (format, id) VALUES (?1, ?2)", store)?;
+            tracing::info!(target: STORAGE, path = %self.path.display(), "created a store");
+        }
+        transaction.commit()
+    }
+
+    fn gone(&self, part: &Path) -> Error {
+        let part = part.display();
+        let problem =
+            format!("{part} was moved or deleted while it was in use; bring it back, or restart all silos");
+        unavailable(&self.url, &problem)
     }
 }
 
-fn connect(path: &Path) -> rusqlite::Result<Connection> {
-    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE;
-    let mut connection = Connection::open_with_flags(path, flags | OpenFlags::SQLITE_OPEN_NO_MUTEX)?;
+fn use_log(connection: &Connection) -> Result<(), OpenError> {
+    let mode: String = connection.query_row("PRAGMA journal_mode = WAL", (), |row| row.get(0))?;
+    if mode != "wal" {
+        return Err(format!("stays in the journal mode {mode} instead of WAL; put it on a local disk").into());
+    }
+    // With NORMAL, a power failure loses the last commits.
+    Ok(connection.execute_batch("PRAGMA synchronous = FULL")?)
+}
+
+/// Adds the table of marks to a file of Quark 0.1.0.
+fn add_marks(connection: &mut Connection) -> rusqlite::Result<()> {
+    let has_marks = |connection: &Connection| {
+        connection.query_row("SELECT count(*) FROM sqlite_schema WHERE name = 'mark'", (), |row| {
+            row.get::<_, bool>(0)
+        })
+    };
+    if has_marks(connection)? {
+        return Ok(());
+    }
+    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    if !has_marks(&transaction)? {
+        transaction.execute_batch(CREATE_MARK)?;
+    }
+    transaction.commit()
+}
+
+fn connect(path: &Path, may_create: bool) -> rusqlite::Result<Connection> {
+    let mut flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+    flags.set(OpenFlags::SQLITE_OPEN_CREATE, may_create);
+    let mut connection = Connection::open_with_flags(path, flags)?;
     let mut began = Instant::now();
     connection.busy_handler(Some(move |attempts| {
         if attempts == 0 {
@@ -178,21 +292,6 @@ fn connect(path: &Path) -> rusqlite::Result<Connection> {
 fn count_tables(connection: &Connection) -> rusqlite::Result<(u32, u32)> {
     let count = "SELECT count(*), count(*) FILTER (WHERE name = 'quark_store') FROM sqlite_schema";
     connection.query_row(count, (), |row| Ok((row.get(0)?, row.get(1)?)))
-}
-
-fn create_tables(connection: &mut Connection) -> rusqlite::Result<()> {
-    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-    // Another process may have created them meanwhile.
-    if count_tables(&transaction)? == (0, 0) {
-        transaction.execute_batch(&format!("{CREATE_STORE}; {CREATE_STATE}; {CREATE_REMINDER}"))?;
-        let store = (FORMAT, new_store_id());
-        transaction.execute("INSERT INTO quark_store (format, id) VALUES (?1, ?2)", store)?;
-    }
-    transaction.commit()
-}
-
-fn identity(path: &Path) -> Option<(u64, u64)> {
-    std::fs::metadata(path).ok().map(|file| (file.dev(), file.ino()))
 }
 
 /// Sleeps for a random time, so that processes do not try again simultaneously. SQLite's own pauses grow to 100 ms.
@@ -234,9 +333,8 @@ mod tests {
     #[test]
     fn each_commit_reaches_the_disk() {
         let path = std::env::temp_dir().join(format!("quark-test-settings-{}.db", std::process::id()));
-        let (url, known_id) = (String::new(), KnownId::default());
-        let file = DatabaseFile { path: path.clone(), url, cluster: "quark".to_owned(), known_id };
-        let OpenFile { connection, .. } = file.open().unwrap();
+        let open = DatabaseFile::new(&path).unwrap().open(Access::Write).unwrap();
+        let OpenFile { connection, .. } = open.unwrap();
         let setting = |name| {
             connection.query_row(&format!("PRAGMA {name}"), (), |row| row.get::<_, rusqlite::types::Value>(0))
         };

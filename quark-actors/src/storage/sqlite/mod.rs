@@ -2,71 +2,98 @@
 
 mod database;
 mod file_system;
+mod parts;
 mod reminders;
 mod schema;
 mod states;
-mod threads_and_batching;
+mod threads;
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use quark_core::host::start_thread;
-use quark_core::{BoxFuture, Error, Result, Text};
-use tokio::sync::mpsc;
+use quark_core::{BoxFuture, Result, Text};
+use rusqlite::Connection;
 
 use self::database::{Database, DatabaseFile};
-use self::states::Operation;
-use self::threads_and_batching::{MAX_BATCH, QueuedWrite, Read, run_reads, run_writes};
+use self::threads::{QUEUE, Threads};
+use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
-    StoreOptions, Tag,
+    StoreOptions, Tag, single_writes,
 };
 
+#[derive(Clone)]
 pub(super) struct SqliteStore {
-    writes: mpsc::Sender<QueuedWrite>,
-    reads: mpsc::Sender<Read>,
+    threads: Threads,
     cluster: Arc<str>,
     max_state: usize,
-    /// The process that has the threads.
-    process: u32,
 }
 
 impl SqliteStore {
-    /// Starts the threads, which open the file when it is needed.
     pub(super) fn open(path: &Path, cluster: &str, options: &StoreOptions) -> Result<Self> {
-        let url = format!("sqlite:{}", path.display());
-        // Relative paths must not depend on later changes of the working directory.
-        let path = std::path::absolute(path)
-            .map_err(|error| Error::invalid("storage", &url, &format!("is no valid path: {error}")))?;
-        let file = DatabaseFile { path, url, cluster: cluster.to_owned(), known_id: Default::default() };
-        let file = Arc::new(file);
-        let (reader, writer) = (Database::new(file.clone()), Database::new(file));
-        let (writes, queued_writes) = mpsc::channel(MAX_BATCH);
-        let (reads, queued_reads) = mpsc::channel(MAX_BATCH);
-        start_thread("quark-store-w", move || run_writes(writer, queued_writes))?;
-        start_thread("quark-store-r", move || run_reads(reader, queued_reads))?;
-        let (max_state, process) = (options.max_state, std::process::id());
-        Ok(Self { writes, reads, cluster: cluster.into(), max_state, process })
+        let cluster: Arc<str> = cluster.into();
+        let threads = Threads::start(DatabaseFile::new(path)?, cluster.clone())?;
+        Ok(Self { threads, cluster, max_state: options.max_state })
+    }
+
+    /// Runs a query with the name of the cluster. A store that was not created yet has nothing.
+    fn query<T: Default + Send + 'static>(
+        &self,
+        query: impl FnOnce(&Connection, &str) -> rusqlite::Result<T> + Send + 'static,
+    ) -> BoxFuture<'static, Result<T>> {
+        let cluster = self.cluster.clone();
+        Box::pin(self.threads.clone().read(move |database| {
+            Ok(database.read(|connection| query(connection, &cluster))?.unwrap_or_default())
+        }))
+    }
+}
+
+impl CommitStore for SqliteStore {
+    fn read(&self, actor: ActorKey) -> BoxFuture<'static, Result<Found>> {
+        self.query(move |connection, cluster| states::find(connection, cluster, &actor))
+    }
+
+    fn commit(&self, batch: Vec<Commit>, expires: SystemTime) -> BoxFuture<'static, Vec<Result<Outcome>>> {
+        let threads = self.threads.clone();
+        Box::pin(within_limit(batch, self.max_state, move |batch| async move {
+            let count = batch.len();
+            match threads.write(batch, expires).await {
+                Ok(outcomes) => outcomes.into_iter().map(Ok).collect(),
+                Err(error) => vec![Err(error); count],
+            }
+        }))
+    }
+
+    /// Many, because the writing thread joins them with those of other actor types.
+    fn batches_at_once(&self) -> Option<usize> {
+        Some(QUEUE)
+    }
+
+    fn max_state(&self) -> Option<usize> {
+        Some(self.max_state)
     }
 }
 
 impl Store for SqliteStore {
     fn id(&self) -> BoxFuture<'static, Result<String>> {
-        self.read(Database::store_id)
+        let threads = self.threads.clone();
+        Box::pin(async move {
+            threads.write(Vec::new(), SystemTime::now()).await?;
+            threads.read(Database::store_id).await
+        })
     }
 
     fn load(&self, actor: ActorKey) -> BoxFuture<'static, Result<Option<Record>>> {
-        let cluster = self.cluster.clone();
-        self.read(move |database| database.read(|connection| states::load(connection, &cluster, &actor)))
+        self.query(move |connection, cluster| states::load(connection, cluster, &actor))
     }
 
     fn save(&self, actor: ActorKey, over: Option<Tag>, record: Record) -> BoxFuture<'static, Result<bool>> {
-        self.write(actor, Operation::Save(over, record, Vec::new()))
+        self.save_with_reminders(actor, over, record, Vec::new())
     }
 
     fn delete(&self, actor: ActorKey, over: Tag) -> BoxFuture<'static, Result<bool>> {
-        self.write(actor, Operation::Delete(over))
+        single_writes::delete(self.clone(), actor, over)
     }
 
     fn list(
@@ -75,12 +102,8 @@ impl Store for SqliteStore {
         after: Option<ActorKey>,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<(ActorKey, Record)>>> {
-        let cluster = self.cluster.clone();
-        self.read(move |database| {
-            database.read(|connection| {
-                let actor_type = actor_type.as_deref();
-                states::list(connection, &cluster, actor_type, after.as_ref(), most, MAX_LIST_BYTES)
-            })
+        self.query(move |connection, cluster| {
+            states::list(connection, cluster, actor_type.as_deref(), after.as_ref(), most, MAX_LIST_BYTES)
         })
     }
 
@@ -90,6 +113,10 @@ impl Store for SqliteStore {
 
     fn reminders(&self) -> Option<&dyn ReminderStore> {
         Some(self)
+    }
+
+    fn commits(&self) -> Option<Arc<dyn CommitStore>> {
+        Some(Arc::new(self.clone()))
     }
 }
 
@@ -106,18 +133,15 @@ impl ReminderStore for SqliteStore {
         record: Record,
         changes: Vec<ReminderChange>,
     ) -> BoxFuture<'static, Result<bool>> {
-        self.write(actor, Operation::Save(over, record, changes))
+        single_writes::save(self.clone(), actor, over, record, changes)
     }
 
     fn load_reminder(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<Reminder>>> {
-        let cluster = self.cluster.clone();
-        self.read(move |database| {
-            database.read(|connection| reminders::load(connection, &cluster, &actor, &name))
-        })
+        self.query(move |connection, cluster| reminders::load(connection, cluster, &actor, &name))
     }
 
     fn update_reminder(&self, actor: ActorKey, reminder: Reminder) -> BoxFuture<'static, Result<bool>> {
-        self.write(actor, Operation::Update(reminder))
+        single_writes::update_reminder(self.clone(), actor, reminder)
     }
 
     fn next_reminders(
@@ -125,10 +149,7 @@ impl ReminderStore for SqliteStore {
         partitions: Vec<u16>,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<DueReminder>>> {
-        let cluster = self.cluster.clone();
-        self.read(move |database| {
-            database.read(|connection| reminders::next(connection, &cluster, &partitions, most))
-        })
+        self.query(move |connection, cluster| reminders::next(connection, cluster, &partitions, most))
     }
 
     fn list_reminders(
@@ -137,11 +158,8 @@ impl ReminderStore for SqliteStore {
         after: Option<(ActorKey, Text)>,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<(ActorKey, Reminder)>>> {
-        let cluster = self.cluster.clone();
-        self.read(move |database| {
-            database.read(|connection| {
-                reminders::list(connection, &cluster, actor_type.as_deref(), after.as_ref(), most)
-            })
+        self.query(move |connection, cluster| {
+            reminders::list(connection, cluster, actor_type.as_deref(), after.as_ref(), most)
         })
     }
 }

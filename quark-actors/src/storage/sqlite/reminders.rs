@@ -57,21 +57,6 @@ pub(super) fn change(
     Ok(())
 }
 
-/// Replaces a reminder. Returns false if there is none with this name and time.
-pub(super) fn update(
-    connection: &Connection,
-    cluster: &str,
-    actor: &ActorKey,
-    reminder: &Reminder,
-) -> rusqlite::Result<bool> {
-    let stored = load(connection, cluster, actor, &reminder.name)?;
-    let is_there = stored.is_some_and(|stored| to_millis(stored.due) == to_millis(reminder.due));
-    if is_there {
-        change(connection, cluster, actor, &ReminderChange::Set(reminder.clone()))?;
-    }
-    Ok(is_there)
-}
-
 /// Deletes all reminders of an actor.
 pub(super) fn cancel_all(connection: &Connection, cluster: &str, actor: &ActorKey) -> rusqlite::Result<()> {
     let key = params![cluster, actor.actor_type.as_str(), actor.actor_id.as_str()];

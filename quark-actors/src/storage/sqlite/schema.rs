@@ -40,3 +40,16 @@ pub(super) const CREATE_REMINDER: &str = "CREATE TABLE reminder (
     PRIMARY KEY (cluster, type, id, name)
 ) STRICT;
 CREATE INDEX reminder_due ON reminder (cluster, part, due_ms) WHERE problem = ''";
+
+/// The tags of actors without a state, each until `ends_ms`. A row of `state` takes precedence, because Quark 0.1.0 does not
+/// know this table. The first write of a later release adds it.
+pub(super) const CREATE_MARK: &str = "CREATE TABLE mark (
+    cluster TEXT NOT NULL,
+    type TEXT NOT NULL,
+    id TEXT NOT NULL,
+    tag INTEGER NOT NULL,
+    silo TEXT NOT NULL,
+    ends_ms INTEGER NOT NULL,
+    PRIMARY KEY (cluster, type, id)
+) STRICT;
+CREATE INDEX mark_end ON mark (ends_ms)";

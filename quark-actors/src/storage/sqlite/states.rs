@@ -1,9 +1,14 @@
-//! The SQL statements that read and write states. A [`Write`] also applies the actor's reminder changes.
+//! The SQL statements that read and write states and marks.
+
+use std::time::SystemTime;
 
 use rusqlite::{Connection, OptionalExtension as _, Row, params};
 
 use super::reminders;
-use crate::storage::{ActorKey, Record, Reminder, ReminderChange, Tag, from_millis, to_millis};
+use crate::storage::commit::{
+    Commit, Condition, Found, Head, MARK_LIFETIME, Outcome, RecordChange, RowChange, StateChange,
+};
+use crate::storage::{ActorKey, Record, Tag, from_millis, to_millis};
 
 const LOAD: &str = "SELECT type, id, tag, encoding, schema, written_ms, silo, data FROM state
     WHERE cluster = ?1 AND type = ?2 AND id = ?3";
@@ -11,79 +16,118 @@ const LIST: &str = "SELECT type, id, tag, encoding, schema, written_ms, silo, da
     WHERE cluster = ?1 AND (type, id) > (?2, ?3) ORDER BY type, id LIMIT ?4";
 const LIST_TYPE: &str = "SELECT type, id, tag, encoding, schema, written_ms, silo, data FROM state
     WHERE cluster = ?1 AND type = ?2 AND id > ?3 ORDER BY id LIMIT ?4";
-const INSERT: &str = "INSERT INTO state
-    (cluster, type, id, part, tag, encoding, schema, written_ms, silo, data)
-    VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10) ON CONFLICT DO NOTHING";
+const HEAD: &str = "SELECT tag, silo FROM state WHERE cluster = ?1 AND type = ?2 AND id = ?3";
+const INSERT: &str =
+    "INSERT INTO state (cluster, type, id, tag, written_ms, silo, encoding, schema, data, part)
+    VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)";
 const UPDATE: &str =
-    "UPDATE state SET tag = ?5, encoding = ?6, schema = ?7, written_ms = ?8, silo = ?9, data = ?10
-    WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND tag = ?4";
-const DELETE: &str = "DELETE FROM state WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND tag = ?4";
+    "UPDATE state SET tag = ?4, written_ms = ?5, silo = ?6, encoding = ?7, schema = ?8, data = ?9
+    WHERE cluster = ?1 AND type = ?2 AND id = ?3";
+const KEEP: &str =
+    "UPDATE state SET tag = ?4, written_ms = ?5, silo = ?6 WHERE cluster = ?1 AND type = ?2 AND id = ?3";
+const DELETE: &str = "DELETE FROM state WHERE cluster = ?1 AND type = ?2 AND id = ?3";
+const LOAD_MARK: &str = "SELECT tag, silo FROM mark WHERE cluster = ?1 AND type = ?2 AND id = ?3";
+const SET_MARK: &str =
+    "INSERT OR REPLACE INTO mark (cluster, type, id, tag, silo, ends_ms) VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
+const DELETE_MARK: &str = "DELETE FROM mark WHERE cluster = ?1 AND type = ?2 AND id = ?3";
+const SWEEP_MARKS: &str =
+    "DELETE FROM mark WHERE rowid IN (SELECT rowid FROM mark WHERE ends_ms < ?1 LIMIT 1024)";
 
-/// A change of what is stored for one actor.
-pub(super) struct Write {
-    pub(super) actor: ActorKey,
-    pub(super) operation: Operation,
+/// Decides about a commit, within a transaction.
+pub(super) fn commit(
+    connection: &Connection,
+    cluster: &str,
+    commit: &Commit,
+    now: SystemTime,
+) -> rusqlite::Result<Outcome> {
+    let actor = &commit.actor;
+    let head = match head(connection, HEAD, cluster, actor)? {
+        None => head(connection, LOAD_MARK, cluster, actor)?,
+        record => record,
+    };
+    let mut holds = Vec::new();
+    for Condition::ReminderDue { name, due } in &commit.conditions {
+        let stored = reminders::load(connection, cluster, actor, name)?;
+        holds.push(stored.is_some_and(|stored| to_millis(stored.due) == to_millis(*due)));
+    }
+    let has_state = head.as_ref().is_some_and(|head| head.has_state);
+    if let Some(outcome) = commit.settled(head, holds) {
+        return Ok(outcome);
+    }
+    if let Some(change) = &commit.record {
+        replace(connection, cluster, actor, change, has_state, now)?;
+    }
+    for RowChange::Reminder(change) in &commit.rows {
+        reminders::change(connection, cluster, actor, change)?;
+    }
+    Ok(Outcome::Stored)
 }
 
-pub(super) enum Operation {
-    /// Writes a record in place of the one with this tag, and changes reminders.
-    Save(Option<Tag>, Record, Vec<ReminderChange>),
-    /// Deletes the record with this tag, and all the actor's reminders.
-    Delete(Tag),
-    /// Replaces the stored reminder if it has the same due time.
-    Update(Reminder),
-}
-
-impl Write {
-    /// Returns false if the expected tag or due time does not match.
-    pub(super) fn apply(&self, connection: &Connection, cluster: &str) -> rusqlite::Result<bool> {
-        match &self.operation {
-            Operation::Save(over, record, changes) => {
-                let is_saved = self.save(connection, cluster, *over, record)?;
-                for change in changes.iter().filter(|_| is_saved) {
-                    reminders::change(connection, cluster, &self.actor, change)?;
-                }
-                Ok(is_saved)
+fn replace(
+    connection: &Connection,
+    cluster: &str,
+    actor: &ActorKey,
+    change: &RecordChange,
+    has_state: bool,
+    now: SystemTime,
+) -> rusqlite::Result<()> {
+    let run = |statement, values: &[&dyn rusqlite::ToSql]| {
+        connection.prepare_cached(statement)?.execute(values).map(drop)
+    };
+    let (of, id) = (actor.actor_type.as_str(), actor.actor_id.as_str());
+    let (tag, written, silo) = (change.tag.0.cast_signed(), to_millis(change.written), change.silo.as_str());
+    let mark = || run(SET_MARK, params![cluster, of, id, tag, silo, to_millis(now + MARK_LIFETIME)]);
+    match &change.state {
+        StateChange::Set { encoding, schema, data } => {
+            let (encoding, data) = (encoding.as_str(), &data[..]);
+            if has_state {
+                return run(UPDATE, params![cluster, of, id, tag, written, silo, encoding, schema, data]);
             }
-            Operation::Delete(over) => {
-                let key = (cluster, self.actor.actor_type.as_str(), self.actor.actor_id.as_str());
-                let mut delete = connection.prepare_cached(DELETE)?;
-                let is_deleted = delete.execute(params![key.0, key.1, key.2, number(*over)])? > 0;
-                if is_deleted {
-                    reminders::cancel_all(connection, cluster, &self.actor)?;
-                }
-                Ok(is_deleted)
-            }
-            Operation::Update(reminder) => reminders::update(connection, cluster, &self.actor, reminder),
+            run(
+                INSERT,
+                params![cluster, of, id, tag, written, silo, encoding, schema, data, actor.partition()],
+            )?;
+            run(DELETE_MARK, params![cluster, of, id])
+        }
+        StateChange::Keep if has_state => run(KEEP, params![cluster, of, id, tag, written, silo]),
+        StateChange::Keep => mark(),
+        StateChange::Delete => {
+            run(DELETE, params![cluster, of, id])?;
+            reminders::cancel_all(connection, cluster, actor)?;
+            mark()
         }
     }
+}
 
-    fn save(
-        &self,
-        connection: &Connection,
-        cluster: &str,
-        over: Option<Tag>,
-        record: &Record,
-    ) -> rusqlite::Result<bool> {
-        // Only an insertion sets the partition, which never changes.
-        let (statement, fourth) = match over {
-            Some(over) => (UPDATE, number(over)),
-            None => (INSERT, self.actor.partition().into()),
-        };
-        let changed = connection.prepare_cached(statement)?.execute(params![
-            cluster,
-            self.actor.actor_type.as_str(),
-            self.actor.actor_id.as_str(),
-            fourth,
-            number(record.tag),
-            record.encoding.as_str(),
-            record.schema,
-            to_millis(record.written),
-            record.silo.as_str(),
-            &record.data[..],
-        ])?;
-        Ok(changed > 0)
+/// Deletes marks that have ended; so few that the transaction is not delayed.
+pub(super) fn sweep_marks(connection: &Connection, now: SystemTime) -> rusqlite::Result<()> {
+    connection.prepare_cached(SWEEP_MARKS)?.execute([to_millis(now)]).map(drop)
+}
+
+/// Runs [`HEAD`] or [`LOAD_MARK`].
+fn head(
+    connection: &Connection,
+    query: &str,
+    cluster: &str,
+    actor: &ActorKey,
+) -> rusqlite::Result<Option<Head>> {
+    let key = params![cluster, actor.actor_type.as_str(), actor.actor_id.as_str()];
+    let read = |row: &Row<'_>| {
+        let (tag, silo) = (Tag(row.get::<_, i64>(0)?.cast_unsigned()), row.get_ref(1)?.as_str()?.into());
+        Ok(Head { tag, silo, has_state: query == HEAD })
+    };
+    connection.prepare_cached(query)?.query_row(key, read).optional()
+}
+
+pub(super) fn find(connection: &Connection, cluster: &str, actor: &ActorKey) -> rusqlite::Result<Found> {
+    if let Some(record) = load(connection, cluster, actor)? {
+        return Ok(Found::Record(record));
     }
+    let mark = match head(connection, LOAD_MARK, cluster, actor) {
+        Err(_) if !connection.table_exists(None, "mark")? => None,
+        mark => mark?,
+    };
+    Ok(mark.map_or(Found::Nothing, |Head { tag, silo, .. }| Found::Mark { tag, silo }))
 }
 
 pub(super) fn load(
@@ -139,9 +183,4 @@ fn read(row: &Row<'_>) -> rusqlite::Result<(ActorKey, Record)> {
         data: row.get::<_, Vec<u8>>(7)?.into(),
     };
     Ok((ActorKey { actor_type: text(0)?, actor_id: text(1)? }, record))
-}
-
-/// Converts a tag to SQLite's signed integer.
-fn number(tag: Tag) -> i64 {
-    tag.0.cast_signed()
 }

@@ -7,6 +7,7 @@ mod cluster;
 mod cluster_slots;
 #[cfg(any(test, quark_fuzzing))]
 pub(super) mod fuzzing;
+mod replies;
 mod scans_and_bulk_reads;
 mod seed_servers;
 mod sentinel;
@@ -19,8 +20,10 @@ use ::redis::aio::{ConnectionLike, PubSub};
 use ::redis::{Cmd, Pipeline, RedisFuture, Value};
 
 use self::cluster::ClusterConnection;
+pub(super) use self::replies::Reply;
 pub(super) use self::scans_and_bulk_reads::ScanCursor;
 use self::seed_servers::SeedServers;
+pub(super) use self::sentinel::PrimaryWatch;
 use self::single_server::{RedisDialer, ServerConnection};
 use super::store_error::{StoreError, StoreResult};
 use crate::membership::url::redis::{Login, RedisForm};
@@ -78,6 +81,16 @@ impl Connector {
         with_timeout(connecting).await
     }
 
+    /// Connects for commands. With sentinels, also keeps asking them whether the server is still the primary.
+    pub(super) async fn connect_watched(&self) -> StoreResult<(CommandConnection, Option<PrimaryWatch>)> {
+        let RedisForm::Sentinel { service, login } = &self.0.url.form else {
+            return Ok((self.connect("").await?, None));
+        };
+        let (primary, connection) = with_timeout(sentinel::primary(&self.0, service, login.as_ref())).await?;
+        let watch = PrimaryWatch::start(self.0.clone(), service.clone(), login.clone(), primary);
+        Ok((CommandConnection::Single(connection), Some(watch)))
+    }
+
     pub(super) async fn subscribe(&self, channels: &[String]) -> StoreResult<PubSub> {
         let ConnectionSettings { url, dialer, .. } = &*self.0;
         let subscribing = async {
@@ -117,6 +130,20 @@ async fn with_timeout<T>(work: impl Future<Output = StoreResult<T>>) -> StoreRes
 pub(super) enum CommandConnection {
     Single(ServerConnection),
     Cluster(ClusterConnection),
+}
+
+impl CommandConnection {
+    /// Runs each command at most once, and waits for `replicas` once at each server.
+    pub(super) async fn execute_once(&self, commands: Vec<Cmd>, replicas: u16) -> Vec<Reply> {
+        match self {
+            Self::Single(connection) => {
+                let (count, pipeline) = (commands.len(), replies::pipeline(commands, replicas));
+                let responses = connection.clone().req_packed_commands(&pipeline, 0, pipeline.len()).await;
+                replies::read(responses, count, replicas)
+            }
+            Self::Cluster(cluster) => cluster.execute_once(&commands, replicas).await,
+        }
+    }
 }
 
 impl ConnectionLike for CommandConnection {

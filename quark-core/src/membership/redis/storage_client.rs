@@ -4,7 +4,7 @@ use ::redis::aio::ConnectionLike as _;
 use ::redis::{Cmd, RedisResult, Value};
 use bytes::Bytes;
 
-use super::connection::{CommandConnection, Connector};
+use super::connection::{CommandConnection, Connector, PrimaryWatch, Reply};
 use super::store_error::{StoreError, StoreResult};
 use crate::membership::{RedisCredentials, RedisUrl};
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
@@ -26,20 +26,24 @@ impl RedisClient {
         Connector::new(argument, url, credentials).map(Self)
     }
 
-    /// Connects within 3 s. A connection does not recover if it breaks or if its server becomes a replica.
+    /// Connects within 3 s. A connection to one server does not recover if it breaks, if its server becomes a replica, or if
+    /// the sentinels name another primary.
     ///
     /// # Errors
     /// `STORAGE_UNAVAILABLE` with the reason; retryable if another attempt may succeed.
     pub async fn connect(&self) -> Result<RedisConnection> {
-        let connection = self.0.connect("").await;
+        let connection = self.0.connect_watched().await;
         let refused = |error: StoreError| unavailable(&error, Delivered::No, !error.is_permanent());
-        connection.map(RedisConnection).map_err(refused)
+        connection.map(|(commands, watch)| RedisConnection { commands, watch }).map_err(refused)
     }
 }
 
 /// A connection for commands. Cheap to clone; clones share the connection.
 #[derive(Clone)]
-pub struct RedisConnection(CommandConnection);
+pub struct RedisConnection {
+    commands: CommandConnection,
+    watch: Option<PrimaryWatch>,
+}
 
 impl RedisConnection {
     /// Sends commands as a pipeline and returns their results. This is not a transaction. In a cluster, each command
@@ -50,12 +54,13 @@ impl RedisConnection {
     /// `no`, although the other commands may have run, and the error is retryable if a new connection may lead to a
     /// server that accepts the command. Without an answer, `delivered` is `unknown`.
     pub async fn run(&self, commands: impl IntoIterator<Item = RedisCommand>) -> Result<Vec<RedisValue>> {
+        self.check_primary()?;
         let mut pipeline = ::redis::pipe();
         for command in commands {
             pipeline.add_command(command.0);
         }
         let count = pipeline.len();
-        let responses = self.0.clone().req_packed_commands(&pipeline, 0, count).await;
+        let responses = self.commands.clone().req_packed_commands(&pipeline, 0, count).await;
         let responses = responses.map_err(|error| unavailable(&error.into(), Delivered::Unknown, false))?;
         let responses: RedisResult<Vec<_>> = responses.into_iter().map(Value::extract_error).collect();
         values(responses.map_err(StoreError::from))
@@ -66,7 +71,54 @@ impl RedisConnection {
     /// # Errors
     /// The same as for [`run`](Self::run), except that `delivered` is always `no`.
     pub async fn run_on_all_servers(&self, command: RedisCommand) -> Result<Vec<RedisValue>> {
-        values(self.0.query_all_servers(command.0).await)
+        self.check_primary()?;
+        values(self.commands.query_all_servers(command.0).await)
+    }
+
+    /// Same as [`run`](Self::run), but with a result for each command, and none is repeated after it may have run. Each
+    /// server gets one pipeline, and `replicas` of its replicas must confirm it within 1 s.
+    #[doc(hidden)]
+    pub async fn run_each(&self, commands: Vec<RedisCommand>, replicas: u16) -> Vec<Result<RedisValue>> {
+        if let Err(error) = self.check_primary() {
+            return vec![Err(error); commands.len()];
+        }
+        let commands = commands.into_iter().map(|command| command.0).collect();
+        let result = |reply| match reply {
+            // The new primary may not have what the former one did meanwhile.
+            Reply::Done(value) => match self.check_primary() {
+                Ok(()) => Ok(RedisValue::from(value)),
+                Err(error) => Err(error.with_delivered(Delivered::Unknown).with_retryable(false)),
+            },
+            Reply::Refused(error) => Err(unavailable(&error, Delivered::No, error.is_refused_by_state())),
+            Reply::NotSent(error) => Err(unavailable(&error, Delivered::No, true)),
+            Reply::InDoubt(error) => Err(unavailable(&error, Delivered::Unknown, false)),
+        };
+        self.commands.execute_once(commands, replicas).await.into_iter().map(result).collect()
+    }
+
+    /// Returns true for a connection to a Redis Cluster, which recovers from the failure of a node by itself.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_cluster(&self) -> bool {
+        matches!(self.commands, CommandConnection::Cluster(_))
+    }
+
+    /// Returns a number that is the same for the keys of one server.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn server_of(&self, key: &str) -> u64 {
+        match &self.commands {
+            CommandConnection::Single(_) => 0,
+            CommandConnection::Cluster(cluster) => cluster.node_number(key),
+        }
+    }
+
+    fn check_primary(&self) -> Result<()> {
+        if !self.watch.as_ref().is_some_and(PrimaryWatch::is_replaced) {
+            return Ok(());
+        }
+        let error = StoreError::with_message("the sentinels name another primary".to_owned(), false);
+        Err(unavailable(&error, Delivered::No, true))
     }
 }
 
@@ -81,6 +133,7 @@ fn unavailable(error: &StoreError, delivered: Delivered, is_retryable: bool) -> 
 }
 
 /// A command with its arguments.
+#[derive(Clone)]
 pub struct RedisCommand(Cmd);
 
 impl RedisCommand {

@@ -4,7 +4,7 @@ use std::error::Error as _;
 use std::fmt;
 use std::sync::Arc;
 
-use ::redis::{ErrorKind, RedisError};
+use ::redis::{ErrorKind, RedisError, ServerError};
 
 use crate::types::endpoint::Endpoint;
 
@@ -82,6 +82,12 @@ impl StoreError {
         }
     }
 
+    /// Returns the error with which a server answered, if it did.
+    pub(super) fn server_error(&self) -> Option<ServerError> {
+        let Cause::Redis(error) = &self.cause else { return None };
+        error.clone().into_server_errors()?.first().map(|(_, error)| error.clone())
+    }
+
     pub(super) fn is_permission_denied(&self) -> bool {
         matches!(&self.cause, Cause::Redis(error) if code_and_message(error).0 == "NOPERM")
     }
@@ -115,8 +121,15 @@ fn code_and_message(error: &RedisError) -> (String, String) {
     let errors = error.clone().into_server_errors();
     let first = errors.as_deref().and_then(|errors| errors.first()).map(|(_, error)| error);
     first.map_or_else(Default::default, |error| {
-        (error.code().to_owned(), error.details().unwrap_or_default().to_owned())
+        let message = error.details().unwrap_or_default();
+        let (code, message) = error_within_script(message).unwrap_or((error.code(), message));
+        (code.to_owned(), message.to_owned())
     })
+}
+
+/// Unwraps the error of a command in a script, which Redis 6.2 reports as `ERR Error running script …: -CODE message`.
+fn error_within_script(message: &str) -> Option<(&str, &str)> {
+    message.strip_prefix("Error running script")?.split_once(": -")?.1.trim_end().split_once(' ')
 }
 
 /// Returns true if the TLS handshake failed.
@@ -136,6 +149,7 @@ fn advice(error: &RedisError, code: &str, message: &str) -> &'static str {
         "NOPERM" => "; docs/REDIS.md has the ACL line of a user that may do all that is needed",
         "MOVED" | "CROSSSLOT" => "; this is a node of a cluster, which needs redis+cluster://",
         "READONLY" => "; this is a replica, and the primary is needed",
+        "NOREPLICAS" => "; fewer replicas are connected than min-replicas-to-write demands",
         "OOM" => "; raise maxmemory, or delete other keys",
         "ERR" if message.contains("cluster support disabled") => "; redis:// is for a single server",
         "ERR" if message.contains("AUTH") => "; it was given a password that the server does not want",
@@ -216,6 +230,15 @@ mod tests {
             let shown_error = StoreError::from(error).to_string();
             assert!(shown_error.contains(shown) && !shown_error.contains("s3cret"), "{shown_error}");
         }
+    }
+
+    #[test]
+    fn errors_within_scripts_of_redis_6_2_keep_their_code() {
+        let message = "Error running script (call to f_1): @user_script:4: @user_script: 4: -READONLY You can't write. ";
+        let error =
+            StoreError::from(::redis::make_extension_error("ERR".to_owned(), Some(message.to_owned())));
+        assert!(error.is_refused_by_state());
+        assert!(error.to_string().starts_with("READONLY You can't write.; this is a replica"), "{error}");
     }
 
     #[test]

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use self::password_redaction::{redacted, scheme_only};
 pub use self::redis::RedisUrl;
-use self::redis::SCHEMES;
+use self::redis::is_redis_scheme;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, Result, shortened};
 use crate::types::names::SiloId;
@@ -60,7 +60,7 @@ impl FromStr for MembershipUrl {
         // The error must not quote the text, which may be a mistyped Redis URL with a password.
         let invalid = |problem: &str| Error::invalid("membership", scheme_only(text), problem);
         match scheme {
-            _ if SCHEMES.contains(&scheme) => RedisUrl::new("membership", text).map(Self::Redis),
+            _ if is_redis_scheme(scheme) => RedisUrl::new("membership", text).map(Self::Redis),
             "gossip" => gossip::parse(text, rest),
             "static" => static_and_memory::parse_static(text, rest),
             "memory" => static_and_memory::parse_memory(text, rest),
@@ -115,6 +115,7 @@ mod tests {
         for text in [
             "redis://localhost:6379/0",
             "rediss://localhost:6380",
+            "valkeys+cluster://a:1?ca=/x/ca.pem",
             "rediss+sentinel://a:1,b:2/service/0?ca=/x/ca.pem",
             "redis+cluster://a:1,b:2",
             "gossip://127.0.0.1:0",

@@ -12,10 +12,14 @@ use crate::types::error::{Error, shortened};
 /// The option for the password of the sentinels.
 const SENTINEL_PASSWORD: &str = "sentinel_password";
 const DEFAULT_PORT: u16 = 6379;
-pub(super) const SCHEMES: [&str; 6] =
-    ["redis", "rediss", "redis+sentinel", "rediss+sentinel", "redis+cluster", "rediss+cluster"];
 const FORMS: &str = "must be one of redis://host:port, redis+sentinel://host:port,…/service or \
                      redis+cluster://host:port,… (each also with rediss for TLS)";
+
+/// Returns true for `redis`, `rediss`, `valkey` and `valkeys`, each also with `+sentinel` or `+cluster`.
+pub(super) fn is_redis_scheme(scheme: &str) -> bool {
+    let server = scheme.strip_suffix("+sentinel").or(scheme.strip_suffix("+cluster")).unwrap_or(scheme);
+    matches!(server, "redis" | "rediss" | "valkey" | "valkeys")
+}
 
 /// A Redis URL. `Debug` and `Display` hide passwords.
 #[derive(Clone, PartialEq, Eq)]
@@ -86,7 +90,7 @@ impl RedisUrl {
     /// `INVALID_ARGUMENT` naming `argument`, without any password.
     pub fn new(argument: &str, text: &str) -> Result<Self, Error> {
         let parsed = match text.split_once("://") {
-            Some((scheme, rest)) if SCHEMES.contains(&scheme) => Self::parse(scheme, rest),
+            Some((scheme, rest)) if is_redis_scheme(scheme) => Self::parse(scheme, rest),
             Some((scheme, _)) if is_scheme(scheme) => {
                 Err(format!("unknown scheme {}; {FORMS}", shortened(&scheme)))
             }
@@ -115,7 +119,7 @@ impl RedisUrl {
             None => (None, authority),
         };
         let login = userinfo.map(parse_login).transpose()?;
-        let tls = scheme.starts_with("rediss");
+        let tls = scheme.starts_with("rediss") || scheme.starts_with("valkeys");
         let mut options = QueryOptions::parse(query)?;
         let ca = options.take_path("ca")?;
         let certificate = match (options.take_path("cert")?, options.take_path("key")?) {

@@ -27,7 +27,8 @@ pub(crate) fn shortened(value: &impl fmt::Debug) -> String {
 fn holds_secret(text: &str) -> bool {
     let login = text.rsplit_once('@').is_some_and(|(login, _)| !login.ends_with(":***"));
     let option = text.split("password=").skip(1).any(|password| !password.starts_with("***"));
-    text.contains("-----BEGIN ") || (text.contains("redis") && text.contains(":/") && (login || option))
+    let is_redis = text.contains("redis") || text.contains("valkey");
+    text.contains("-----BEGIN ") || (is_redis && text.contains(":/") && (login || option))
 }
 
 /// Truncates an error message to the wire limit of 16 KiB.

@@ -4,8 +4,9 @@
 //! Replaces the cluster connection of the crate `redis`, in which a node that does not answer delays the commands to
 //! all others. Here only the commands for that node's keys fail.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -15,8 +16,9 @@ use tokio::time::Instant;
 
 use super::super::store_error::{StoreError, StoreResult};
 use super::cluster_slots::{SlotMap, slot_of};
+use super::replies::{self, Reply};
 use super::single_server::ServerConnection;
-use super::{ConnectionSettings, NODE_TIMEOUT};
+use super::{ConnectionSettings, NODE_TIMEOUT, RESPONSE_TIMEOUT};
 use crate::types::endpoint::Endpoint;
 
 /// Time until another connection attempt to an unavailable node, and minimum time between two requests for the current
@@ -24,6 +26,8 @@ use crate::types::endpoint::Endpoint;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of redirects of one command.
 const MAX_REDIRECTS: usize = 3;
+/// The pause before a command is repeated whose slot is being moved.
+const MIGRATION_PAUSE: Duration = Duration::from_millis(25);
 
 /// A connection to a cluster. Cheap to clone; clones share the connections to the nodes.
 #[derive(Clone)]
@@ -53,6 +57,13 @@ struct SlotBatch {
     slot: Option<u16>,
     positions: Vec<usize>,
     commands: Pipeline,
+}
+
+/// A command that is still to be sent, by its position in the pipeline.
+struct Pending {
+    position: usize,
+    /// The node that an `ASK` redirect named.
+    ask: Option<Endpoint>,
 }
 
 impl ClusterConnection {
@@ -90,17 +101,123 @@ impl ClusterConnection {
         results
     }
 
+    /// Returns a number that identifies the node which holds a key.
+    pub(in super::super) fn node_number(&self, key: &str) -> u64 {
+        let map = self.0.map.lock().expect("no panic while locked");
+        BuildHasherDefault::<DefaultHasher>::default().hash_one(map.slots.owner(slot_of(key.as_bytes())))
+    }
+
+    /// Sends each node its commands as one pipeline. Repeats only those that a node refused because their slot has moved or
+    /// is moving.
+    pub(super) async fn execute_once(&self, commands: &[Cmd], replicas: u16) -> Vec<Reply> {
+        let deadline = Instant::now() + RESPONSE_TIMEOUT;
+        let mut results: Vec<_> = commands.iter().map(|_| Reply::NotSent(StoreError::timed_out())).collect();
+        let mut pending: Vec<_> =
+            (0..commands.len()).map(|position| Pending { position, ask: None }).collect();
+        for round in 0.. {
+            let mut by_node = BTreeMap::<Endpoint, Vec<Pending>>::new();
+            for one in pending.drain(..) {
+                let slot = self.slot_of_command(&commands[one.position]);
+                match one.ask.clone().map_or_else(|| self.owner(slot), Ok) {
+                    Ok(node) => by_node.entry(node).or_default().push(one),
+                    Err(error) => results[one.position] = Reply::NotSent(error.into()),
+                }
+            }
+            let sent = by_node.iter().map(|(node, own)| self.send_once(node, own, commands, replicas));
+            for ((node, own), replies) in by_node.iter().zip(futures_util::future::join_all(sent).await) {
+                for (one, reply) in own.iter().zip(replies) {
+                    pending.extend(self.next_attempt(one.position, &reply, node));
+                    results[one.position] = reply;
+                }
+            }
+            if pending.is_empty() || Instant::now() >= deadline {
+                break;
+            }
+            pending.sort_by_key(|one| one.position);
+            if round > 0 {
+                tokio::time::sleep(MIGRATION_PAUSE).await;
+            }
+        }
+        results
+    }
+
+    fn slot_of_command(&self, command: &Cmd) -> Option<u16> {
+        match route_of(command) {
+            CommandRoute::Key(key) => Some(slot_of(key)),
+            CommandRoute::Home => Some(self.0.home),
+            CommandRoute::Anywhere => None,
+        }
+    }
+
+    /// Returns the next attempt of a command that `node` has redirected or put off.
+    fn next_attempt(&self, position: usize, reply: &Reply, node: &Endpoint) -> Option<Pending> {
+        let Reply::Refused(error) = reply else { return None };
+        let error = error.server_error()?;
+        if error.code() == "TRYAGAIN" {
+            return Some(Pending { position, ask: None });
+        }
+        let Redirect { slot, node, is_ask } = parse_redirect(&error, node)?;
+        if !is_ask {
+            self.0.map.lock().expect("no panic while locked").slots.moved(slot, node.clone());
+        }
+        Some(Pending { position, ask: is_ask.then_some(node) })
+    }
+
+    async fn send_once(
+        &self,
+        node: &Endpoint,
+        own: &[Pending],
+        commands: &[Cmd],
+        replicas: u16,
+    ) -> Vec<Reply> {
+        let mut connection = match self.connection_to(node).await {
+            Ok(connection) => connection,
+            Err(error) => {
+                let error = self.mark_unavailable(node, error);
+                // After a failover, another node holds the slots.
+                self.refresh_slots(Instant::now() + NODE_TIMEOUT).await;
+                return own.iter().map(|_| Reply::NotSent(error.clone().into())).collect();
+            }
+        };
+        let with_asking = |one: &Pending| {
+            one.ask
+                .as_ref()
+                .map(|_| ::redis::cmd("ASKING"))
+                .into_iter()
+                .chain([commands[one.position].clone()])
+        };
+        let pipeline = replies::pipeline(own.iter().flat_map(with_asking), replicas);
+        let responses = connection.req_packed_commands(&pipeline, 0, pipeline.len()).await;
+        let responses =
+            responses.map_err(|error| match error.is_connection_dropped() && !error.is_timeout() {
+                // The node may only have closed an idle connection.
+                true => {
+                    self.0.nodes.lock().expect("no panic while locked").remove(node);
+                    error
+                }
+                false => self.mark_unavailable(node, error),
+            });
+        let count = pipeline.len() - usize::from(replicas > 0);
+        let mut all = replies::read(responses, count, replicas).into_iter();
+        let replies: Vec<_> = own.iter().filter_map(|one| all.nth(usize::from(one.ask.is_some()))).collect();
+        let is_down = |reply: &Reply| match reply {
+            Reply::Refused(error) => error.server_error().is_some_and(|error| error.code() == "CLUSTERDOWN"),
+            Reply::Done(_) => false,
+            Reply::NotSent(_) | Reply::InDoubt(_) => true,
+        };
+        if replies.iter().any(is_down) {
+            self.refresh_slots(Instant::now() + NODE_TIMEOUT).await;
+        }
+        replies
+    }
+
     /// Groups commands by slot. Commands that any node can execute join the batch of their predecessor, so that they
     /// stay in order.
     fn split_by_slot(&self, pipeline: &Pipeline) -> Vec<SlotBatch> {
         let mut batches: Vec<SlotBatch> = Vec::new();
         let mut last = None;
         for (position, command) in pipeline.cmd_iter().enumerate() {
-            let slot = match route_of(command) {
-                CommandRoute::Key(key) => Some(slot_of(key)),
-                CommandRoute::Home => Some(self.0.home),
-                CommandRoute::Anywhere => last,
-            };
+            let slot = self.slot_of_command(command).or(last);
             last = slot;
             let known = batches.iter().position(|batch| batch.slot == slot);
             let batch = known.unwrap_or_else(|| {

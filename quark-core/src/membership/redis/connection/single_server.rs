@@ -1,6 +1,7 @@
 //! A connection to a single server.
 
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use tokio::task::JoinSet;
 use super::super::store_error::{StoreError, StoreResult};
 use super::RESPONSE_TIMEOUT;
 use crate::membership::RedisUrl;
-use crate::membership::url::redis::Login;
+use crate::membership::url::redis::{Login, RedisForm};
 use crate::process::sigpipe::NoSigpipe;
 use crate::tls::HostnameConnector;
 use crate::types::endpoint::Endpoint;
@@ -25,6 +26,9 @@ const GREETING_TIMEOUT: Duration = Duration::from_millis(500);
 /// Opens connections. Contains the TLS configuration that all servers of a URL share.
 pub(super) struct RedisDialer {
     tls: Option<HostnameConnector>,
+    /// The first host name in the URL of a cluster. Managed clusters announce their nodes by address, and give all of them
+    /// a certificate for that name.
+    cluster_name: Option<String>,
 }
 
 /// A connection for commands. Cheap to clone. It is closed when the last clone is dropped, even if responses are
@@ -63,19 +67,23 @@ impl RedisDialer {
         let tls =
             url.tls.then(|| HostnameConnector::new(url.ca.as_deref(), url.certificate.as_ref())).transpose();
         let tls = tls.map_err(|problem| Error::invalid(argument, url.to_string(), &problem))?;
-        Ok(Self { tls })
+        let name = url.hosts.iter().map(Endpoint::host).find(|host| !is_address(host));
+        let cluster_name = name.filter(|_| url.form == RedisForm::Cluster).map(str::to_owned);
+        Ok(Self { tls, cluster_name })
     }
 
     /// Connects, with TLS if configured. Sends no command.
     async fn open_stream(&self, server: &Endpoint) -> io::Result<Box<dyn RedisStream>> {
-        let tcp = TcpStream::connect((server.host(), server.port())).await?;
-        tcp.set_nodelay(true)?;
-        // Discards unsent commands when the connection is dropped. Otherwise the system would deliver them after an
-        // outage, later than commands of the next connection.
-        tcp.set_zero_linger()?;
-        let tcp = NoSigpipe(tcp);
-        let Some(tls) = &self.tls else { return Ok(Box::new(tcp)) };
-        Ok(Box::new(tls.connect(server.host(), tcp).await?))
+        let Some(tls) = &self.tls else { return Ok(Box::new(open_tcp(server).await?)) };
+        let stream = match (tls.connect(server.host(), open_tcp(server).await?).await, &self.cluster_name) {
+            (Err(error), Some(name))
+                if error.kind() == io::ErrorKind::InvalidData && is_address(server.host()) =>
+            {
+                tls.connect(name, open_tcp(server).await?).await.map_err(|_| error)?
+            }
+            (opened, _) => opened?,
+        };
+        Ok(Box::new(stream))
     }
 
     /// Connects, authenticates and selects the database.
@@ -148,6 +156,19 @@ impl RedisDialer {
             message.unwrap_or_else(|| "the server closed the connection; does it require TLS?".to_owned());
         StoreError::with_message(message, false)
     }
+}
+
+async fn open_tcp(server: &Endpoint) -> io::Result<NoSigpipe> {
+    let tcp = TcpStream::connect((server.host(), server.port())).await?;
+    tcp.set_nodelay(true)?;
+    // Discards unsent commands when the connection is dropped. Otherwise the system would deliver them after an outage,
+    // later than commands of the next connection.
+    tcp.set_zero_linger()?;
+    Ok(NoSigpipe(tcp))
+}
+
+fn is_address(host: &str) -> bool {
+    host.parse::<IpAddr>().is_ok()
 }
 
 /// Connects and reads the error that a server sends before any command.

@@ -1,0 +1,124 @@
+//! The reading and the writing thread of a store. The writer puts all batches that wait into one transaction, whichever actor
+//! types they come from, because a transaction takes much longer than a write.
+//!
+//! Each thread has a connection, so that reads never wait for a transaction. A forked child has neither thread, so it can
+//! neither use nor close the connections.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use quark_core::host::start_thread;
+use quark_core::{Delivered, Error, ErrorKind, Result};
+use tokio::sync::{mpsc, oneshot};
+
+use super::database::{Access, Database, DatabaseFile};
+use super::states;
+use crate::storage::commit::{Commit, Outcome, expired};
+
+/// The capacity of each thread's queue, and the maximum number of batches in a transaction.
+pub(super) const QUEUE: usize = 64;
+
+#[derive(Clone)]
+pub(super) struct Threads {
+    writes: mpsc::Sender<Batch>,
+    reads: mpsc::Sender<Read>,
+    /// The process that has the threads.
+    process: u32,
+}
+
+struct Batch {
+    commits: Vec<Commit>,
+    expires: SystemTime,
+    answer: oneshot::Sender<Result<Vec<Outcome>>>,
+}
+
+/// Runs a query and sends the result.
+type Read = Box<dyn FnOnce(&mut Database) + Send>;
+
+impl Threads {
+    /// The threads open the file when it is needed, and end with the last clone.
+    pub(super) fn start(file: DatabaseFile, cluster: Arc<str>) -> Result<Self> {
+        let file = Arc::new(file);
+        let (mut reader, writer) =
+            (Database::new(file.clone(), Access::Read), Database::new(file, Access::Write));
+        let (writes, queued_writes) = mpsc::channel(QUEUE);
+        let (reads, mut queued_reads) = mpsc::channel::<Read>(QUEUE);
+        start_thread("quark-store-w", move || run_writes(writer, &cluster, queued_writes))?;
+        start_thread("quark-store-r", move || {
+            while let Some(read) = queued_reads.blocking_recv() {
+                read(&mut reader);
+            }
+        })?;
+        Ok(Self { writes, reads, process: std::process::id() })
+    }
+
+    /// Runs a query on the reading thread.
+    pub(super) async fn read<T: Send + 'static>(
+        self,
+        query: impl FnOnce(&mut Database) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        self.check_process()?;
+        let (answer, answered) = oneshot::channel();
+        let read: Read = Box::new(|database| {
+            if !answer.is_closed() {
+                let _ = answer.send(query(database));
+            }
+        });
+        self.reads.send(read).await.map_err(|_| ended())?;
+        answered.await.map_err(|_| ended())?
+    }
+
+    /// Passes commits to the writing thread. Without any, it only opens the file, or creates it.
+    pub(super) async fn write(&self, commits: Vec<Commit>, expires: SystemTime) -> Result<Vec<Outcome>> {
+        self.check_process()?;
+        let (answer, answered) = oneshot::channel();
+        self.writes.send(Batch { commits, expires, answer }).await.map_err(|_| ended())?;
+        answered.await.map_err(|_| ended())?
+    }
+
+    /// # Errors
+    /// `NOT_RUNNING` in a forked child.
+    fn check_process(&self) -> Result<()> {
+        if self.process == std::process::id() {
+            return Ok(());
+        }
+        let message = "the store was opened before this process was forked; open it in the child";
+        Err(Error::new(ErrorKind::NotRunning, message).with_delivered(Delivered::No))
+    }
+}
+
+/// The error if a thread of the store has panicked.
+fn ended() -> Error {
+    Error::new(ErrorKind::Internal, "the thread of the store has ended")
+}
+
+fn run_writes(mut database: Database, cluster: &str, mut queue: mpsc::Receiver<Batch>) {
+    let mut batches = Vec::with_capacity(QUEUE);
+    while queue.blocking_recv_many(&mut batches, QUEUE) > 0 {
+        for Batch { answer, .. } in batches.extract_if(.., |batch| batch.commits.is_empty()) {
+            let _ = answer.send(database.store_id().map(|_| Vec::new()));
+        }
+        // Skips writes whose callers have given up.
+        batches.retain(|batch| !batch.answer.is_closed());
+        if batches.is_empty() {
+            continue;
+        }
+        let written = database.write(|transaction| {
+            let now = SystemTime::now();
+            states::sweep_marks(transaction, now)?;
+            let decide = |batch: &Batch| {
+                if now > batch.expires {
+                    return Ok(Err(expired()));
+                }
+                let outcomes =
+                    batch.commits.iter().map(|commit| states::commit(transaction, cluster, commit, now));
+                outcomes.collect::<rusqlite::Result<_>>().map(Ok)
+            };
+            batches.iter().map(decide).collect()
+        });
+        let results = written.unwrap_or_else(|error| vec![Err(error); batches.len()]);
+        for (batch, result) in batches.drain(..).zip(results) {
+            let _ = batch.answer.send(result);
+        }
+    }
+}
