@@ -256,7 +256,7 @@ class Method:
     def reply(self, result: Any) -> bytes:
         """Encodes the result of the method."""
         try:
-            return self._result.write(result)
+            return self.codec.encode(result) if type(result) is self._result.simple else self._result.write(result)
         except Exception as error:
             reason = problem(error)
         if inspect.iscoroutine(result):
@@ -273,6 +273,7 @@ def payload_encoder(
     """
     other, named, is_raw = untyped(codec), by_name or {}, isinstance(codec, RawCodec)
     tests = [converter.is_plain for converter in by_position]
+    simple = [converter.simple for converter in by_position]
 
     def one(argument: Any, value: Any) -> Any:
         if isinstance(argument, str):
@@ -294,6 +295,8 @@ def payload_encoder(
             return cast(bytes, one(0, values[0]))
         if not names:
             try:
+                if [*map(type, values)] == simple:
+                    return codec.encode(values)
                 for is_plain, value in zip(tests if len(values) <= len(tests) else [other.is_plain] * len(values), values):
                     if not is_plain(value):
                         break
@@ -316,11 +319,11 @@ def untyped(codec: Codec) -> Converter:
 
 def checked(full_name: str, converter: Converter) -> Callable[[bytes], Any]:
     """Returns a result decoder that raises a ``ProtocolError`` naming the method."""
-    decode = converter.read
+    decode, native = converter.read, converter.native
 
     def result(reply: bytes) -> Any:
         try:
-            return decode(reply)
+            return native(reply) if native and NOTE_BYTES not in reply else decode(reply)
         except Exception as error:
             shown = "…" if converter.has_secrets else shortened(reply)
             raise ProtocolError(f"{full_name}: the result {shown} does not fit: {problem(error)}", delivered="yes") from error

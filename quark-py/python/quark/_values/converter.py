@@ -51,6 +51,8 @@ class Converter:
         self.read: Decode = self.native if self.native and is_raw else self._reader()
         self._fits: Callable[[Any], bool] = (lambda value: True) if is_raw else form.fits
         self._needs_care = form.needs_care
+        #: The annotated class if each of its values is plain, which spares the most common calls a test.
+        self.simple = form.cls if form.cls in (int, str, bool) else type(None) if form is form.catalog.anything else None
         #: Tests whether msgspec alone encodes a value rightly. May raise.
         self.is_plain: Callable[[Any], bool] = (lambda value: False) if self._needs_care else self._fits
 

@@ -95,7 +95,9 @@ class Record(Form):
         return lines
 
     def checks(self, value: str, code: Code) -> List[str]:
-        return require(f"{code.function(self)}({value})")
+        # A call would take as long as the tests of a small class. Only classes without others in them are inlined.
+        is_innermost = not any(isinstance(form, Record) for part in self.parts() for form in part.reachable())
+        return self.own_checks(value, code) if is_innermost else require(f"{code.function(self)}({value})")
 
     def dump(self, value: Any, writing: Writing) -> Any:
         try:
