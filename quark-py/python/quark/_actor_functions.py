@@ -33,7 +33,7 @@ class Member(NamedTuple):
         """The function that has the signature. Raises ``TypeError`` if a decorator hides it."""
         found = next(filter(inspect.isfunction, self.layers()), None)
         if found is None:
-            raise TypeError(f"its decorator {type(self.value).__name__} hides the function; use functools.wraps")
+            raise TypeError(f"its decorator {type(self.value).__name__} hides the function, unlike one with functools.wraps")
         return found
 
     @property

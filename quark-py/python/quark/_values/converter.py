@@ -139,7 +139,8 @@ class Converter:
             raise error
         if self._owner is not None and difference.field not in self._warned:
             self._warned.add(difference.field)
-            warn(self._owner, f"{self._subject}: {problem(error)} (exact_values = True makes this an error)")
+            setting = " (exact_values = True makes this an error)" if hasattr(self._owner, "exact_values") else ""
+            warn(self._owner, f"{self._subject}: {problem(error)}{setting}")
 
 
 def _has_loss(found: List[Difference]) -> bool:
