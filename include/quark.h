@@ -1586,10 +1586,10 @@ const char *quark_turn_reminder(const quark_turn_t *turn,
 bool quark_turn_state(const quark_turn_t *turn, quark_bytes_view_t *state, uint32_t *schema);
 
 /**
- * Sets the state, which is stored before the reply is sent. It is copied. If the turn fails, the previous
- * state is kept.
+ * Sets the state, which is stored before the reply is sent; that of an activation before the first method
+ * runs. It is copied. If the turn fails, the previous state is kept.
  *
- * Errors: `QUARK_INVALID_ARGUMENT`, for example in an interleaved method or an activation.
+ * Errors: `QUARK_INVALID_ARGUMENT`, for example in an interleaved method.
  */
 quark_status_t quark_turn_set_state(quark_turn_t *turn, quark_bytes_view_t state, quark_error_t **error);
 

@@ -383,7 +383,7 @@ protected:
     State &state() noexcept { return state_; }
     const State &state() const noexcept { return state_; }
 
-    /// Runs before the first method.
+    /// Runs before the first method. What it changes is stored when it returns.
     virtual void on_activate() {}
     /// Runs after the last method. A changed state is stored. Not called if a method is still running when the silo is
     /// destroyed.
@@ -428,14 +428,14 @@ private:
     Result<void> store(quark_turn_t *turn) final {
         Result<std::string> encoded = Encoding::encode_state(state_, rest_);
         if (!encoded) return encoded.error();
-        started_.reset();
+        if (loaded_ == *encoded) return {};
+        loaded_.reset();
         if constexpr (std::is_same_v<State, NoState>) return {};
         return detail::checked([&](auto **error) { return quark_turn_set_state(turn, BytesView(*encoded).get(), error); });
     }
 
     Result<void> restore(quark_turn_t *turn) final {
         state_ = State();
-        if (started_) return Encoding::decode_state(BytesView(*started_), state_, rest_);
         return read(turn, state_, rest_);
     }
 
@@ -454,10 +454,28 @@ private:
         return {};
     }
 
+    /// Reads the state for a new object, and notes the bytes with which it counts as unchanged. There are none if another
+    /// activation would read a different state, because a default is a token or a time. `first` is the type's first default.
+    Result<void> load(quark_turn_t *turn, const std::string &first) {
+        if (Result<void> restored = restore(turn); !restored) return restored;
+        Result<std::string> encoded = Encoding::encode_state(state_, rest_);
+        if (!encoded) return encoded.error();
+        quark_bytes_view_t stored;
+        std::uint32_t schema = 0;
+        const bool is_stored = quark_turn_state(turn, &stored, &schema);
+        if (is_stored && schema == schema_ && BytesView(stored) == BytesView(*encoded)) return {};
+        State state{};
+        typename Encoding::Rest rest;
+        if (Result<void> again = read(turn, state, rest); !again) return again;
+        Result<std::string> again = Encoding::encode_state(state, rest);
+        if (again && *again == *encoded && (is_stored || *encoded == first)) loaded_ = *std::move(encoded);
+        return {};
+    }
+
     State state_{};
     typename Encoding::Rest rest_;
-    /// The state after on_activate(), if that changed it; kept until a method stores the state.
-    std::optional<std::string> started_;
+    /// The state as it was read, if the store has other bytes or none; kept until the state changes.
+    std::optional<std::string> loaded_;
     std::uint32_t schema_ = 1;
 };
 
@@ -606,6 +624,7 @@ struct ActorFunctions {
 
     std::function<std::unique_ptr<A>(std::string_view)> create;
     std::uint32_t schema;
+    std::string first_default;
 
     static A &of(void *actor) noexcept { return *static_cast<A *>(actor); }
 
@@ -618,17 +637,13 @@ struct ActorFunctions {
             Actor<State, Encoding> &base = *actor;
             base.id_ = view(quark_turn_actor_id(turn));
             base.schema_ = self.schema;
-            if (Result<void> read = base.restore(turn); !read) {
+            if (Result<void> read = base.load(turn, self.first_default); !read) {
                 return static_cast<void>(quark_turn_fail(owned.release(), read.error().message().c_str()));
             }
             base.turn_ = turn;
             base.on_activate();
             base.turn_ = nullptr;
-            if (differs(base, turn)) {
-                Result<std::string> started = Encoding::encode_state(base.state_, base.rest_);
-                if (!started) return static_cast<void>(quark_turn_fail(owned.release(), started.error().message().c_str()));
-                base.started_ = *std::move(started);
-            }
+            if (Result<void> stored = base.store(turn); !stored) base.keep_problem(stored.error());
             if (base.problem_) return static_cast<void>(quark_turn_fail(owned.release(), base.problem_->message().c_str()));
             quark_turn_activated(owned.release(), actor.release());
         });
@@ -657,24 +672,13 @@ struct ActorFunctions {
             if (reason == QUARK_END_FAILED) static_cast<void>(base.restore(turn));
             base.turn_ = turn;
             base.on_deactivate(static_cast<EndReason>(reason));
-            const bool has_changed = stores && differs(base, turn);  // May throw.
-            base.reply(owned.release(), std::string(), has_changed);
+            base.reply(owned.release(), std::string(), stores);
         });
     }
 
     static void destroy(void *actor) noexcept { delete &of(actor); }
 
 private:
-    /// Returns whether the state differs from the stored state or, without one, from the default. Keeps actors that
-    /// never change their state from storing it.
-    static bool differs(Actor<State, Encoding> &base, quark_turn_t *turn) {
-        quark_bytes_view_t stored;
-        Result<std::string> now = Encoding::encode_state(base.state_, base.rest_);
-        if (quark_turn_state(turn, &stored, nullptr)) return !now || BytesView(stored) != BytesView(*now);
-        Result<std::string> first = Encoding::encode_state(State(), typename Encoding::Rest());
-        return !now || !first || *now != *first;
-    }
-
     /// Runs the program's code. An exception fails the turn.
     template <class F>
     static void guarded(Turn &turn, F &&function) noexcept {
@@ -831,7 +835,9 @@ Config &add_actor(Config &config, F create, const ActorOptions &options = {}) {
     const char *const type = A::type_name;
     quark_config_t *const to = config.get();
     const quark_actor_functions_t functions = {Functions::activate, Functions::request, Functions::deactivate, Functions::destroy};
-    quark_config_set_actor(to, type, &functions, new Functions{std::move(create), options.schema}, detail::destroy<Functions>);
+    Result<std::string> first = Encoding::encode_state(typename A::StateType(), typename Encoding::Rest());
+    const std::string first_default = first ? *std::move(first) : std::string();
+    quark_config_set_actor(to, type, &functions, new Functions{std::move(create), options.schema, first_default}, detail::destroy<Functions>);
     quark_config_set_actor_encoding(to, type, Encoding::name, options.schema);
     const auto set_time = [&](auto *setter, const char *name, const Timeout &time) {
         if (!time) return;
@@ -848,10 +854,7 @@ Config &add_actor(Config &config, F create, const ActorOptions &options = {}) {
         const std::string &id = options.supervisor_id;
         quark_config_set_actor_supervisor(to, type, options.supervisor_type.c_str(), id.empty() ? nullptr : id.c_str());
     }
-    using State = typename A::StateType;
-    if (Result<std::string> first = Encoding::encode_state(State(), typename Encoding::Rest())) {
-        quark_config_set_actor_default_state(to, type, BytesView(*first).get());
-    }
+    quark_config_set_actor_default_state(to, type, BytesView(first_default).get());
     std::vector<std::string_view> known;
     const auto describe = [&](const auto &method) {
         if (std::find(known.begin(), known.end(), method.name) != known.end()) {

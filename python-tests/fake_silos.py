@@ -30,9 +30,6 @@ class Job:
     #: The fake silos have no timers or reminders.
     timer = None
 
-    def has_reminders(self) -> bool:
-        return False
-
     def __init__(self, mailbox: "Mailbox", request: Any = None, reason: Any = None, ticket: Any = None) -> None:
         self.mailbox, self.request, self.reason, self.ticket = mailbox, request, reason, ticket
         self.actor_id, self.object = mailbox.actor_id, mailbox.object
@@ -45,8 +42,7 @@ class Job:
 
     def finish(self, object: Any = None, reply: Any = None, state: Any = None, end: Any = None) -> Optional["Job"]:
         mailbox = self.mailbox
-        if object is not None:  # An activation returns only the object.
-            assert state is None and end is None
+        if object is not None:
             mailbox.object = object
         if state is not None and self.reason != "deleted":
             self._store(state)
@@ -57,8 +53,9 @@ class Job:
         self._run_later(self.finish(None, None, state, end))
         return self._stored(bridge)
 
-    def save(self, bridge: Any, state: bytes) -> Any:
-        self._store(state)
+    def save(self, bridge: Any, state: Optional[bytes]) -> Any:
+        if state is not None:
+            self._store(state)
         return self._stored(bridge)
 
     def _store(self, state: bytes) -> None:

@@ -51,7 +51,7 @@ async def test_hooks_run_as_turns_around_the_methods(kind: Any):
     Living.log.clear()
     silo = Silo(kind)
     actor = silo.actor(kind, "ann")
-    assert await actor.see() == ["activated"], "the first turn stores what the start changed"
+    assert await actor.see() == ["activated"]
     await actor.leave("deactivate")
     seen = ["activated", "deactivate", "activated"]
     assert await actor.see() == seen

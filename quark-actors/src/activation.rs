@@ -7,6 +7,7 @@ mod deactivation;
 mod description;
 mod handover;
 mod mailbox;
+mod record;
 mod start;
 mod turn_end;
 
@@ -18,13 +19,14 @@ use quark_core::host::{self, RequestScope, Turn};
 use quark_core::{Error, ErrorKind, Text, hash_actor};
 
 pub(crate) use self::mailbox::MailboxEntry;
+use self::record::Waiter;
 use crate::actor_type::Type;
 use crate::clock::WorkGuard;
 use crate::handover_rules::RingKey;
 use crate::host::{Host, Job, StoredState, Then, Work};
 use crate::lifecycle::{ActorLifecycle, LifecycleStep, Phase};
-use crate::load_and_save::CachedRecord;
-use crate::reminders::{PendingReminders, REMIND};
+use crate::persist::{RecordWriter, Task};
+use crate::reminders::{REMIND, RunningReminder};
 use crate::timers::Timers;
 
 /// Cancels a running turn.
@@ -40,7 +42,7 @@ pub(crate) struct Activation<H: Host> {
 pub(crate) struct ActivationState<H: Host> {
     pub(crate) lifecycle: ActorLifecycle<MailboxEntry<H>>,
     pub(crate) object: Option<Arc<H::Object>>,
-    pub(crate) stored: CachedRecord,
+    writer: RecordWriter<Waiter<H>>,
     /// The payload bytes of the queued requests.
     waiting_bytes: usize,
     /// The number of the current or last turn, activation or deactivation.
@@ -60,7 +62,8 @@ pub(crate) struct ActivationState<H: Host> {
     /// The actor is listed as waiting for the right to start.
     is_blocked: bool,
     pub(crate) timers: Option<Box<Timers>>,
-    pub(crate) reminders: Option<Box<PendingReminders>>,
+    /// The reminder that triggered the running turn.
+    pub(crate) reminder: Option<Box<RunningReminder>>,
     /// The deactivation or deletion that the activation hook asked for. It follows the first successful turn.
     pub(crate) after_first_turn: Option<Then>,
     /// The running turn is a timer tick.
@@ -79,7 +82,7 @@ impl<H: Host> ActivationState<H> {
 
     /// Returns true if the actor can be removed from the table without losing anything.
     pub(crate) fn is_removable(&self, now: Duration) -> bool {
-        self.lifecycle.is_over() && self.stored.state.is_none() && !self.lifecycle.failed_recently(now)
+        self.lifecycle.is_over() && self.writer.is_empty() && !self.lifecycle.failed_recently(now)
     }
 }
 
@@ -88,7 +91,7 @@ impl<H: Host> Activation<H> {
         let state = ActivationState {
             lifecycle: ActorLifecycle::default(),
             object: None,
-            stored: CachedRecord::default(),
+            writer: RecordWriter::default(),
             waiting_bytes: 0,
             turn: 0,
             turn_began: Duration::ZERO,
@@ -100,7 +103,7 @@ impl<H: Host> Activation<H> {
             is_watched: false,
             is_blocked: false,
             timers: None,
-            reminders: None,
+            reminder: None,
             after_first_turn: None,
             is_tick: false,
             work_guard: WorkGuard::default(),
@@ -130,7 +133,7 @@ impl<H: Host> Activation<H> {
     }
 
     pub(crate) fn stored(&self) -> Option<StoredState> {
-        self.lock().stored.state.clone()
+        self.lock().writer.state().cloned()
     }
 
     /// Returns true if the object of this generation is gone.
@@ -178,19 +181,23 @@ impl<H: Host> Activation<H> {
                         MailboxEntry::Ticket(..) | MailboxEntry::Tick(..) => None,
                     });
                     let scope = RequestScope::of_hook(first, self.turn(number));
-                    let is_loaded = state.stored.is_loaded;
-                    drop(state);
                     self.actor_type.live_count.fetch_add(1, Ordering::AcqRel);
-                    if let Some(store) = self.actor_type.options.store.clone().filter(|_| !is_loaded) {
-                        self.load(store, generation, scope);
-                        return None;
-                    }
-                    return Some(Job::new(self.clone(), None, generation, Work::Start, Some(scope)));
+                    let is_contested = self.actor_type.handover.was_claimed(&self.ring_key);
+                    let this = self.clone();
+                    return self.write(state, Task::Open { is_contested }, move |opened| match opened {
+                        Ok(_) if this.current(generation).is_none() => None,
+                        Ok(_) => Some(Job::new(this, None, generation, Work::Start, Some(scope))),
+                        Err(error) => this.start_failed(generation, &error),
+                    });
                 }
                 LifecycleStep::End(reason) => {
-                    drop(state);
                     self.actor_type.metrics.ended(reason);
-                    return job(Work::End(reason), Some(RequestScope::of_hook(None, self.turn(number))));
+                    let this = self.clone();
+                    return self.write(state, Task::Settle, move |_| {
+                        drop(this.current(generation)?);
+                        let scope = RequestScope::of_hook(None, this.turn(number));
+                        Some(Job::new(this, object, generation, Work::End(reason), Some(scope)))
+                    });
                 }
                 LifecycleStep::Turn(MailboxEntry::Request(request)) => {
                     state.waiting_bytes -= request.payload().len();

@@ -16,17 +16,18 @@ use tokio::time::Instant;
 
 use self::actor_table::{SHARDS, Table};
 use crate::clock::Alarm;
+use crate::concessions::Concessions;
 use crate::deadline_queue::DeadlineQueue;
 use crate::deadlocks_and_timeouts::{self, WatchList, run_watchdog};
-use crate::fencing_and_write_conflicts::Conceded;
 use crate::handover::{self, HandoverState, run_handovers};
 use crate::handover_rules::RingKey;
 use crate::host::{Host, Options};
+use crate::persist::{Policy, Signature, StoreLink};
 use crate::reminders::{self, REMIND};
 use crate::scheduler::run_scheduler;
-use crate::storage::Store;
 use crate::storage::health::StoreHealth;
 use crate::storage::measured::MeasuredStore;
+use crate::storage::{Committer, Store};
 use crate::timers::TickQueue;
 use crate::type_metrics::TypeMetrics;
 
@@ -51,11 +52,13 @@ pub(crate) struct Type<H: Host> {
     pub(crate) ticks: TickQueue<H>,
     /// Actors that may have become idle.
     pub(crate) idle: DeadlineQueue<H>,
-    /// Actors whose state is newer than its record.
-    pub(crate) unsaved: DeadlineQueue<H>,
+    /// Actors whose writers have put something off.
+    pub(crate) writers: DeadlineQueue<H>,
     pub(crate) watch_list: WatchList<H>,
     pub(crate) handover: HandoverState<H>,
-    pub(crate) conceded: Conceded,
+    pub(crate) policy: Policy,
+    link: Option<StoreLink>,
+    pub(crate) concessions: Concessions,
     pub(crate) store_health: Arc<StoreHealth>,
     pub(crate) metrics: TypeMetrics,
     pub(crate) caller: OnceLock<Caller>,
@@ -64,6 +67,7 @@ pub(crate) struct Type<H: Host> {
     hasher: RandomState,
     tables: [Mutex<Table<H>>; SHARDS],
     is_leaving: AtomicBool,
+    is_dropped: AtomicBool,
 }
 
 /// Runs the actors of one type in one silo: activates them, runs their turns one at a time, and deactivates them.
@@ -74,13 +78,34 @@ impl<H: Host> ActorType<H> {
     pub fn new(name: impl Into<Text>, mut options: Options, host: H) -> Self {
         options.clamp_durations();
         let (metrics, store_health) = (TypeMetrics::default(), Arc::<StoreHealth>::default());
+        let committer = options
+            .store
+            .as_ref()
+            .map(|store| Committer::new(store, metrics.store.clone(), store_health.clone()));
+        let name: Text = name.into();
+        let policy = Policy {
+            actor_type: name.clone(),
+            encoding: options.encoding.clone(),
+            schema: options.schema,
+            default_state: options.default_state.clone(),
+            max_state: options
+                .max_state
+                .min(committer.as_ref().and_then(Committer::max_state).unwrap_or(usize::MAX)),
+            has_store: options.store.is_some(),
+            has_reminders: options.store.as_ref().is_some_and(|store| store.reminders().is_some()),
+            save_every: options.save_every.filter(|_| options.store.is_some()),
+            signature: Signature::random(),
+        };
         options.store = options.store.map(|store| {
             let measured: Arc<dyn Store> =
                 Arc::new(MeasuredStore::new(store, metrics.store.clone(), store_health.clone()));
             measured
         });
+        let link = committer.zip(options.store.clone()).map(|(committer, store)| {
+            StoreLink::new(committer, store, options.clock.clone(), options.encoding.clone())
+        });
         Self(Arc::new(Type {
-            name: name.into(),
+            name,
             epoch: options.clock.instant(),
             began: Instant::now(),
             alarm: Alarm::new(options.clock.clone()),
@@ -89,10 +114,12 @@ impl<H: Host> ActorType<H> {
             live_count: AtomicUsize::new(0),
             ticks: TickQueue::default(),
             idle: DeadlineQueue::default(),
-            unsaved: DeadlineQueue::default(),
+            writers: DeadlineQueue::default(),
             watch_list: WatchList::default(),
             handover: HandoverState::default(),
-            conceded: Conceded::default(),
+            policy,
+            link,
+            concessions: Concessions::default(),
             store_health,
             metrics,
             caller: OnceLock::new(),
@@ -100,6 +127,7 @@ impl<H: Host> ActorType<H> {
             hasher: RandomState::new(),
             tables: std::array::from_fn(|_| Mutex::default()),
             is_leaving: AtomicBool::new(false),
+            is_dropped: AtomicBool::new(false),
         }))
     }
 
@@ -136,9 +164,14 @@ impl<H: Host> Type<H> {
         }
     }
 
+    /// Returns the way to the store, as long as the silo exists.
+    pub(crate) fn link(&self) -> Option<&StoreLink> {
+        self.link.as_ref().filter(|_| !self.is_dropped.load(Ordering::Acquire))
+    }
+
     /// Returns true if this silo has the right to start the actor, and has not conceded it to another silo.
     pub(crate) fn may_start(&self, ring_key: &RingKey) -> bool {
-        self.handover.may_start(ring_key) && self.conceded.winner(&ring_key.1).is_none()
+        self.handover.may_start(ring_key) && self.concessions.winner(&ring_key.1).is_none()
     }
 
     /// Returns true if no actor has an object.
@@ -246,6 +279,7 @@ impl<H: Host> Drop for ActorType<H> {
     /// Breaks the reference cycle between the actors and their type when the silo is gone.
     fn drop(&mut self) {
         self.0.is_leaving.store(true, Ordering::Release);
+        self.0.is_dropped.store(true, Ordering::Release);
         for table in &self.0.tables {
             let actors: Vec<_> = table.lock().expect("no panic while locked").drain().collect();
             drop(actors);

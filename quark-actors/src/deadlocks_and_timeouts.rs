@@ -3,7 +3,6 @@
 //! A reentrant request is detected by its call chain and refused at once. Two turns that call each other's actors share no
 //! chain, so each actor asks the other whether its call is queued there.
 
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -88,9 +87,8 @@ impl<H: Host> Activation<H> {
         if state.lifecycle.phase() == Phase::Turn {
             self.actor_type().metrics.ended(EndReason::Failed);
         }
-        self.begin_deferred_save(&mut state);
         self.cancel_timers(&mut state);
-        (state.generation, state.is_tick) = (state.generation + 1, false);
+        (state.generation, state.is_tick, state.reminder) = (state.generation + 1, false, None);
         let (object, work_guard) = (state.object.take(), std::mem::take(&mut state.work_guard));
         let refused = match state.lifecycle.phase() {
             Phase::Starting => state.lifecycle.start_failed(self.actor_type().now(), false),
@@ -100,28 +98,10 @@ impl<H: Host> Activation<H> {
             }
         };
         state.release_bytes(&refused);
-        let saving = state.stored.take_saving();
-        if self.actor_type().options.store.is_some() {
-            state.stored.forget();
-        }
-        drop(state);
+        self.close(state);
         drop((object, work_guard));
         let message = format!("{}/{} took too long and was given up", self.actor_type().name, self.id());
         self.refuse(refused, &Error::new(ErrorKind::ActivationFailed, message));
-        let this = self.clone();
-        let resume = move || {
-            this.actor_type().live_count.fetch_sub(1, Ordering::AcqRel);
-            this.actor_type().handover.actor_ended(this.ring_key());
-            this.run_next();
-        };
-        match saving {
-            // The next object, here or elsewhere, must see what this save writes.
-            Some(saving) => self.actor_type().spawn(async move {
-                let _ = saving.await;
-                resume();
-            }),
-            None => resume(),
-        }
     }
 
     /// Aborts the running step at the silo's shutdown deadline.

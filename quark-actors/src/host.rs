@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 pub use quark_core::host::inheriting;
 use quark_core::{Error, MembershipUrl, Result, SiloConfig};
 
 pub use crate::job::{DueCall, Failure, Job, Then, Turns, Work};
 pub use crate::options::{Options, Supervisor};
+pub use crate::persist::StoredState;
 pub use crate::simulated_network::SimulatedNetwork;
 use crate::storage::{self, StorageUrl, Store, StoreOptions};
 pub use crate::turn_changes::TurnChanges;
@@ -24,15 +24,6 @@ pub trait Host: Sized + Send + Sync + 'static {
 
     /// Denies the turn that an interleaved method requested with this ticket.
     fn refuse(&self, ticket: Self::Ticket, error: Error);
-}
-
-/// The state of an actor as it was stored.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct StoredState {
-    /// The encoded state.
-    pub data: Bytes,
-    /// The [version](Options::schema) of its structure.
-    pub schema: u32,
 }
 
 /// Opens the store of a starting silo. A Redis store uses the Redis credentials of `config`, and removes them from

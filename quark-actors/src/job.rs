@@ -210,6 +210,16 @@ impl<H: Host> Job<H> {
         changes: &mut TurnChanges,
         answer: impl FnOnce(Result<()>) + Send + 'static,
     ) {
+        self.save_changes(Some(state), changes, answer);
+    }
+
+    /// Same as [`save`](Self::save), with `None` for a state that has not changed since the turn began or last saved.
+    pub fn save_changes(
+        &self,
+        state: Option<Bytes>,
+        changes: &mut TurnChanges,
+        answer: impl FnOnce(Result<()>) + Send + 'static,
+    ) {
         debug_assert!(self.kind != JobKind::Interleaved);
         self.activation.save(self.generation, state, std::mem::take(&mut changes.reminders), answer);
     }
@@ -220,11 +230,22 @@ impl<H: Host> Job<H> {
         activation.host().run(self);
     }
 
-    /// Completes an activation with the new object.
-    pub fn started(mut self, object: H::Object, changes: TurnChanges) -> Option<Self> {
+    /// Completes an activation with the new object. Its reminders are stored before the first method runs.
+    pub fn started(self, object: H::Object, changes: TurnChanges) -> Option<Self> {
+        self.started_with(object, None, changes)
+    }
+
+    /// Same as [`started`](Self::started), and stores `state`: one that the activation has changed, or that another activation
+    /// would not read alike, because it has a default that is not constant.
+    pub fn started_with(
+        mut self,
+        object: H::Object,
+        state: Option<Bytes>,
+        changes: TurnChanges,
+    ) -> Option<Self> {
         let kind = self.end();
         debug_assert!(kind == JobKind::Start);
-        self.activation.started(self.generation, object, changes)
+        self.activation.started(self.generation, object, state, changes)
     }
 
     /// Completes a method. `answer` runs on any thread once the save has ended, and sends the reply or the save's error.

@@ -275,11 +275,6 @@ impl<R> ActorLifecycle<R> {
         self.leaves
     }
 
-    /// Returns true if the actor deleted itself.
-    pub(crate) fn is_deleted(&self) -> bool {
-        self.end == Some(EndReason::Deleted)
-    }
-
     /// Records that the object was deactivated or abandoned. Returns true if the actor leaves this silo.
     pub(crate) fn ended(&mut self) -> bool {
         self.phase = Phase::Absent;

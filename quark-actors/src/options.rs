@@ -63,11 +63,6 @@ impl Options {
             *delay = (*delay).min(MAX_TIMEOUT);
         }
     }
-
-    /// Returns the delay of deferred saves, if they are enabled.
-    pub(crate) fn save_delay(&self) -> Option<Duration> {
-        self.save_every.filter(|_| self.store.is_some())
-    }
 }
 
 impl Default for Options {

@@ -11,6 +11,6 @@ mod schedule;
 mod turns;
 
 pub(crate) use self::notice::REMIND;
+pub(crate) use self::schedule::ReminderOp;
 pub use self::schedule::Schedule;
-pub(crate) use self::schedule::{ReminderOp, ReminderOps};
-pub(crate) use self::turns::PendingReminders;
+pub(crate) use self::turns::RunningReminder;

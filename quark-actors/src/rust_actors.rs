@@ -23,7 +23,7 @@ use quark_core::{Caller, Error, ErrorKind, Request, Result, SiloBuilder, Text};
 
 use self::activate_and_deactivate_hooks::{activate, deactivate};
 use self::actor_trait::Actor;
-use self::commit_and_rollback::{Unstored, end_turn};
+use self::commit_and_rollback::end_turn;
 use self::interleaved_methods::{TurnFn, run_interleaved};
 use self::method_errors::{panicked, with_timeout};
 use self::turn::{SaveState, Saves, Turn};
@@ -91,7 +91,7 @@ struct Shared<A: Actor> {
     start_timeout: Duration,
     turn_timeout: Duration,
     schema: u32,
-    /// The encoded default state, so that an actor which only reads stores nothing.
+    /// The encoded default state. An actor whose own differs has a default that is not constant.
     default_state: Bytes,
 }
 
@@ -101,6 +101,7 @@ impl<A: Actor> Shared<A> {
         job: &RustJob<A>,
         state: A::State,
         unknown_fields: UnknownFields,
+        before: Bytes,
     ) -> Option<Turn<A::State>> {
         let (activation, generation) = job.activation();
         Some(Turn {
@@ -109,7 +110,13 @@ impl<A: Actor> Shared<A> {
             id: job.actor_id().clone(),
             caller: self.caller.get()?.clone(),
             changes: TurnChanges::default(),
-            saves: Saves { activation: activation.clone(), generation, last: None },
+            saves: Saves {
+                activation: activation.clone(),
+                generation,
+                before,
+                is_unsure: false,
+                error: None,
+            },
             is_turn: is_turn::<A>,
             reminder: job.due_call().cloned(),
         })
@@ -136,7 +143,7 @@ impl<A: Actor> SaveState for Activation<RustHost<A>> {
     fn save(
         self: Arc<Self>,
         generation: u32,
-        state: Bytes,
+        state: Option<Bytes>,
         reminders: Vec<ReminderOp>,
         answer: Box<dyn FnOnce(Result<()>) + Send>,
     ) {
@@ -151,19 +158,19 @@ impl<A: Actor> SaveState for Activation<RustHost<A>> {
 /// A live actor. Its state is taken out during a turn.
 struct Live<A: Actor> {
     actor: A,
-    state: Mutex<Option<A::State>>,
+    /// The state, also encoded.
+    state: Mutex<Option<(A::State, Bytes)>>,
     unknown_fields: UnknownFields,
-    unstored: Mutex<Unstored>,
 }
 
 impl<A: Actor> Live<A> {
     fn begin_turn(&self, shared: &Shared<A>, job: &RustJob<A>) -> Option<Turn<A::State>> {
-        let state = self.state.lock().expect("no panic while locked").take()?;
-        shared.turn(job, state, self.unknown_fields.clone())
+        let (state, encoded) = self.state.lock().expect("no panic while locked").take()?;
+        shared.turn(job, state, self.unknown_fields.clone(), encoded)
     }
 
-    fn keep(&self, state: A::State) {
-        *self.state.lock().expect("no panic while locked") = Some(state);
+    fn keep(&self, state: A::State, encoded: Bytes) {
+        *self.state.lock().expect("no panic while locked") = Some((state, encoded));
     }
 }
 
@@ -217,16 +224,16 @@ async fn run<A: Actor>(shared: &Shared<A>, mut job: RustJob<A>) -> Option<RustJo
                 }));
                 with_timeout(shared.turn_timeout, run).await
             };
-            end_turn(shared, job, &live, turn, ended, |ended| answer(request, ended))
+            end_turn(job, &live, turn, ended, |ended| answer(request, ended))
         }
         (Work::Granted(change), Some(live)) => {
             let mut turn = live.begin_turn(shared, &job)?;
             let changed = std::panic::catch_unwind(AssertUnwindSafe(|| change(Ok(&mut turn))));
             match changed {
                 Ok(on_turn_end) => {
-                    end_turn(shared, job, &live, turn, Ok(Bytes::new()), |ended| on_turn_end(ended.map(drop)))
+                    end_turn(job, &live, turn, Ok(Bytes::new()), |ended| on_turn_end(ended.map(drop)))
                 }
-                Err(panic) => end_turn(shared, job, &live, turn, Err(panicked(&*panic)), drop),
+                Err(panic) => end_turn(job, &live, turn, Err(panicked(&*panic)), drop),
             }
         }
         (Work::Timer(method), Some(live)) => Box::pin(tick(shared, job, &live, method)).await,
@@ -247,7 +254,7 @@ async fn tick<A: Actor>(
     let (mut turn, scope, id) = (live.begin_turn(shared, &job)?, job.take_scope()?, job.actor_id().clone());
     let run = live.actor.scheduled(&mut turn, &method, b"");
     let ended = with_timeout(shared.turn_timeout, pin!(scope.wrap(run))).await;
-    end_turn(shared, job, live, turn, ended, move |ended| {
+    end_turn(job, live, turn, ended, move |ended| {
         if let Err(error) = ended {
             tracing::warn!(target: quark_core::HANDLER, actor_type = A::NAME, actor_id = %id, %method, %error, "a timer's method failed");
         }
@@ -258,10 +265,6 @@ async fn tick<A: Actor>(
 fn is_turn<A: Actor>(method: &str) -> bool {
     let is_public = A::METHODS.iter().any(|(name, _)| *name == method) && !A::INTERLEAVED.contains(&method);
     is_public || A::PRIVATE.contains(&method)
-}
-
-fn data<A: Actor>(job: &RustJob<A>) -> Option<Bytes> {
-    job.state().map(|stored| stored.data)
 }
 
 fn answer(mut request: Request, result: Result<Bytes>) {

@@ -7,8 +7,8 @@ use std::time::Duration;
 use quark_actors::host::Options;
 use quark_actors::storage::{ActorKey, MemoryStore, Record, Store, Tag};
 use quark_actors::{
-    Beside, BoxFuture, Clock, Error, ErrorKind, LoopbackNetwork, Result, Silo, Text, Turn, WithActors as _,
-    actor,
+    Beside, BoxFuture, Clock, Delivered, Error, ErrorKind, LoopbackNetwork, Result, Silo, Text, Turn,
+    WithActors as _, actor,
 };
 
 const LIMIT: Duration = Duration::from_secs(20);
@@ -78,7 +78,7 @@ impl Store for Watched {
                 tokio::time::sleep(Duration::from_secs(5)).await;
             }
             if fails {
-                return Err(Error::new(ErrorKind::StorageUnavailable, "away"));
+                return Err(Error::new(ErrorKind::StorageUnavailable, "away").with_delivered(Delivered::No));
             }
             store.save(actor, over, record).await
         })

@@ -57,9 +57,9 @@ impl quark_turn_t {
     /// Stores the state and the reminders.
     fn save(&mut self, answer: impl FnOnce(Result<()>) + Send + 'static) {
         self.apply_save();
-        let state = self.state.clone().or_else(|| self.stored().map(|stored| stored.data.clone()));
-        let state = state.unwrap_or_else(|| self.job.default_state().clone());
-        self.job.save(state, &mut self.changes, answer);
+        let default = || self.stored().is_none().then(|| self.job.default_state().clone());
+        let state = self.state.clone().or_else(default);
+        self.job.save_changes(state, &mut self.changes, answer);
     }
 }
 
@@ -81,10 +81,10 @@ unsafe fn change(
     }
 }
 
-/// Sets the state, which is stored before the reply is sent. It is copied. If the turn fails, the previous
-/// state is kept.
+/// Sets the state, which is stored before the reply is sent; that of an activation before the first method
+/// runs. It is copied. If the turn fails, the previous state is kept.
 ///
-/// Errors: `QUARK_INVALID_ARGUMENT`, for example in an interleaved method or an activation.
+/// Errors: `QUARK_INVALID_ARGUMENT`, for example in an interleaved method.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_set_state(
     turn: *mut quark_turn_t,
@@ -94,7 +94,7 @@ pub unsafe extern "C" fn quark_turn_set_state(
     // SAFETY: quark.h requires NULL or a live turn, a valid view, and NULL or a writable pointer.
     unsafe {
         change(turn, error, |turn| {
-            if !matches!(turn.kind, TurnKind::End(_)) {
+            if !matches!(turn.kind, TurnKind::Start | TurnKind::End(_)) {
                 turn.check_changeable("quark_turn_set_state")?;
             }
             turn.apply_save();

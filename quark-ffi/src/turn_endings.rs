@@ -57,7 +57,7 @@ impl quark_turn_t {
 
     /// Completes an activation.
     pub(crate) fn activated(self: Box<Self>, object: ActorData) {
-        run(self.job.started(object, self.changes));
+        run(self.job.started_with(object, self.state, self.changes));
     }
 
     /// Fails the turn and discards its changes.

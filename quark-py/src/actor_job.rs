@@ -188,7 +188,7 @@ impl Job {
         let state = state.map(|state| state.to_vec().into());
         let job = self.take()?;
         let next = match (object, &self.reason) {
-            (Some(object), _) if self.is_start => job.started(object, self.take_changes(end)),
+            (Some(object), _) if self.is_start => job.started_with(object, state, self.take_changes(end)),
             (_, Some(_)) => job.ended(state, self.take_changes(end)),
             _ => {
                 let request = self.request.as_ref().map(|request| request.clone_ref(py));
@@ -225,18 +225,23 @@ impl Job {
         })
     }
 
-    /// Stores the state during a turn, and waits until it is stored.
+    /// Stores the state during a turn, and waits until it is stored. None stands for an unchanged one.
+    #[pyo3(signature = (bridge, state))]
     fn save<'py>(
         &self,
         py: Python<'py>,
         bridge: Option<&Bound<'py, Bridge>>,
-        state: &[u8],
+        state: Option<&[u8]>,
     ) -> PyResult<Bound<'py, PyAny>> {
         begin(py, bridge, |completion| {
             match &*self.job.lock().expect("no panic while locked") {
                 Some(job) => {
                     let mut changes = self.changes.lock().expect("no panic while locked");
-                    job.save(state.to_vec().into(), &mut changes, stored(completion));
+                    job.save_changes(
+                        state.map(|state| state.to_vec().into()),
+                        &mut changes,
+                        stored(completion),
+                    );
                 }
                 None => completion.complete(Err(Error::new(ErrorKind::NotRunning, "this step has ended"))),
             }
@@ -316,10 +321,6 @@ impl Job {
 
     fn cancel_reminder(&self, name: String) {
         self.changes.lock().expect("no panic while locked").cancel_reminder(name);
-    }
-
-    fn has_reminders(&self) -> bool {
-        self.changes.lock().expect("no panic while locked").has_reminders()
     }
 
     /// Requests a turn for an interleaved method. The turn arrives as a job with this ticket.

@@ -1,15 +1,15 @@
 //! Deactivates an actor: stores its final state, drops its object, and deals with the requests that are still queued.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 
 use super::mailbox::give_back;
-use super::{Activation, MailboxEntry};
+use super::{Activation, ActivationState, MailboxEntry};
 use crate::host::{Host, Job, Then};
 use crate::lifecycle::EndReason;
-use crate::load_and_save::RecordChange;
+use crate::persist::{Change, NewState, Task};
 use crate::turn_changes::TurnChanges;
 
 impl<H: Host> Activation<H> {
@@ -20,36 +20,27 @@ impl<H: Host> Activation<H> {
         encoded: Option<Bytes>,
         changes: TurnChanges,
     ) -> Option<Job<H>> {
-        let mut state = self.current(generation)?;
-        // Waits for a running save, so that the next activation reads its result. If the save fails, the state is written
-        // again below.
-        if let Some(saving) = state.stored.take_saving() {
-            let (end, _) = state.stored.begin_save();
-            let this = self.clone();
-            drop(state);
-            self.actor_type.spawn(async move {
-                let _ = saving.await;
-                drop(end);
-                if let Some(job) = this.ended(generation, encoded, changes) {
-                    job.run();
-                }
-            });
-            return None;
-        }
-        let ops = state.take_reminder_ops(changes.reminders, true);
-        let change = match changes.then {
-            Some(Then::Delete) => Some(RecordChange::Delete),
-            _ => self.change(&state, encoded, ops).or_else(|| state.stored.final_write()),
-        };
-        let change = change.filter(|_| !state.lifecycle.is_deleted());
-        drop(state);
-        let this = self.clone();
-        self.commit(generation, change, move |committed| {
-            if let Err(error) = committed {
+        let state = self.current(generation)?;
+        let new = if changes.then == Some(Then::Delete) { NewState::Deleted } else { encoded.into() };
+        let change = Change { state: new, reminders: changes.reminders };
+        let (this, has_changes) = (self.clone(), !change.is_empty());
+        self.write(state, Task::Close(change), move |closed| {
+            if let (Err(error), true) = (closed, has_changes) {
                 tracing::warn!(target: quark_core::HANDLER, actor_type = %this.actor_type.name, actor_id = %this.id(), %error, "an actor's last state is not stored");
             }
             this.drop_object(generation)
         })
+    }
+
+    /// Closes the record of an actor that has no object any more, but still counts as live.
+    pub(crate) fn close(self: &Arc<Self>, state: MutexGuard<'_, ActivationState<H>>) {
+        let this = self.clone();
+        let next = self.write(state, Task::Close(Change::default()), move |_| {
+            this.actor_type.live_count.fetch_sub(1, Ordering::AcqRel);
+            this.actor_type.handover.actor_ended(&this.ring_key);
+            this.advance()
+        });
+        next.into_iter().for_each(Job::run);
     }
 
     /// Drops the object. The state stays in the store or, without one, in memory.
@@ -60,9 +51,6 @@ impl<H: Host> Activation<H> {
         // Dropped without the lock, because it may run user code.
         let object = state.object.take();
         let work_guard = std::mem::take(&mut state.work_guard);
-        if self.actor_type.options.store.is_some() {
-            state.stored.forget();
-        }
         let no_more_turns = state.lifecycle.remove(|waiting| !matches!(waiting, MailboxEntry::Request(_)));
         self.cancel_timers(&mut state);
         let returned = if leaves { state.lifecycle.take_waiting() } else { Vec::new() };

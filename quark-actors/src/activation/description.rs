@@ -43,7 +43,7 @@ impl<H: Host> Activation<H> {
             turn: (!is_idle).then(|| now.saturating_sub(state.turn_began).as_secs_f64()),
             idle: is_idle.then(since_last_call),
             waiting: state.lifecycle.waiting(),
-            state: state.stored.state.as_ref().map(|stored| stored.data.len()),
+            state: state.writer.state().map(|stored| stored.data.len()),
         };
         drop(state);
         serde_json::to_string(&description).ok()

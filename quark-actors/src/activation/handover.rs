@@ -1,5 +1,6 @@
 //! An actor's part in a handover: waiting for the right to start, leaving, and adopting the state from another silo.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard};
 
 use quark_core::host;
@@ -45,7 +46,7 @@ impl<H: Host> Activation<H> {
     /// Forwards the waiting requests to the silo that won a write conflict, if any. Requests that cannot be forwarded keep
     /// waiting.
     fn forward_if_conceded(&self) {
-        let winner = self.actor_type.conceded.winner(self.id());
+        let winner = self.actor_type.concessions.winner(self.id());
         let Some((winner, caller)) = winner.zip(self.actor_type.caller.get()) else { return };
         let mut state = self.lock();
         let forwarded = state.lifecycle.remove_any(
@@ -67,8 +68,13 @@ impl<H: Host> Activation<H> {
         let returned = state.lifecycle.remove(|waiting| matches!(waiting, MailboxEntry::Request(_)));
         state.release_bytes(&returned);
         let is_absent = state.lifecycle.phase() == Phase::Absent;
-        let has_something = !is_absent || state.stored.state.is_some();
-        drop(state);
+        let has_something = !is_absent || !state.writer.is_empty();
+        if state.writer.leave() && is_absent {
+            self.actor_type.live_count.fetch_add(1, Ordering::AcqRel);
+            self.close(state);
+        } else {
+            drop(state);
+        }
         give_back(returned);
         if !is_absent {
             self.end(reason);
@@ -77,26 +83,18 @@ impl<H: Host> Activation<H> {
         has_something
     }
 
-    /// Returns the stored state, if any. The outer `Option` is `None` while the actor has an object.
+    /// Returns what the next owner gets. The outer `Option` is `None` while the actor has an object, or something to write.
     pub(crate) fn state_if_ended(&self) -> Option<Option<StoredState>> {
         let state = self.lock();
-        (state.lifecycle.phase() == Phase::Absent).then(|| state.stored.state.clone())
+        state.writer.luggage().filter(|_| state.lifecycle.phase() == Phase::Absent)
     }
 
     /// Adopts the state from another silo. Does nothing if the actor is live. Overwrites a local state only if `replaces` is
     /// true.
     pub(crate) fn adopt(&self, stored: Option<StoredState>, replaces: bool) {
         let mut state = self.lock();
-        if state.lifecycle.phase() == Phase::Absent && (replaces || state.stored.state.is_none()) {
-            state.stored.state = stored;
-        }
-    }
-
-    /// Discards the local state after a handover.
-    pub(crate) fn forget_state(&self) {
-        let mut state = self.lock();
-        if state.lifecycle.phase() == Phase::Absent {
-            state.stored.state = None;
+        if state.lifecycle.phase() == Phase::Absent && (replaces || state.writer.is_empty()) {
+            state.writer.adopt(&self.context(), stored);
         }
     }
 }

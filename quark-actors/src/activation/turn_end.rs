@@ -8,7 +8,7 @@ use quark_core::{Error, ErrorKind, Result};
 use super::Activation;
 use crate::host::{Host, Job, Then};
 use crate::lifecycle::{EndReason, TurnEnd};
-use crate::load_and_save::RecordChange;
+use crate::persist::{Change, NewState, Task};
 use crate::turn_changes::TurnChanges;
 
 impl<H: Host> Activation<H> {
@@ -27,18 +27,13 @@ impl<H: Host> Activation<H> {
         if let Some(then) = state.after_first_turn.take() {
             changes.end(then);
         }
-        let TurnChanges { then, timers, reminders } = changes;
-        let change = match then {
-            Some(Then::Delete) => Some(RecordChange::Delete),
-            _ => {
-                let changed = encoded.filter(|encoded| !state.stored.is(encoded));
-                let ops = state.take_reminder_ops(reminders, true);
-                self.change(&state, changed, ops)
-            }
-        };
-        drop(state);
+        let TurnChanges { then, timers, mut reminders } = changes;
+        if let Some(called) = state.reminder.take() {
+            called.finish(&mut reminders);
+        }
+        let new = if then == Some(Then::Delete) { NewState::Deleted } else { encoded.into() };
         let this = self.clone();
-        let end = move |committed: Result<()>| {
+        self.write(state, Task::EndTurn(Change { state: new, reminders }), move |committed| {
             if let Err(error) = committed {
                 answer(Err(error.clone()));
                 // The object has changes that were not stored.
@@ -55,13 +50,7 @@ impl<H: Host> Activation<H> {
             }
             answer(Ok(()));
             this.turn_over(generation, TurnEnd::Done, None)
-        };
-        match (change, self.actor_type().options.save_delay()) {
-            (Some(RecordChange::Write(state, ops)), Some(delay)) if ops.is_empty() => {
-                end(self.defer_save(generation, state, delay))
-            }
-            (change, _) => self.commit(generation, change, end),
-        }
+        })
     }
 
     pub(crate) fn turn_failed(
@@ -86,7 +75,7 @@ impl<H: Host> Activation<H> {
         let now = self.actor_type().now();
         let mut state = self.current(generation)?;
         state.cancel = None;
-        state.end_reminder();
+        state.reminder = None;
         // Timer ticks do not reset the idle timeout.
         if !std::mem::take(&mut state.is_tick) {
             state.last_used = now;

@@ -84,7 +84,7 @@ impl<H: Host> Type<H> {
     /// Forgets an actor that was handed over.
     pub(crate) fn forget(&self, ring_key: &RingKey) {
         if let Some(activation) = self.find(&ring_key.1) {
-            activation.forget_state();
+            activation.adopt(None, true);
             self.remove_if_unused(&activation);
         }
     }

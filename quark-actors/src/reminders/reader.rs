@@ -29,7 +29,7 @@ const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
 const MAX_NEW: usize = 64;
 
 /// Tells the partition's reader about a new reminder. `due` is the time until its call.
-pub(super) fn notify(caller: &Caller, clock: &Clock, partition: u16, due: Duration) {
+pub(crate) fn notify(caller: &Caller, clock: &Clock, partition: u16, due: Duration) {
     // Regular polling finds reminders that are due later.
     if !clock.wake_readers(Some(partition)) && due < 2 * POLL_INTERVAL {
         let notification = caller.notify((TYPE, format!("{partition:03x}")), SOON, Bytes::new());

@@ -77,6 +77,8 @@ impl From<Duration> for Schedule {
 #[derive(Clone)]
 pub(crate) enum ReminderOp {
     Set(NewReminder),
+    /// Sets the next occurrence of a reminder that repeats.
+    Repeat(Reminder),
     Cancel(Text),
 }
 
@@ -113,19 +115,21 @@ impl ReminderOp {
         Ok(Self::Set(NewReminder { name, method, arguments: arguments?, after, every, requested_at }))
     }
 
-    fn name(&self) -> &Text {
+    pub(super) fn name(&self) -> &Text {
         match self {
             Self::Set(requested) => &requested.name,
+            Self::Repeat(reminder) => &reminder.name,
             Self::Cancel(name) => name,
         }
     }
 
-    /// `now` is the store's current time.
-    fn into_change(self, now: SystemTime, encoding: &Text) -> ReminderChange {
+    /// `now` is the store's time at the moment `asked`, or later.
+    pub(crate) fn into_change(self, now: SystemTime, asked: Instant, encoding: &Text) -> ReminderChange {
         match self {
+            Self::Repeat(reminder) => ReminderChange::Set(reminder),
             Self::Cancel(name) => ReminderChange::Cancel(name),
             Self::Set(NewReminder { name, method, arguments, after, every, requested_at }) => {
-                let due = whole_millis(now + after.saturating_sub(requested_at.elapsed()));
+                let due = whole_millis(now + after.saturating_sub(asked - requested_at));
                 let encoding = encoding.clone();
                 let (crashes, problem) = (0, Text::default());
                 ReminderChange::Set(Reminder {
@@ -140,31 +144,6 @@ impl ReminderOp {
                 })
             }
         }
-    }
-}
-
-/// The reminder changes that are stored with a state.
-#[derive(Clone, Default)]
-pub(crate) struct ReminderOps {
-    /// Deletes or reschedules the reminder that triggered the turn.
-    pub(crate) done: Option<ReminderChange>,
-    pub(crate) ops: Vec<ReminderOp>,
-}
-
-impl ReminderOps {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.done.is_none() && self.ops.is_empty()
-    }
-
-    /// Returns true if the reminder with this name is set or cancelled.
-    pub(crate) fn concerns(&self, name: &str) -> bool {
-        self.ops.iter().any(|op| op.name() == name)
-    }
-
-    /// Converts to the stored form. `now` is the store's current time.
-    pub(crate) fn into_changes(self, now: SystemTime, encoding: &Text) -> Vec<ReminderChange> {
-        let requested = self.ops.into_iter().map(|op| op.into_change(now, encoding));
-        self.done.into_iter().chain(requested).collect()
     }
 }
 

@@ -7,29 +7,17 @@ use bytes::Bytes;
 use prost::Message as _;
 use quark_core::{Error, ErrorKind, Request, Result, Text, host};
 
+use super::ReminderOp;
 use super::notice::Notice;
 use super::retries::{Verdict, decide};
 use super::schedule::next_occurrence;
-use super::{ReminderOp, ReminderOps, reader};
-use crate::activation::{Activation, ActivationState};
+use crate::activation::Activation;
 use crate::host::{DueCall, Host, Job, Work};
-use crate::storage::{Record, Reminder, ReminderChange, ReminderStore, Store, Tag};
+use crate::persist::Task;
+use crate::storage::{Reminder, ReminderStore};
 
-/// Reminder changes for the next save. Few actors have any.
-pub(crate) struct PendingReminders {
-    /// The reminder that triggered the running turn.
-    called: Option<RunningReminder>,
-    /// Reminder changes requested during activation.
-    from_activation: Vec<ReminderOp>,
-}
-
-impl PendingReminders {
-    pub(crate) fn of_start(from_activation: Vec<ReminderOp>) -> Option<Box<Self>> {
-        (!from_activation.is_empty()).then(|| Box::new(Self { called: None, from_activation }))
-    }
-}
-
-struct RunningReminder {
+/// The reminder that triggered a turn. It remains due unless the turn is stored.
+pub(crate) struct RunningReminder {
     reminder: Reminder,
     /// The next due time; `None` if the reminder ends with this call.
     next: Option<SystemTime>,
@@ -38,40 +26,20 @@ struct RunningReminder {
 }
 
 impl RunningReminder {
-    /// Returns the change that reschedules or deletes the reminder after its call.
-    fn done(self) -> Option<ReminderChange> {
-        let name = self.reminder.name.clone();
-        let change = match self.next {
-            Some(due) => ReminderChange::Set(Reminder { due, crashes: 0, ..self.reminder }),
-            None => ReminderChange::Cancel(name),
-        };
-        (!self.is_replaced).then_some(change)
-    }
-}
-
-impl<H: Host> ActivationState<H> {
-    /// Returns the reminder changes to store with a turn. `is_over` is false for a save within the turn.
-    pub(crate) fn take_reminder_ops(&mut self, ops: Vec<ReminderOp>, is_over: bool) -> ReminderOps {
-        let Some(mut pending) = self.reminders.take() else { return ReminderOps { done: None, ops } };
-        let from_activation = std::mem::take(&mut pending.from_activation);
-        let mut ops = ReminderOps { done: None, ops: from_activation.into_iter().chain(ops).collect() };
-        if let Some(called) = &mut pending.called {
-            called.is_replaced |= ops.concerns(&called.reminder.name);
-        }
-        if is_over {
-            ops.done = pending.called.and_then(RunningReminder::done);
-        } else {
-            self.reminders = Some(pending);
-        }
-        ops
+    /// Takes note of changes that the turn saves.
+    pub(crate) fn see(&mut self, ops: &[ReminderOp]) {
+        self.is_replaced |= ops.iter().any(|op| *op.name() == self.reminder.name);
     }
 
-    /// Clears the reminder that triggered the turn. It remains due unless the turn was stored.
-    pub(crate) fn end_reminder(&mut self) {
-        self.reminders.take_if(|pending| {
-            pending.called = None;
-            pending.from_activation.is_empty()
-        });
+    /// Adds the change that reschedules or deletes the reminder to the last ones of its turn.
+    pub(crate) fn finish(mut self, ops: &mut Vec<ReminderOp>) {
+        self.see(ops);
+        if !self.is_replaced {
+            ops.push(match self.next {
+                Some(due) => ReminderOp::Repeat(Reminder { due, crashes: 0, ..self.reminder }),
+                None => ReminderOp::Cancel(self.reminder.name),
+            });
+        }
     }
 }
 
@@ -87,31 +55,6 @@ impl<H: Host> Activation<H> {
         Err(Error::new(ErrorKind::InvalidArgument, format!("storage: {problem}")))
     }
 
-    /// Stores a state together with reminder changes.
-    pub(crate) async fn save_with_reminder_ops(
-        &self,
-        store: &dyn Store,
-        over: Option<Tag>,
-        record: Record,
-        ops: ReminderOps,
-    ) -> Result<bool> {
-        let Some(reminders) = store.reminders().filter(|_| !ops.is_empty()) else {
-            return store.save(self.key(), over, record).await;
-        };
-        let now = self.store_time(reminders).await?;
-        let changes = ops.into_changes(now, &self.actor_type().options.encoding);
-        let next = changes.iter().filter_map(|change| match change {
-            ReminderChange::Set(reminder) => Some(reminder.due.duration_since(now).unwrap_or_default()),
-            ReminderChange::Cancel(_) => None,
-        });
-        let next = next.min();
-        let is_saved = reminders.save_with_reminders(self.key(), over, record, changes).await?;
-        if let (true, Some(next), Some(caller)) = (is_saved, next, self.actor_type().caller.get()) {
-            reader::notify(caller, &self.actor_type().options.clock, self.key().partition(), next);
-        }
-        Ok(is_saved)
-    }
-
     /// Returns the store's time plus the offset of a test clock.
     async fn store_time(&self, reminders: &dyn ReminderStore) -> Result<SystemTime> {
         Ok(reminders.now().await? + self.actor_type().options.clock.ahead())
@@ -121,7 +64,7 @@ impl<H: Host> Activation<H> {
     pub(crate) fn begin_reminder(self: &Arc<Self>, generation: u32, number: u64, mut request: Request) {
         let this = self.clone();
         self.actor_type().spawn(async move {
-            let found = this.load_due_reminder(&request).await;
+            let found = this.load_due_reminder(generation, &request).await;
             let Some(mut state) = this.current(generation) else { return };
             let refused = match found {
                 Ok(Some((reminder, missed, next))) => {
@@ -129,10 +72,7 @@ impl<H: Host> Activation<H> {
                     let (method, arguments) = (reminder.method.clone(), reminder.arguments.clone());
                     host::redirect(&mut request, method, arguments, reminder.encoding.clone());
                     host::set_turn(&mut request, number);
-                    let from_activation =
-                        state.reminders.take().map_or_else(Vec::new, |pending| pending.from_activation);
-                    let called = Some(RunningReminder { reminder, next, is_replaced: false });
-                    state.reminders = Some(Box::new(PendingReminders { called, from_activation }));
+                    state.reminder = Some(Box::new(RunningReminder { reminder, next, is_replaced: false }));
                     let object = state.object();
                     drop(state);
                     let job = Job::new(this.clone(), object, generation, Work::Turn(request), None);
@@ -154,7 +94,8 @@ impl<H: Host> Activation<H> {
     /// Loads the due reminder, with its number of missed occurrences and its next due time. `None` if there is nothing to
     /// call.
     async fn load_due_reminder(
-        &self,
+        self: &Arc<Self>,
+        generation: u32,
         request: &Request,
     ) -> Result<Option<(Reminder, u64, Option<SystemTime>)>> {
         let unreadable = |_| Error::new(ErrorKind::Protocol, "the notice of a reminder cannot be read");
@@ -171,12 +112,12 @@ impl<H: Host> Activation<H> {
             Verdict::Call => {}
             Verdict::Count(crashes) => {
                 reminder.crashes = crashes;
-                if !reminders.update_reminder(self.key(), reminder.clone()).await? {
+                if !self.amend(generation, reminder.clone()).await? {
                     return Ok(None);
                 }
             }
             Verdict::SetAside(problem) => {
-                self.set_aside(reminders, reminder, problem).await?;
+                self.set_aside(generation, reminder, problem).await?;
                 return Ok(None);
             }
         }
@@ -185,14 +126,23 @@ impl<H: Host> Activation<H> {
         Ok(Some((reminder, missed, following)))
     }
 
-    async fn set_aside(
-        &self,
-        reminders: &dyn ReminderStore,
-        reminder: Reminder,
-        problem: Text,
-    ) -> Result<()> {
+    async fn set_aside(self: &Arc<Self>, generation: u32, reminder: Reminder, problem: Text) -> Result<()> {
         let problem = if problem.is_empty() { "it failed".into() } else { problem };
         tracing::error!(target: quark_core::HANDLER, actor_type = %self.actor_type().name, actor_id = %self.id(), reminder = %reminder.name, %problem, "a reminder is set aside until its actor sets it again");
-        reminders.update_reminder(self.key(), Reminder { problem, ..reminder }).await.map(drop)
+        self.amend(generation, Reminder { problem, ..reminder }).await.map(drop)
+    }
+
+    /// Replaces a reminder. Returns false if its time has changed meanwhile.
+    async fn amend(self: &Arc<Self>, generation: u32, reminder: Reminder) -> Result<bool> {
+        let (sender, receiver) = tokio::sync::oneshot::channel();
+        if let Some(state) = self.current(generation) {
+            self.write(state, Task::Amend(Box::new(reminder)), move |amended| {
+                drop(sender.send(amended));
+                None
+            });
+        } else {
+            drop(sender);
+        }
+        receiver.await.unwrap_or(Ok(false))
     }
 }

@@ -1,14 +1,18 @@
-//! Runs `on_activate` and `on_deactivate` of a Rust actor: their timeout, their failures, and which of their changes are stored.
+//! Runs `on_activate` and `on_deactivate` of a Rust actor: their timeout, their failures, and their changes.
 
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Mutex;
 
+use bytes::Bytes;
+use quark_core::Result;
+use serde_json::Value;
+
 use super::actor_trait::Actor;
-use super::commit_and_rollback::Unstored;
 use super::method_errors::{MethodError, panicked, with_timeout};
+use super::turn::Turn;
 use super::unknown_fields::UnknownFields;
-use super::{Live, RustJob, Shared, data};
+use super::{Live, RustJob, Shared};
 use crate::host::{Failure, TurnChanges};
 use crate::lifecycle::EndReason;
 
@@ -17,28 +21,21 @@ pub(super) async fn activate<A: Actor>(shared: &Shared<A>, mut job: RustJob<A>) 
         Ok(actor) => actor,
         Err(panic) => return job.failed(drop, Failure::new(panicked(&*panic).into_inner(), true)),
     };
-    let state = match shared.read(&actor, job.state()) {
-        Ok(state) => state,
+    let (state, unknown, before) = match load(shared, &job, &actor) {
+        Ok(loaded) => loaded,
         Err(error) => return job.failed(drop, Failure::new(error, true)),
     };
-    let stored = job.state().filter(|stored| stored.schema == shared.schema).map(|stored| stored.data);
-    let unknown = stored.as_ref().map(|stored| UnknownFields::of(stored, &state)).unwrap_or_default();
-    let loaded = stored.and_then(|stored| Some((stored, unknown.encode(&state).ok()?)));
-    let loaded = loaded.filter(|(stored, own)| stored != own).map(Box::new);
-    let (mut turn, scope) = (shared.turn(&job, state, unknown)?, job.take_scope()?);
+    let is_fresh = has_fresh_default(shared, &job, &actor, &unknown, &before);
+    let (mut turn, scope) = (shared.turn(&job, state, unknown, before)?, job.take_scope()?);
+    turn.saves.is_unsure = is_fresh;
     let start = async { actor.on_activate(&mut turn).await.map_err(MethodError::Refused) };
     let ended = with_timeout(shared.start_timeout, pin!(scope.wrap(start))).await;
-    if let Err(error) = ended {
-        return job.failed(drop, Failure::new(error.into_inner(), true));
-    }
-    let started = turn.unknown_fields.encode(&turn.state).ok().map(Box::new);
-    let live = Live {
-        actor,
-        state: Mutex::new(Some(turn.state)),
-        unknown_fields: turn.unknown_fields,
-        unstored: Mutex::new(Unstored { loaded, started }),
+    let changed = match ended.map_err(MethodError::into_inner).and_then(|()| changed_state(&turn)) {
+        Ok(changed) => changed,
+        Err(error) => return job.failed(drop, Failure::new(error, true)),
     };
-    job.started(live, turn.changes)
+    let state = Mutex::new(Some((turn.state, changed.clone().unwrap_or(turn.saves.before))));
+    job.started_with(Live { actor, state, unknown_fields: turn.unknown_fields }, changed, turn.changes)
 }
 
 pub(super) async fn deactivate<A: Actor>(
@@ -50,8 +47,8 @@ pub(super) async fn deactivate<A: Actor>(
     let mut turn = live.begin_turn(shared, &job)?;
     if reason == EndReason::Failed {
         // The object may have the changes of a turn that could not be stored.
-        match shared.read(&live.actor, job.state()) {
-            Ok(stored) => turn.state = stored,
+        match load(shared, &job, &live.actor) {
+            Ok(loaded) => (turn.state, turn.unknown_fields, turn.saves.before) = loaded,
             Err(_) => return job.ended(None, TurnChanges::default()),
         }
     }
@@ -60,12 +57,62 @@ pub(super) async fn deactivate<A: Actor>(
         live.actor.on_deactivate(&mut turn, reason).await;
         Ok(())
     };
-    if with_timeout(shared.start_timeout, pin!(scope.wrap(end))).await.is_err() {
-        return job.ended(None, TurnChanges::default());
+    let ended = with_timeout(shared.start_timeout, pin!(scope.wrap(end))).await;
+    match ended.map_err(MethodError::into_inner).and_then(|()| changed_state(&turn)) {
+        Ok(changed) => job.ended(changed, turn.changes),
+        Err(error) => {
+            tracing::warn!(target: quark_core::HANDLER, actor_type = A::NAME, actor_id = %job.actor_id(), %error, "on_deactivate failed, and its changes are not stored");
+            job.ended(None, TurnChanges::default())
+        }
     }
-    let state = turn.unknown_fields.encode(&turn.state).ok();
-    let stored = data(&job).unwrap_or_else(|| shared.default_state.clone());
-    let unstored = std::mem::take(&mut *live.unstored.lock().expect("no panic while locked"));
-    let changed = state.filter(|state| *state != stored && unstored.as_loaded(&stored) != Some(state));
-    job.ended(changed, turn.changes)
+}
+
+fn changed_state<S: Default + serde::Serialize + serde::de::DeserializeOwned>(turn: &Turn<S>) -> Result<Option<Bytes>> {
+    Ok(turn.saves.changed(turn.unknown_fields.encode(&turn.state)?))
+}
+
+/// Reads the stored state. Returns it with its unknown fields, and as this program encodes it.
+fn load<A: Actor>(
+    shared: &Shared<A>,
+    job: &RustJob<A>,
+    actor: &A,
+) -> Result<(A::State, UnknownFields, Bytes)> {
+    let state = shared.read(actor, job.state())?;
+    let stored = job.state().filter(|stored| stored.schema == shared.schema).map(|stored| stored.data);
+    let unknown = stored.as_ref().map(|stored| UnknownFields::of(stored, &state)).unwrap_or_default();
+    let encoded = unknown.encode(&state)?;
+    // Equal bytes share their memory.
+    let known = stored.unwrap_or_else(|| shared.default_state.clone());
+    Ok((state, unknown, if known == encoded { known } else { encoded }))
+}
+
+/// Returns true if another activation would read a different state, because a default is a token or a time.
+fn has_fresh_default<A: Actor>(
+    shared: &Shared<A>,
+    job: &RustJob<A>,
+    actor: &A,
+    unknown: &UnknownFields,
+    encoded: &Bytes,
+) -> bool {
+    let again = match job.state() {
+        None => Ok(shared.default_state.clone()),
+        // No field was added.
+        Some(stored) if stored.schema == shared.schema && stored.data.len() == encoded.len() => return false,
+        stored => shared.read(actor, stored).and_then(|state| unknown.encode(&state)),
+    };
+    let unordered = |encoded: &[u8]| serde_json::from_slice(encoded).ok().map(unordered);
+    again.is_ok_and(|again| again != *encoded && unordered(&again) != unordered(encoded))
+}
+
+/// Sorts all lists, because those of hash sets have a random order.
+fn unordered(value: Value) -> Value {
+    match value {
+        Value::Array(items) => {
+            let mut items: Vec<_> = items.into_iter().map(unordered).collect();
+            items.sort_by_cached_key(Value::to_string);
+            Value::Array(items)
+        }
+        Value::Object(fields) => fields.into_iter().map(|(name, value)| (name, unordered(value))).collect(),
+        other => other,
+    }
 }

@@ -4,7 +4,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quark_core::{Caller, Error, ErrorKind, Result, Text};
+use quark_core::{Caller, Delivered, Error, ErrorKind, Result, Text};
 use serde::Serialize;
 use tokio::sync::oneshot;
 
@@ -33,8 +33,19 @@ pub(crate) struct Saves {
     pub(crate) activation: Arc<dyn SaveState>,
     /// The generation of the actor's object.
     pub(crate) generation: u32,
-    /// The result of the last save.
-    pub(crate) last: Option<Result<()>>,
+    /// The encoded state at the turn's start or last save.
+    pub(crate) before: Bytes,
+    /// The store may have another state than `before`.
+    pub(crate) is_unsure: bool,
+    /// The error of the last save.
+    pub(crate) error: Option<Error>,
+}
+
+impl Saves {
+    /// Returns an encoded state, unless it is known to be unchanged.
+    pub(crate) fn changed(&self, encoded: Bytes) -> Option<Bytes> {
+        (self.is_unsure || encoded != self.before).then_some(encoded)
+    }
 }
 
 /// An activation that can store a state during a turn.
@@ -42,7 +53,7 @@ pub(crate) trait SaveState: Send + Sync {
     fn save(
         self: Arc<Self>,
         generation: u32,
-        state: Bytes,
+        state: Option<Bytes>,
         reminders: Vec<ReminderOp>,
         answer: Box<dyn FnOnce(Result<()>) + Send>,
     );
@@ -78,10 +89,17 @@ impl<S> Turn<S> {
         let (sender, receiver) = oneshot::channel();
         let answer = Box::new(|saved| drop(sender.send(saved)));
         let reminders = std::mem::take(&mut self.changes.reminders);
-        self.saves.activation.clone().save(self.saves.generation, state, reminders, answer);
+        let changed = self.saves.changed(state.clone());
+        // Stays set if this future is dropped.
+        let was_unsure = std::mem::replace(&mut self.saves.is_unsure, true);
+        self.saves.activation.clone().save(self.saves.generation, changed, reminders, answer);
         let gone = || Error::new(ErrorKind::NotRunning, "the silo ended during the save");
         let saved = receiver.await.unwrap_or_else(|_| Err(gone()));
-        self.saves.last = Some(saved.clone());
+        match &saved {
+            Ok(()) => (self.saves.before, self.saves.is_unsure) = (state, false),
+            Err(error) => self.saves.is_unsure = was_unsure || error.delivered() == Delivered::Unknown,
+        }
+        self.saves.error = saved.clone().err();
         saved
     }
 

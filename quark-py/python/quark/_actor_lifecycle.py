@@ -1,10 +1,11 @@
 """Runs the steps in the life of an actor: activation, turns, interleaved methods and deactivation."""
 
+import contextlib
 import contextvars
 import functools
 import inspect
 import time
-from typing import TYPE_CHECKING, Any, Awaitable, Callable, Mapping, Optional, Protocol, Sequence, Set, Tuple, Union
+from typing import TYPE_CHECKING, Any, Awaitable, Callable, Iterator, Mapping, Optional, Protocol, Sequence, Set, Tuple, Union
 
 from . import _handlers, _logging, _parts, _quark
 from ._actor_errors import ArgumentsError, failure, is_own, own
@@ -50,8 +51,8 @@ class Job(Protocol):
         """Ends the step. Returns the actor's next step, to be run at once."""
     def finish_turn(self, bridge: Optional[_quark.Bridge], state: Optional[bytes], end: Optional[str]) -> Any:
         """Ends a turn that an interleaved method took, and waits until the state is stored. The silo runs the next step."""
-    def save(self, bridge: Optional[_quark.Bridge], state: bytes) -> Any:
-        """Stores the state during a turn, and waits until it is stored."""
+    def save(self, bridge: Optional[_quark.Bridge], state: Optional[bytes]) -> Any:
+        """Stores the state during a turn, and waits until it is stored. None stands for an unchanged one."""
     def fail(
         self,
         message: str,
@@ -68,8 +69,6 @@ class Job(Protocol):
         self, method: str, after: Optional[float], every: Optional[float], arguments: bytes, name: Optional[str]
     ) -> None: ...
     def cancel_reminder(self, name: str) -> None: ...
-    def has_reminders(self) -> bool:
-        """Returns whether the turn has changed reminders that are not stored yet."""
     def on_cancel(self, bridge: _quark.Bridge, cancel: Callable[[], object]) -> None:
         """Sets the function with which the silo cancels the step."""
     def scope(self, request: Optional[_quark.Request]) -> _quark.Scope:
@@ -114,7 +113,6 @@ class Runner:
         self.state, self.silo, self.executor = state, silo, executor
         self._create, self._methods, self._handler_context = create, methods, handler_context
         self._on_activate, self._on_deactivate = hooks
-        self._saves_later = kind.save_every is not None
 
     def new_context(self) -> contextvars.Context:
         """Returns the context for one step."""
@@ -155,6 +153,8 @@ class Runner:
             actor.id, actor._quark_runner, actor._quark_turn, actor._quark_end = job.actor_id, self, job, None
             self._load(job, actor)
             actor.__init__(*values, **names)  # May use id, silo and state.
+            if self._has_fresh_default(job, actor):
+                actor._quark_stored = None  # Any state differs from this, so the end of the activation stores it.
             return actor, self._on_activate, (), {}
         actor = job.object
         actor._quark_turn = job
@@ -189,14 +189,20 @@ class Runner:
         loaded = self.state.load(job.state, actor.upgrade)
         actor._quark_state, actor._quark_stored, actor._quark_unknown = loaded
 
+    def _has_fresh_default(self, job: Job, actor: Any) -> bool:
+        """Returns whether another activation would read a different state, because a default is a token or a time."""
+        stored, loaded = job.state, actor._quark_stored
+        if stored is None:
+            return bool(loaded != self.state.default)
+        return bool(stored != (self._kind.schema, loaded) and loaded != self.state.load(stored, actor.upgrade)[1])
+
     def end(self, job: Job, actor: Any, method: Union[Method, Hook], result: Any) -> Optional[Job]:
         """Ends a step that succeeded."""
         reply = method.reply(result)
         if method.is_interleaved:
             following = job.finish(None, reply)
         elif method is self._on_activate:
-            actor._quark_turn = NO_TURN
-            following = job.finish(actor)  # The first turn stores the changes made during activation.
+            following = job.finish(actor, None, *self.leave_turn(actor))
         elif method is self._on_deactivate:
             following = job.finish(None, None, *self.leave_turn(actor))
         else:
@@ -224,33 +230,28 @@ class Runner:
         """Stores the state in the middle of a turn."""
         if has_running_loop():
             return self._save_on_loop(actor)
-        state = self._unsaved(actor)
-        if state is not None:
-            try:
-                actor._quark_turn.save(None, self.state.complete(state, actor._quark_unknown))
-            except QuarkError as error:
-                raise own(error)
-            actor._quark_stored = state
+        with self._saving(actor) as state:
+            actor._quark_turn.save(None, state)
         return Done()
-
-    def _unsaved(self, actor: Any) -> Optional[bytes]:
-        """Returns the state if it has to be stored now."""
-        changed = self.state.changed(actor._quark_state, actor._quark_stored)
-        has_more = self._saves_later or actor._quark_turn.has_reminders()
-        return actor._quark_stored if changed is None and has_more else changed
 
     async def _save_on_loop(self, actor: Any) -> None:
         from ._event_loop import bridge
 
-        state = self._unsaved(actor)
-        if state is not None:
-            actor._quark_stored = None  # Remains unknown if the wait is cancelled.
-            stored, _ = actor._quark_turn.save(bridge(), self.state.complete(state, actor._quark_unknown))
-            try:
-                await stored
-            except QuarkError as error:
-                raise own(error)
-            actor._quark_stored = state
+        with self._saving(actor) as state:
+            stored, _ = actor._quark_turn.save(bridge(), state)
+            await stored
+
+    @contextlib.contextmanager
+    def _saving(self, actor: Any) -> Iterator[Optional[bytes]]:
+        """Yields the state if it has changed, for a block that stores it."""
+        before = actor._quark_stored
+        state = self.state.changed(actor._quark_state, before)
+        actor._quark_stored = None  # Remains unknown if the save fails or its wait is cancelled.
+        try:
+            yield None if state is None else self.state.complete(state, actor._quark_unknown)
+        except QuarkError as error:
+            raise own(error)
+        actor._quark_stored = before if state is None else state
 
     def undo_turn(self, actor: Any) -> bool:
         """Undoes a failed turn. Returns whether it changed the state, in which case the actor has to restart."""

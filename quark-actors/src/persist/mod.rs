@@ -1,0 +1,15 @@
+//! Decides what is written of an actor, and when.
+//!
+//! Each actor has a [`RecordWriter`], a state machine without I/O. Its type has a [`StoreLink`], which carries out the reads and
+//! commits that the writers ask for.
+
+mod link;
+mod policy;
+mod tags;
+mod writer;
+
+pub(crate) use self::link::StoreLink;
+pub(crate) use self::policy::{Context, Policy};
+pub(crate) use self::tags::Signature;
+pub use self::writer::StoredState;
+pub(crate) use self::writer::{Action, Change, Draft, Finding, NewState, RecordWriter, Task};
