@@ -14,6 +14,7 @@ use crate::metrics::Metric;
 use crate::requests::handler::BoxFuture;
 use crate::routing::callback_calls::CallProgress;
 use crate::routing::explanation::Explanation;
+use crate::routing::exported_metrics::collect_metrics;
 use crate::routing::ownership::OwnershipWatch;
 use crate::routing::router::Router;
 use crate::silo_info::SiloInfo;
@@ -233,7 +234,7 @@ impl Caller {
     /// Returns the metrics since the start.
     #[must_use]
     pub fn metrics(&self) -> Vec<Metric> {
-        self.0.collect_metrics()
+        collect_metrics(&self.0)
     }
 
     /// Returns the maximum payload of requests and replies, in bytes.
@@ -417,6 +418,6 @@ pub struct CallHandle {
 impl CallHandle {
     /// Cancels the call: its callback gets `CANCELLED`. Returns false if the call had already ended.
     pub fn cancel(&self) -> bool {
-        self.caller.0.cancel(&self.progress)
+        self.progress.cancel(self.caller.0.engine())
     }
 }

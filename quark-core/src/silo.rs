@@ -97,9 +97,9 @@ impl Silo {
     }
 
     /// Leaves the cluster and stops. Announces the leave, then waits, for `drain` at most, until received requests are
-    /// answered, the silo's own calls have ended, and all ownership watches have handled the loss of everything. Calls
-    /// that are still pending then end with `CONNECTION_LOST` if their request was sent, otherwise with `NOT_RUNNING`.
-    /// Stopping twice has no effect.
+    /// answered, the silo's own calls have ended, its one-way requests have arrived, and all ownership watches have
+    /// handled the loss of everything. Calls that are still pending then end with `CONNECTION_LOST` if their request was
+    /// sent, otherwise with `NOT_RUNNING`. Stopping twice has no effect.
     ///
     /// Called from inside an async handler, it returns immediately, and the stop happens after the handler has
     /// returned.

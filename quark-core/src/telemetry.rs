@@ -5,6 +5,7 @@ pub(crate) mod events;
 pub(crate) mod hot_actors;
 mod logging;
 pub(crate) mod spans;
+mod unawaited;
 
 pub use self::counters::CounterValues;
 pub(crate) use self::counters::{Counters, SiloMetrics};

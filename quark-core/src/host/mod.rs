@@ -28,8 +28,8 @@ pub use log_queue::{
     LogReceiver, LogRecord, LogSink, LogValue, set_log_level, set_log_receiver, set_log_sink,
 };
 pub use request_operations::{
-    can_forward, forward, queued, redirect, refuse, refuse_in_place, set_turn, start_in_place,
-    unless_abandoned, waited,
+    can_forward, end_turn, forward, queued, redirect, refuse, refuse_in_place, report_unawaited, set_turn,
+    start_in_place, unless_abandoned, waited,
 };
 pub use request_scope::{RequestScope, inheriting};
 pub use runtime::{

@@ -1,9 +1,27 @@
 //! Operations on received requests that only hosts need: queueing, starting, forwarding and refusing them.
 
 /// Sets the number of the actor's turn that handles a request. Calls made by the handler carry the turn in their call
-/// chain until the request is answered.
+/// chain until the request is answered or [`end_turn`] is called. 0 stands for an interleaved method, which holds no
+/// turn.
 pub fn set_turn(request: &mut crate::Request, number: u64) {
     request.set_turn(number);
+}
+
+/// Records that the method has returned, although its request may be answered only later. From now on, calls made in
+/// the request's context carry no call chain. That includes contexts captured since [`set_turn`].
+pub fn end_turn(request: &mut crate::Request) {
+    request.end_turn();
+}
+
+/// Logs and counts a failure that has no request, such as a timer's, like that of a one-way request.
+pub fn report_unawaited(
+    caller: &crate::Caller,
+    actor_type: &str,
+    actor_id: &str,
+    method: &str,
+    error: &crate::Error,
+) {
+    caller.0.engine().metrics().unawaited.report(actor_type, actor_id, method, error);
 }
 
 /// Replaces the method, payload and encoding of a request that wraps another call.

@@ -22,6 +22,7 @@ use super::ClusterWatch;
 use crate::caller::Caller;
 use crate::metrics;
 use crate::process::sigpipe::NoSigpipe;
+use crate::routing::exported_metrics::collect_metrics;
 use crate::routing::router::Router;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, ErrorKind, Result};
@@ -124,7 +125,7 @@ async fn answer(
             Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
         },
         "/metrics" => {
-            let metrics = metrics::to_text(&router.collect_metrics());
+            let metrics = metrics::to_text(&collect_metrics(router));
             response(StatusCode::OK, metrics::CONTENT_TYPE, metrics)
         }
         path @ ("/status" | "/") => match denial_reason(router, from, request) {

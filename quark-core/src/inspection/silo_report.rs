@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::caller::Caller;
 use crate::membership::View;
-use crate::routing::exported_metrics::HandlerState;
+use crate::routing::exported_metrics::{HandlerState, handler_states, ring_shares};
 use crate::types::error::ErrorKind;
 use crate::types::health::Health;
 
@@ -161,8 +161,8 @@ impl SiloReport {
             view: fingerprint(&view),
             pending_calls: engine.calls().len(),
             links: engine.link_count(),
-            shares: router.ring_shares().into_iter().collect(),
-            types: router.handler_states().into_iter().map(TypeReport::from).collect(),
+            shares: ring_shares(router).into_iter().collect(),
+            types: handler_states(router).into_iter().map(TypeReport::from).collect(),
             methods: methods.into_values().collect(),
             busy_actors: busy_actors.collect(),
             events: events.collect(),

@@ -149,6 +149,12 @@ impl Admission {
         self.method = None;
     }
 
+    /// Like [`undo`](Self::undo), but keeps the share of the handler's capacity until it is dropped.
+    pub(crate) fn unmeasured(mut self) -> Self {
+        self.method = None;
+        self
+    }
+
     pub(crate) fn since_arrival(&self, now: Instant) -> Duration {
         now - self.arrived
     }

@@ -17,6 +17,7 @@ use crate::requests::handler::{BoxFuture, Handler};
 use crate::requests::parts_send_buffer::{OutgoingParts, PollOutcome};
 use crate::requests::request::Request;
 use crate::requests::responder::{ReplyRoute, ReplySink};
+use crate::telemetry::SiloMetrics;
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, ErrorKind, Result};
 use crate::types::names::SiloId;
@@ -355,6 +356,10 @@ impl ReplySink for AnswerInParts {
         }
         state.parts.end(response.take_result());
         self.answer_poll(state);
+    }
+
+    fn metrics(&self) -> &Arc<SiloMetrics> {
+        self.route.sink().metrics()
     }
 
     fn takes_returns(&self) -> bool {

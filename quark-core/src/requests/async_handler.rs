@@ -16,7 +16,7 @@ use crate::requests::admission::Admission;
 use crate::requests::inherited_context;
 use crate::requests::per_actor_order::Starters;
 use crate::requests::request::Request;
-use crate::requests::responder::Responder;
+use crate::requests::responder::{FailureReporter, Responder};
 use crate::telemetry::HANDLER;
 use crate::types::error::{Error, ErrorKind, Result};
 
@@ -70,7 +70,9 @@ where
     if !request.start(Instant::now()) {
         return;
     }
-    let end = RequestEnd { responder: request.take_responder(), admission: request.take_admission() };
+    let reporter = request.is_one_way().then(|| Box::new(request.failure_reporter()));
+    let end =
+        RequestEnd { responder: request.take_responder(), admission: request.take_admission(), reporter };
     let context = inherited_context::RequestContext::of(&request);
     let function = function.clone();
     let mut work = Box::pin(context.scope(async move { function(request).await.map(Into::into) }));
@@ -103,6 +105,8 @@ struct RequestEnd {
     responder: Option<Responder>,
     /// `None` if the responder has it.
     admission: Option<Admission>,
+    /// Only for a one-way request.
+    reporter: Option<Box<FailureReporter>>,
 }
 
 impl RequestEnd {
@@ -113,8 +117,8 @@ impl RequestEnd {
         }
         if let Some(responder) = self.responder {
             let _ = responder.respond_as_handler(result);
-        } else if let Err(error) = result {
-            tracing::warn!(target: HANDLER, %error, "a one-way request failed");
+        } else if let (Some(reporter), Err(error)) = (self.reporter, result) {
+            reporter.report(&error);
         }
     }
 }

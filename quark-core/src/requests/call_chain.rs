@@ -2,6 +2,8 @@
 //! envelope carries it as text, a line for each turn.
 
 use std::fmt::{self, Write as _};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::types::envelope::Text;
 
@@ -44,6 +46,32 @@ impl Turn {
             *chain = rest.into();
         }
         let _ = write!(chain, "{self}");
+    }
+}
+
+/// One run of an actor's method. Shared with the contexts captured from its request, which may outlive it.
+#[derive(Debug)]
+pub(crate) struct MethodRun {
+    /// The number of its turn; 0 for an interleaved method.
+    turn: u64,
+    has_ended: AtomicBool,
+}
+
+impl MethodRun {
+    pub(crate) fn new(turn: u64) -> Arc<Self> {
+        Arc::new(Self { turn, has_ended: AtomicBool::new(false) })
+    }
+
+    pub(crate) fn turn(&self) -> u64 {
+        self.turn
+    }
+
+    pub(crate) fn end(&self) {
+        self.has_ended.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.has_ended.load(Ordering::Acquire)
     }
 }
 

@@ -1,9 +1,11 @@
 //! The request being handled by the current task. Calls made by the handler inherit its correlation id, trace and
 //! deadline.
 
+use std::sync::Arc;
+
 use tokio::time::Instant;
 
-use crate::requests::call_chain::Turn;
+use crate::requests::call_chain::{MethodRun, Turn};
 use crate::requests::request::Request;
 use crate::types::envelope::{Envelope, Text};
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
@@ -27,6 +29,10 @@ struct Lineage {
     chain: Text,
     /// The turn in which the handler runs.
     turn: Option<Turn>,
+    /// Once this has ended, nobody waits for a call made in this context.
+    method_run: Option<Arc<MethodRun>>,
+    /// True if `turn` is not the request's own, and so does not end with `method_run`.
+    is_separate_turn: bool,
 }
 
 tokio::task_local! {
@@ -43,8 +49,14 @@ impl RequestContext {
             Box::new(Lineage {
                 traceparent: request.traceparent().into(),
                 tracestate: request.tracestate().into(),
-                chain: if awaited { envelope.chain.clone() } else { Text::default() },
+                chain: if awaited && !request.has_returned() {
+                    envelope.chain.clone()
+                } else {
+                    Text::default()
+                },
                 turn,
+                method_run: request.method_run().cloned(),
+                is_separate_turn: false,
             })
         });
         Self {
@@ -68,7 +80,8 @@ impl RequestContext {
     }
 
     fn with_turn(mut self, turn: Option<Turn>) -> Self {
-        self.lineage.get_or_insert_default().turn = turn;
+        let lineage = self.lineage.get_or_insert_default();
+        (lineage.turn, lineage.is_separate_turn) = (turn, true);
         self
     }
 
@@ -107,8 +120,13 @@ pub(crate) fn inherit(envelope: &mut Envelope) -> Option<Instant> {
                 envelope.tracestate.clone_from(&lineage.tracestate);
             }
             if !envelope.one_way {
-                envelope.chain.clone_from(&lineage.chain);
-                if let Some(turn) = &lineage.turn {
+                let has_returned = lineage.method_run.as_ref().is_some_and(|run| run.has_ended());
+                if !has_returned {
+                    envelope.chain.clone_from(&lineage.chain);
+                }
+                if let Some(turn) =
+                    lineage.turn.as_ref().filter(|_| lineage.is_separate_turn || !has_returned)
+                {
                     turn.append_to(&mut envelope.chain);
                 }
             }

@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 use crate::requests::admission::Admission;
 use crate::requests::answers_in_parts::{PartSender, PartsTable};
-use crate::requests::call_chain::Turn;
-use crate::requests::responder::{ReplyRoute, Responder, dropped_error};
+use crate::requests::call_chain::{MethodRun, Turn};
+use crate::requests::responder::{FailureReporter, ReplyRoute, Responder, dropped_error};
 use crate::types::argument_checks::MAX_TIMEOUT;
 use crate::types::envelope::{Envelope, Text};
 use crate::types::envelope_pool::PooledEnvelope;
@@ -42,8 +42,10 @@ struct RequestState {
     answered: bool,
     /// True while the request waits for its handler.
     queued: bool,
-    /// The number of the turn in which an actor handles the request; 0 if there is no turn.
-    turn: u64,
+    /// True once the method has returned, although the answer may come later.
+    has_returned: bool,
+    /// Set while an actor's method handles the request.
+    method_run: Option<Arc<MethodRun>>,
     /// True if a callback for abandonment was registered.
     watched: AtomicBool,
     /// Set once the request is admitted, until it is answered or dropped.
@@ -71,7 +73,8 @@ impl Request {
             responder_taken: !awaited,
             answered: false,
             queued: false,
-            turn: 0,
+            has_returned: false,
+            method_run: None,
             watched: AtomicBool::new(false),
             admission: None,
         }))
@@ -274,16 +277,33 @@ impl Request {
 
     /// Sets the number of the actor's turn that handles the request.
     pub(crate) fn set_turn(&mut self, turn: u64) {
-        self.0.turn = turn;
+        self.0.has_returned = false;
+        self.0.method_run = Some(MethodRun::new(turn));
+    }
+
+    /// Records that the method has returned: later calls in its context are in no chain.
+    pub(crate) fn end_turn(&mut self) {
+        self.0.has_returned = true;
+        if let Some(run) = self.0.method_run.take() {
+            run.end();
+        }
+    }
+
+    pub(crate) fn has_returned(&self) -> bool {
+        self.0.has_returned
+    }
+
+    pub(crate) fn method_run(&self) -> Option<&Arc<MethodRun>> {
+        self.0.method_run.as_ref()
     }
 
     /// Returns the actor's turn that handles the request, until it is answered.
     pub(crate) fn turn(&self) -> Option<Turn> {
-        let is_running = self.0.turn > 0 && !self.0.answered;
-        is_running.then(|| Turn {
+        let number = self.0.method_run.as_ref()?.turn();
+        (number > 0 && !self.0.answered).then(|| Turn {
             actor_type: self.0.envelope.actor_type.clone(),
             actor_id: self.0.envelope.actor_id.clone(),
-            number: self.0.turn,
+            number,
         })
     }
 
@@ -335,7 +355,7 @@ impl Request {
         self.answer(Ok(payload.into()))
     }
 
-    /// Fails the call with `HANDLER_FAILED` and this message.
+    /// Fails the call with `HANDLER_FAILED` and this message. For a one-way request, it is logged and counted instead.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` if the request was answered before.
@@ -343,7 +363,8 @@ impl Request {
         self.answer(Err(Error::new(ErrorKind::HandlerFailed, message)))
     }
 
-    /// Answers with any error, for a request that is not handled. A one-way request is dropped.
+    /// Answers with any error, for a request that is not handled. For a one-way request, the error is logged and
+    /// counted instead.
     pub fn refuse(mut self, error: Error) {
         self.refuse_in_place(error);
     }
@@ -391,6 +412,11 @@ impl Request {
         Some(Responder::new(reply_route, head, self.0.admission.take()))
     }
 
+    /// Returns the way to report the failure of a one-way request after the request itself is gone.
+    pub(crate) fn failure_reporter(&self) -> FailureReporter {
+        FailureReporter::new(&self.0.reply_route, &self.0.envelope)
+    }
+
     /// Creates the response without its payload.
     #[inline]
     fn response_head(&self) -> PooledEnvelope {
@@ -414,7 +440,11 @@ impl Request {
 
     fn answer(&mut self, result: Result<Bytes>) -> Result<()> {
         if self.0.envelope.one_way {
-            self.0.answered = true;
+            if !std::mem::replace(&mut self.0.answered, true)
+                && let Err(error) = &result
+            {
+                self.failure_reporter().report(error);
+            }
             if let Some(admission) = self.0.admission.take() {
                 admission.end(result.as_ref().err());
             }
@@ -434,7 +464,8 @@ impl Request {
 
 impl Drop for Request {
     fn drop(&mut self) {
-        if !self.0.responder_taken {
+        // A handler need not answer a one-way request, so that is lost only if no handler got it.
+        if !self.0.responder_taken || (self.0.queued && self.is_one_way()) {
             let error = if self.0.queued { crate::types::error::not_running() } else { dropped_error() };
             let _ = self.answer(Err(error));
         }

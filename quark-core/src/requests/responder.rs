@@ -9,6 +9,8 @@ use bytes::Bytes;
 use crate::requests::admission::Admission;
 use crate::requests::answers_in_parts::AnswerInParts;
 use crate::requests::request::Request;
+use crate::telemetry::SiloMetrics;
+use crate::types::envelope::{Envelope, Text};
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
 use crate::types::names::SiloId;
@@ -17,6 +19,8 @@ use crate::types::names::SiloId;
 pub(crate) trait ReplySink: Send + Sync {
     /// Returns the silo or client at the other end.
     fn silo(&self) -> &SiloId;
+    /// Returns the metrics of the silo that received the request.
+    fn metrics(&self) -> &Arc<SiloMetrics>;
     /// Takes the response to the request received with this token.
     fn answer(self: Arc<Self>, token: u64, response: PooledEnvelope);
     /// Returns true if the caller sends returned requests again.
@@ -165,6 +169,29 @@ impl Drop for Responder {
         if self.0.is_some() {
             let _ = Self(self.0.take()).respond(Err(dropped_error()));
         }
+    }
+}
+
+/// Reports the failure of a one-way request that its handler has consumed.
+pub(crate) struct FailureReporter {
+    metrics: Arc<SiloMetrics>,
+    actor_type: Text,
+    actor_id: Text,
+    method: Text,
+}
+
+impl FailureReporter {
+    pub(super) fn new(reply_route: &ReplyRoute, request: &Envelope) -> Self {
+        Self {
+            metrics: reply_route.sink.metrics().clone(),
+            actor_type: request.actor_type.clone(),
+            actor_id: request.actor_id.clone(),
+            method: request.method_name.clone(),
+        }
+    }
+
+    pub(crate) fn report(&self, error: &Error) {
+        self.metrics.unawaited.report(&self.actor_type, &self.actor_id, &self.method, error);
     }
 }
 

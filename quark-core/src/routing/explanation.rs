@@ -2,12 +2,9 @@
 
 use std::sync::Arc;
 
-use super::router::Router;
 use crate::membership::View;
 use crate::ring::hash_actor;
 use crate::silo_info::SiloInfo;
-use crate::types::error::Result;
-use crate::types::names::check_actor;
 
 /// Maximum number of next owners listed.
 const NEXT_OWNERS: usize = 3;
@@ -52,16 +49,5 @@ impl Explanation {
             is_owned_here,
             is_placed_by_ring,
         }
-    }
-}
-
-impl Router {
-    /// Explains the placement of an actor according to the current view.
-    pub(crate) fn explain(&self, actor_type: &str, actor_id: &str) -> Result<Explanation> {
-        check_actor(actor_type, actor_id)?;
-        let view = self.view();
-        let is_owner = view.owner(actor_type, actor_id) == Some(self.engine.local());
-        let is_by_ring = self.placements.is_by_ring(actor_type);
-        Ok(Explanation::of(&view, actor_type, actor_id, is_owner && self.serves(), is_by_ring))
     }
 }

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 use super::router::Router;
 use crate::metrics::{Instrument, InstrumentKind, Metric, MetricSet, STORE_DURATION};
 use crate::requests::handler_table::HandlerEntry;
-use crate::ring::HashRing;
 use crate::silo_info::SiloStatus;
 use crate::types::envelope::Text;
 use crate::types::health::Health;
@@ -74,6 +73,12 @@ const VIEWS: Instrument =
     instrument("quark.view.changes", "{change}", InstrumentKind::Counter, "Changes of the view.");
 const DROPPED: Instrument =
     instrument("quark.message.dropped", "{message}", InstrumentKind::Counter, "Messages that were dropped.");
+const UNAWAITED: Instrument = instrument(
+    "quark.unawaited.failures",
+    "{call}",
+    InstrumentKind::Counter,
+    "Failed calls that nobody waited for, such as one-way calls.",
+);
 const LAPSES: Instrument = instrument(
     "quark.lease.lapses",
     "{lapse}",
@@ -112,128 +117,116 @@ fn measured_type(actor_type: Option<&str>) -> Option<&str> {
     Some(actor_type.unwrap_or(OTHER)).filter(|name| !name.starts_with(INTERNAL_PREFIX))
 }
 
-impl Router {
-    /// Returns a snapshot of all metrics.
-    pub(crate) fn collect_metrics(&self) -> Vec<Metric> {
-        let mut set = MetricSet::default();
-        self.collect_requests(&mut set);
-        self.collect_links(&mut set);
-        self.collect_membership(&mut set);
-        set.into_metrics()
-    }
+/// Returns a snapshot of all metrics.
+pub(crate) fn collect_metrics(router: &Router) -> Vec<Metric> {
+    let mut set = MetricSet::default();
+    collect_requests(router, &mut set);
+    collect_links(router, &mut set);
+    collect_membership(router, &mut set);
+    set.into_metrics()
+}
 
-    fn collect_requests(&self, set: &mut MetricSet) {
-        let metrics = self.engine.metrics();
-        let method = |actor_type: &str, method: &str| {
-            let name = if actor_type == OTHER { OTHER.to_owned() } else { format!("{actor_type}/{method}") };
-            vec![("rpc.system.name", "quark".to_owned()), ("rpc.method", name)]
-        };
-        metrics.called.collect(set, CALLED, method);
-        metrics.served.collect(set, SERVED, method);
-        set.number(PENDING, Vec::new(), self.engine.calls().len() as f64);
-        for (actor_type, entry) in self.inbox.handlers().iter().flat_map(|handlers| handlers.named()) {
-            entry.handler.collect_metrics(set);
-            if let Some(actor_type) = measured_type(actor_type) {
-                let attributes = vec![("quark.actor.type", actor_type.to_owned())];
-                set.histogram(QUEUED, attributes, entry.activity.waits());
-            }
-        }
-        for state in self.handler_states() {
-            let attributes = || vec![("quark.actor.type", state.actor_type.clone())];
-            for (name, count) in [("queued", state.queued), ("running", state.running)] {
-                let attributes = [attributes(), vec![("quark.request.state", name.to_owned())]].concat();
-                set.number(REQUESTS, attributes, count as f64);
-            }
-            if let Some(count) = state.live_actors {
-                set.number(ACTORS, attributes(), count as f64);
-                let longest = state.longest_queue.map_or(0, |(_, waiting)| waiting);
-                set.number(LONGEST_QUEUE, attributes(), longest as f64);
-            }
+fn collect_requests(router: &Router, set: &mut MetricSet) {
+    let metrics = router.engine().metrics();
+    let method = |actor_type: &str, method: &str| {
+        let name = if actor_type == OTHER { OTHER.to_owned() } else { format!("{actor_type}/{method}") };
+        vec![("rpc.system.name", "quark".to_owned()), ("rpc.method", name)]
+    };
+    metrics.called.collect(set, CALLED, method);
+    metrics.served.collect(set, SERVED, method);
+    for ((names, code), count) in metrics.unawaited.counts() {
+        let name = names.map_or(OTHER.to_owned(), |(actor_type, method)| format!("{actor_type}/{method}"));
+        set.number(UNAWAITED, vec![("rpc.method", name), ("error.type", code.to_owned())], count as f64);
+    }
+    set.number(PENDING, Vec::new(), router.engine().calls().len() as f64);
+    for (actor_type, entry) in router.inbox().handlers().iter().flat_map(|handlers| handlers.named()) {
+        entry.handler.collect_metrics(set);
+        if let Some(actor_type) = measured_type(actor_type) {
+            let attributes = vec![("quark.actor.type", actor_type.to_owned())];
+            set.histogram(QUEUED, attributes, entry.activity.waits());
         }
     }
+    for state in handler_states(router) {
+        let attributes = || vec![("quark.actor.type", state.actor_type.clone())];
+        for (name, count) in [("queued", state.queued), ("running", state.running)] {
+            let attributes = [attributes(), vec![("quark.request.state", name.to_owned())]].concat();
+            set.number(REQUESTS, attributes, count as f64);
+        }
+        if let Some(count) = state.live_actors {
+            set.number(ACTORS, attributes(), count as f64);
+            let longest = state.longest_queue.map_or(0, |(_, waiting)| waiting);
+            set.number(LONGEST_QUEUE, attributes(), longest as f64);
+        }
+    }
+}
 
-    /// Returns the state of each handler, except those of Quark itself.
-    pub(crate) fn handler_states(&self) -> Vec<HandlerState> {
-        let handlers = self.inbox.handlers();
-        let state = |(actor_type, entry): (Option<&str>, &HandlerEntry)| {
-            let (running, all) = (entry.activity.running(), entry.activity.requests());
-            Some(HandlerState {
-                actor_type: measured_type(actor_type)?.to_owned(),
-                queued: all.saturating_sub(running),
-                running,
-                started: entry.activity.waits().count(),
-                waited: entry.activity.waits().read().1,
-                live_actors: entry.handler.live_actors(),
-                longest_queue: entry.handler.longest_queue(),
-            })
-        };
-        handlers.iter().flat_map(|handlers| handlers.named()).filter_map(state).collect()
-    }
+/// Returns the state of each handler, except those of Quark itrouter.
+pub(crate) fn handler_states(router: &Router) -> Vec<HandlerState> {
+    let handlers = router.inbox().handlers();
+    let state = |(actor_type, entry): (Option<&str>, &HandlerEntry)| {
+        let (running, all) = (entry.activity.running(), entry.activity.requests());
+        Some(HandlerState {
+            actor_type: measured_type(actor_type)?.to_owned(),
+            queued: all.saturating_sub(running),
+            running,
+            started: entry.activity.waits().count(),
+            waited: entry.activity.waits().read().1,
+            live_actors: entry.handler.live_actors(),
+            longest_queue: entry.handler.longest_queue(),
+        })
+    };
+    handlers.iter().flat_map(|handlers| handlers.named()).filter_map(state).collect()
+}
 
-    fn collect_links(&self, set: &mut MetricSet) {
-        let metrics = self.engine.metrics();
-        set.number(LINKS, Vec::new(), self.engine.link_count() as f64);
-        for (error, count) in metrics.link_errors() {
-            set.number(LINK_ERRORS, vec![("error.type", error.code().to_owned())], count as f64);
-        }
-        for (direction, bytes) in
-            [("receive", &metrics.traffic.received), ("transmit", &metrics.traffic.sent)]
-        {
-            let attributes = vec![("network.io.direction", direction.to_owned())];
-            set.number(LINK_BYTES, attributes, bytes.load(Ordering::Relaxed) as f64);
-        }
-        let dropped = self.engine.counters().values();
-        for (reason, count) in [
-            ("late_response", dropped.late_responses),
-            ("response_without_link", dropped.answers_without_link),
-            ("unknown_message", dropped.unknown_messages),
-            ("one_way_refused", dropped.one_way_refused),
-        ] {
-            set.number(DROPPED, vec![("quark.reason", reason.to_owned())], count as f64);
-        }
+fn collect_links(router: &Router, set: &mut MetricSet) {
+    let metrics = router.engine().metrics();
+    set.number(LINKS, Vec::new(), router.engine().link_count() as f64);
+    for (error, count) in metrics.link_errors() {
+        set.number(LINK_ERRORS, vec![("error.type", error.code().to_owned())], count as f64);
     }
+    for (direction, bytes) in [("receive", &metrics.traffic.received), ("transmit", &metrics.traffic.sent)] {
+        let attributes = vec![("network.io.direction", direction.to_owned())];
+        set.number(LINK_BYTES, attributes, bytes.load(Ordering::Relaxed) as f64);
+    }
+    let dropped = router.engine().counters().values();
+    for (reason, count) in [
+        ("late_response", dropped.late_responses),
+        ("response_without_link", dropped.answers_without_link),
+        ("unknown_message", dropped.unknown_messages),
+        ("one_way_refused", dropped.one_way_refused),
+    ] {
+        set.number(DROPPED, vec![("quark.reason", reason.to_owned())], count as f64);
+    }
+}
 
-    fn collect_membership(&self, set: &mut MetricSet) {
-        let view = self.view();
-        for (name, status) in [
-            ("joining", SiloStatus::Joining),
-            ("active", SiloStatus::Active),
-            ("leaving", SiloStatus::ShuttingDown),
-        ] {
-            let count = view.silos().filter(|silo| silo.status == status).count();
-            set.number(SILOS, vec![("quark.silo.status", name.to_owned())], count as f64);
-        }
-        set.number(VIEWS, Vec::new(), view.version() as f64);
-        set.number(LAPSES, Vec::new(), self.membership.lease_losses() as f64);
-        self.membership.store_durations().collect(set, STORE_DURATION, |system, operation| {
-            vec![("db.system.name", system.to_owned()), ("db.operation.name", operation.to_owned())]
-        });
-        let health = match self.membership.health() {
-            Health::Healthy => 0.0,
-            Health::Degraded { .. } => 1.0,
-            Health::Isolated { .. } => 2.0,
-        };
-        set.number(HEALTH, Vec::new(), health);
-        for (actor_type, share) in self.ring_shares() {
-            set.number(SHARE, vec![("quark.actor.type", actor_type)], share);
-        }
+fn collect_membership(router: &Router, set: &mut MetricSet) {
+    let view = router.view();
+    for (name, status) in [
+        ("joining", SiloStatus::Joining),
+        ("active", SiloStatus::Active),
+        ("leaving", SiloStatus::ShuttingDown),
+    ] {
+        let count = view.silos().filter(|silo| silo.status == status).count();
+        set.number(SILOS, vec![("quark.silo.status", name.to_owned())], count as f64);
     }
+    set.number(VIEWS, Vec::new(), view.version() as f64);
+    set.number(LAPSES, Vec::new(), router.membership().lease_losses() as f64);
+    router.membership().store_durations().collect(set, STORE_DURATION, |system, operation| {
+        vec![("db.system.name", system.to_owned()), ("db.operation.name", operation.to_owned())]
+    });
+    let health = match router.membership().health() {
+        Health::Healthy => 0.0,
+        Health::Degraded { .. } => 1.0,
+        Health::Isolated { .. } => 2.0,
+    };
+    set.number(HEALTH, Vec::new(), health);
+    for (actor_type, share) in ring_shares(router) {
+        set.number(SHARE, vec![("quark.actor.type", actor_type)], share);
+    }
+}
 
-    /// Returns this silo's share of the ring for each of its actor types; `_OTHER` stands for all types that no silo
-    /// declares.
-    pub(crate) fn ring_shares(&self) -> Vec<(String, f64)> {
-        if self.engine.local().is_client() {
-            return Vec::new();
-        }
-        let serves = self.membership.may_serve() && !self.leaving.load(Ordering::Acquire);
-        let view = self.view();
-        let share = |ring: &HashRing| {
-            let index = ring.silos().position(|silo| silo == self.engine.local());
-            index.filter(|_| serves).and_then(|index| ring.shares().get(index).copied()).unwrap_or(0.0)
-        };
-        match &self.declared_types {
-            None => vec![(OTHER.to_owned(), share(view.general_ring()))],
-            Some(types) => types.iter().map(|name| (name.clone(), share(view.ring(name)))).collect(),
-        }
-    }
+/// Returns this silo's share of the ring for each of its actor types; `_OTHER` stands for all types that no silo
+/// declares.
+pub(crate) fn ring_shares(router: &Router) -> Vec<(String, f64)> {
+    router.shares().into_iter().map(|(name, share)| (name.unwrap_or(OTHER).to_owned(), share)).collect()
 }

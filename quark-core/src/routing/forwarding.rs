@@ -1,206 +1,236 @@
-//! Routes received requests: this silo handles them, forwards them to the actor's owner, or returns them. The caller
-//! resends a returned request after the delay in `transport::engine::returned_request_delay`.
+//! Passes received requests on to another silo.
+//!
+//! A call is forwarded once, because its caller can send it again. Nobody sends a one-way request again, so
+//! [`OneWayForwards`] keeps it until an outbox or a handler has taken it, or reports its loss.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::peer_lookup::Routes;
-use super::router::{Destination, Router};
-use crate::membership::View;
-use crate::requests::handler_table::HandlerTable;
+use crate::requests::admission::Admission;
 use crate::requests::request::Request;
-use crate::silo_info::SiloStatus;
-use crate::transport::{Dispatch, Peer, QueuedRequest, Recipient, RequestReceiver};
-use crate::types::error::{Error, ErrorKind};
-use crate::types::names::{INTERNAL_PREFIX, SiloId};
+use crate::requests::responder::Responder;
+use crate::transport::{Dispatch, Engine, Peer, Recipient};
+use crate::types::argument_checks::MAX_TIMEOUT;
+use crate::types::envelope::Envelope;
+use crate::types::envelope_pool::PooledEnvelope;
+use crate::types::error::{Error, ErrorKind, Result, not_running};
+use crate::types::names::SiloId;
 
-impl Router {
-    fn admit(&self, request: Request) {
-        self.admit_with(&self.inbox.handlers(), request, Instant::now());
+/// The time between attempts to pass on the one-way requests that are held.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// From this many hops on, the silos may disagree about the owner, and each further hop waits for newer views.
+const QUICK_HOPS: u32 = 2;
+/// Ends the way of a request that every silo gives back, after about five seconds.
+const MAX_HOPS: u32 = 100;
+/// The limit for held requests that count against no handler's capacity, in bytes.
+const MAX_UNADMITTED_BYTES: usize = 64 << 20;
+
+/// Splits a request into the envelope for the next silo and the right to respond.
+fn next_hop(request: Request, view_version: u64) -> (PooledEnvelope, Option<Responder>) {
+    let caller = request.caller().clone();
+    let (mut envelope, responder) = request.into_parts();
+    // Otherwise this silo would appear as the caller.
+    if envelope.origin.is_empty() {
+        envelope.origin = caller.as_str().into();
     }
+    envelope.hop_count = envelope.hop_count.saturating_add(1);
+    envelope.view_version = view_version;
+    // The forwarded request gets a new message id from this silo; `responder` keeps the caller's.
+    envelope.message_id.clear();
+    (envelope, responder)
+}
 
-    fn admit_with(&self, handlers: &Option<Arc<HandlerTable>>, request: Request, now: Instant) {
-        if let Err((request, error)) = self.inbox.admit_with(handlers, request, now) {
-            self.engine.refuse(request, error);
-        }
+fn queue_is_full(peer: &Peer) -> Error {
+    Error::new(ErrorKind::Overloaded, format!("the queue to silo {} is full", peer.id))
+}
+
+/// Forwards a request whose caller waits, once and without retries.
+pub(super) fn forward_call(engine: &Engine, mut request: Request, owner: &Arc<Peer>, view_version: u64) {
+    if let Some(admission) = request.take_admission() {
+        admission.undo();
     }
-
-    /// Passes a received request to a handler, forwards it, or refuses it, according to the view.
-    fn route_received(
-        &self,
-        routes: &Routes,
-        handlers: &Option<Arc<HandlerTable>>,
-        may_own: bool,
-        now: Instant,
-        request: Request,
-    ) {
-        let (actor_type, actor_id) = (request.actor_type(), request.actor_id());
-        if let Err(error) = crate::types::names::check_actor(actor_type, actor_id) {
-            return self.engine.refuse(request, error);
-        }
-        let anywhere = request.envelope().anywhere || !self.placements.is_by_ring(actor_type);
-        // For a type that this silo runs as actors, only Quark's own requests may skip the ownership check.
-        let is_internal = request.method_name().starts_with(INTERNAL_PREFIX);
-        let anywhere = anywhere && (is_internal || !self.actors.iter().any(|run| run == actor_type));
-        if anywhere && (is_internal || !routes.is_joining) {
-            return self.admit_with(handlers, request, now);
-        }
-        if !may_own {
-            return self.engine.refuse(request, self.isolated());
-        }
-        let view = &routes.view;
-        let owner = view.owner(actor_type, actor_id);
-        let ours = owner.map_or(!routes.is_joining, |owner| owner == self.engine.local());
-        let is_forwarded = request.envelope().hop_count > 0;
-        // If the owner according to this view forwarded the request, it is leaving or has a later view, so the request
-        // is accepted.
-        let handed_over = is_forwarded && owner == request.forwarder();
-        if ours || handed_over || (is_forwarded && self.leaving.load(Ordering::Acquire)) {
-            return self.admit_with(handlers, request, now);
-        }
-        match owner.and_then(|owner| routes.peer(&self.engine, owner.as_str())) {
-            Some(owner) if !is_forwarded => self.forward(request, owner),
-            _ => {
-                let refusal = self.not_owner(&request, view);
-                request.give_back_with(refusal);
+    let deadline = request.deadline();
+    let (envelope, responder) = next_hop(request, view_version);
+    let (ticket, abandoned) = (Arc::new(OnceLock::new()), Arc::new(AtomicBool::new(false)));
+    let completion = responder.map(|responder| {
+        let (ticket, abandoned) = (ticket.clone(), abandoned.clone());
+        let calls = engine.calls().clone();
+        responder.on_abandoned(Box::new(move || {
+            abandoned.store(true, Ordering::SeqCst);
+            if let Some(ticket) = ticket.get() {
+                calls.cancel(*ticket);
+            }
+        }));
+        Recipient::Response(Box::new(move |response| responder.pass_back(response))).into()
+    });
+    match engine.try_send(owner, Dispatch::new(envelope, deadline, completion)) {
+        Ok(None) => {}
+        Ok(Some(sent)) => {
+            let _ = ticket.set(sent);
+            // The caller may have given up before the ticket was set.
+            if abandoned.load(Ordering::SeqCst) {
+                engine.calls().cancel(sent);
             }
         }
-    }
-
-    fn not_owner(&self, request: &Request, view: &View) -> Error {
-        let message = format!(
-            "silo {} does not own {}/{} by its view {}",
-            self.engine.local(),
-            request.actor_type(),
-            request.actor_id(),
-            view.version()
-        );
-        Error::new(ErrorKind::NotOwner, message).with_view_version(view.version())
-    }
-
-    fn resend_one(&self, mut request: QueuedRequest) {
-        match self.destination(&self.routes.load(), &mut request.envelope) {
-            Ok(Destination::Remote(peer)) => self.engine.resend(peer, request),
-            Ok(Destination::Local) => {
-                if let Some(request) = self.engine.local_request_from(request) {
-                    self.admit(request);
-                }
-            }
-            Err(error) => self.engine.refuse_queued(request, error),
-        }
-    }
-
-    /// Forwards a request that has already reached a handler to `silo`, or returns it to its caller if `silo` is not in
-    /// the view.
-    pub(crate) fn forward_admitted(&self, mut request: Request, silo: &str) {
-        let routes = self.routes.load();
-        let Some(peer) = routes.peer(&self.engine, silo) else { return request.give_back() };
-        if let Some(admission) = request.take_admission() {
-            admission.undo();
-        }
-        self.forward(request, peer);
-    }
-
-    /// Forwards a request to the actor's owner, once and without retries.
-    fn forward(&self, request: Request, owner: &Arc<Peer>) {
-        let (deadline, caller) = (request.deadline(), request.caller().clone());
-        let (mut envelope, responder) = request.into_parts();
-        // Otherwise this silo would appear as the caller.
-        if envelope.origin.is_empty() {
-            envelope.origin = caller.as_str().into();
-        }
-        envelope.hop_count += 1;
-        envelope.view_version = self.routes.load().view.version();
-        // The forwarded request gets a new message id from this silo; `responder` keeps the caller's.
-        envelope.message_id.clear();
-        let (ticket, abandoned) = (Arc::new(OnceLock::new()), Arc::new(AtomicBool::new(false)));
-        let completion = responder.map(|responder| {
-            let (ticket, abandoned) = (ticket.clone(), abandoned.clone());
-            let calls = self.engine.calls().clone();
-            responder.on_abandoned(Box::new(move || {
-                abandoned.store(true, Ordering::SeqCst);
-                if let Some(ticket) = ticket.get() {
-                    calls.cancel(*ticket);
-                }
-            }));
-            Recipient::Response(Box::new(move |response| responder.pass_back(response))).into()
-        });
-        match self.engine.try_send(owner, Dispatch::new(envelope, deadline, completion)) {
-            Ok(None) => {}
-            Ok(Some(sent)) => {
-                let _ = ticket.set(sent);
-                // The caller may have given up before the ticket was set.
-                if abandoned.load(Ordering::SeqCst) {
-                    self.engine.calls().cancel(sent);
-                }
-            }
-            Err(dispatch) if dispatch.envelope.one_way => {
-                self.engine.counters().one_way_refused.fetch_add(1, Ordering::Relaxed);
-            }
-            Err(dispatch) => dispatch
-                .fail(Error::new(ErrorKind::Overloaded, format!("the queue to silo {} is full", owner.id))),
-        }
+        Err(dispatch) => dispatch.fail(queue_is_full(owner)),
     }
 }
 
-impl RequestReceiver for Router {
-    fn receive(&self, requests: &mut Vec<Request>) {
-        let (routes, handlers, may_own) =
-            (self.routes.load(), self.inbox.handlers(), self.membership.may_serve());
-        let now = Instant::now();
-        requests.drain(..).for_each(|request| self.route_received(&routes, &handlers, may_own, now, request));
+/// What [`OneWayForwards`] needs from the router.
+pub(super) trait Owners: Send + Sync {
+    /// Returns the silo that should run a request: `chosen` while it is in the view, otherwise the actor's owner. `None`
+    /// stands for this silo.
+    ///
+    /// # Errors
+    /// The reason why no silo can run it.
+    fn next_owner(&self, request: &Envelope, chosen: Option<&SiloId>) -> Result<Option<Arc<Peer>>>;
+    /// Passes a request to this silo's handler.
+    fn admit(&self, request: Request);
+}
+
+/// Forwards one-way requests in order. Holds them while the owner's outbox is full or the owner is in doubt.
+pub(super) struct OneWayForwards {
+    engine: Arc<Engine>,
+    owners: Weak<dyn Owners>,
+    held: Mutex<Held>,
+}
+
+#[derive(Default)]
+struct Held {
+    forwards: Vec<Forward>,
+    /// True while the task for retries runs. All requests are held meanwhile, so that none overtakes another.
+    is_retrying: bool,
+    unadmitted_bytes: usize,
+}
+
+struct Forward {
+    envelope: PooledEnvelope,
+    deadline: Instant,
+    chosen: Option<SiloId>,
+    /// Kept until the request has left, so that the handler's capacity limits the held requests.
+    admission: Option<Admission>,
+}
+
+impl Forward {
+    fn unadmitted_bytes(&self) -> usize {
+        if self.admission.is_some() { 0 } else { size_of::<Envelope>() + self.envelope.max_encoded_len() }
+    }
+}
+
+impl OneWayForwards {
+    pub(super) fn new(engine: Arc<Engine>, owners: Weak<dyn Owners>) -> Arc<Self> {
+        Arc::new(Self { engine, owners, held: Mutex::default() })
     }
 
-    fn link_lost(&self, peer: &SiloId) {
-        if let Some(info) = self.view().silo(peer.as_str()) {
-            self.membership.suspect(info);
+    fn lock(&self) -> MutexGuard<'_, Held> {
+        self.held.lock().expect("no panic while locked")
+    }
+
+    /// Returns true if no request is held.
+    pub(super) fn is_empty(&self) -> bool {
+        !self.lock().is_retrying
+    }
+
+    /// Forwards a request to `chosen`, or to its actor's owner.
+    pub(super) fn forward(self: &Arc<Self>, mut request: Request, chosen: Option<SiloId>, view_version: u64) {
+        let hops = request.envelope().hop_count;
+        if hops >= MAX_HOPS {
+            let message = format!("no silo kept the request, which was passed on {hops} times");
+            return self.engine.refuse(request, Error::new(ErrorKind::NotOwner, message));
+        }
+        // The sender's deadline was for the way to the first silo. The request may have waited there for any time.
+        let renewed = Instant::now() + self.engine.config().default_timeout.min(MAX_TIMEOUT);
+        let deadline = request.deadline().max(renewed);
+        let admission = request.take_admission().map(Admission::unmeasured);
+        let forward = Forward { envelope: next_hop(request, view_version).0, deadline, chosen, admission };
+        let may_go = hops < QUICK_HOPS && self.is_empty();
+        let left = if may_go { self.attempt(forward, false, &mut Vec::new()) } else { Some(forward) };
+        if let Some(forward) = left {
+            self.hold(forward);
         }
     }
 
-    /// Requests for `peer` wait for a view that shows it as leaving. `suspect` makes clients fetch that view at once.
-    fn peer_leaves(&self, peer: &SiloId) {
-        if let Some(info) = self.view().silo(peer.as_str())
-            && info.status != SiloStatus::ShuttingDown
-        {
-            self.membership.suspect(info);
-        }
-    }
-
-    fn can_resend(&self) -> bool {
-        true
-    }
-
-    /// Forwards a request whose caller cannot send it again. One-way requests may be forwarded several times.
-    fn forward_returned(&self, mut request: Request) {
-        if let Some(admission) = request.take_admission() {
-            admission.undo();
-        }
-        const MAX_HOPS: u32 = 8;
-        let hops = if request.is_one_way() { MAX_HOPS } else { 1 };
-        let routes = self.routes.load();
-        let owner = routes.view.owner(request.actor_type(), request.actor_id());
-        let owner = owner.filter(|owner| *owner != self.engine.local());
-        let owner = owner.and_then(|owner| routes.peer(&self.engine, owner.as_str()));
-        match owner {
-            Some(owner) if request.envelope().hop_count < hops => self.forward(request, owner),
-            _ => {
-                let refusal = self.not_owner(&request, &routes.view);
-                self.engine.refuse(request, refusal);
+    /// Returns the request if it has to wait. `full` lists the peers for which earlier requests wait.
+    fn attempt(&self, forward: Forward, has_paused: bool, full: &mut Vec<Arc<Peer>>) -> Option<Forward> {
+        let Some(owners) = self.owners.upgrade().filter(|_| self.engine.is_running()) else {
+            self.engine.refuse_one_way(&forward.envelope, &not_running());
+            return None;
+        };
+        match owners.next_owner(&forward.envelope, forward.chosen.as_ref()) {
+            Ok(Some(peer)) if forward.deadline <= Instant::now() => {
+                self.engine.refuse_one_way(&forward.envelope, &queue_is_full(&peer));
             }
-        }
-    }
-
-    /// Routes unsent requests again, to the current owners of their actors.
-    fn resend(&self, requests: Vec<QueuedRequest>) {
-        for request in requests {
-            match (self.placements.policy(&request.envelope.actor_type), self.this.upgrade()) {
-                (Some(policy), Some(router)) => {
-                    policy.ask_again(Box::new(move || router.resend_one(request)));
+            Ok(Some(peer)) if full.iter().any(|full| Arc::ptr_eq(full, &peer)) => return Some(forward),
+            Ok(Some(peer)) => {
+                let dispatch = Dispatch::new(forward.envelope, forward.deadline, None);
+                if let Err(Dispatch { envelope, .. }) = self.engine.try_send(&peer, dispatch) {
+                    full.push(peer);
+                    return Some(Forward { envelope, ..forward });
                 }
-                _ => self.resend_one(request),
             }
+            // The handler has just given the request back: it knows more than the view, or the view has changed again.
+            Ok(None) if !has_paused => return Some(forward),
+            Ok(None) => {
+                drop(forward.admission);
+                owners.admit(self.engine.calls().request_to_self(forward.envelope, forward.deadline, None));
+            }
+            Err(error) => self.engine.refuse_one_way(&forward.envelope, &error),
         }
+        None
+    }
+
+    fn hold(self: &Arc<Self>, forward: Forward) {
+        let mut held = self.lock();
+        let bytes = forward.unadmitted_bytes();
+        if bytes > 0 && held.unadmitted_bytes >= MAX_UNADMITTED_BYTES {
+            drop(held);
+            let error = Error::new(ErrorKind::Overloaded, "too many one-way requests wait to be forwarded");
+            return self.engine.refuse_one_way(&forward.envelope, &error);
+        }
+        held.unadmitted_bytes += bytes;
+        held.forwards.push(forward);
+        let was_retrying = std::mem::replace(&mut held.is_retrying, true);
+        drop(held);
+        if !self.engine.is_running() {
+            self.close();
+        } else if !was_retrying {
+            let this = self.clone();
+            self.engine.spawn(async move {
+                tokio::time::sleep(RETRY_PAUSE).await;
+                while this.retry() {
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+            });
+        }
+    }
+
+    /// Tries each held request once. Returns true if some are still held.
+    fn retry(&self) -> bool {
+        let forwards = std::mem::take(&mut self.lock().forwards);
+        // Without the lock, because a handler may give a request back at once.
+        let mut full = Vec::new();
+        let mut left: Vec<_> =
+            forwards.into_iter().filter_map(|one| self.attempt(one, true, &mut full)).collect();
+        let mut held = self.lock();
+        left.append(&mut held.forwards);
+        let is_retrying = !left.is_empty();
+        let unadmitted_bytes = left.iter().map(Forward::unadmitted_bytes).sum();
+        *held = Held { forwards: left, is_retrying, unadmitted_bytes };
+        drop(held);
+        if !self.engine.is_running() {
+            self.close();
+        }
+        is_retrying
+    }
+
+    /// Reports the held requests as lost, after the engine has stopped.
+    pub(super) fn close(&self) {
+        let held = std::mem::take(&mut *self.lock());
+        held.forwards
+            .iter()
+            .for_each(|forward| self.engine.refuse_one_way(&forward.envelope, &not_running()));
     }
 }

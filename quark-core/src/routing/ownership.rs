@@ -1,20 +1,17 @@
-//! Tracks the ranges that a silo gains and loses, and reports them to its host. Answers the program's
-//! ownership queries.
+//! Tracks the ranges that a silo gains and loses, and reports them to its host.
 //!
 //! A watch keeps the ranges last reported and those lost since, instead of a queue. A slow host therefore gets several
 //! changes merged into one, in which a range that was lost and regained is reported as lost.
 
 use std::fmt;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use tokio::sync::Notify;
 
 use crate::membership::View;
 use crate::ring::{HashRanges, HashRing};
-use crate::routing::router::Router;
 use crate::types::error::{Error, Result};
-use crate::types::names::{MAX_ACTOR_NAME_BYTES, SiloId, check_actor, check_name};
+use crate::types::names::{MAX_ACTOR_NAME_BYTES, SiloId, check_name};
 
 /// A change of the ranges that a silo owns. Release `lost` first, then take over `gained`: a range that was lost and
 /// regained, perhaps after another silo had owned it, is in both.
@@ -232,54 +229,6 @@ impl WatchState {
         self.is_being_handled = is_change;
         let (view_version, owned) = (self.view_version, self.owned.clone());
         is_change.then_some(OwnershipChange { view_version, lost, gained, owned })
-    }
-}
-
-impl Router {
-    /// Returns true if this silo serves the actors it owns.
-    pub(super) fn serves(&self) -> bool {
-        self.engine.is_running() && !self.leaving.load(Ordering::Acquire) && self.membership.may_serve()
-    }
-
-    /// Returns true if this silo owns an actor and serves it.
-    pub(crate) fn owns(&self, actor_type: &str, actor_id: &str) -> Result<bool> {
-        check_actor(actor_type, actor_id)?;
-        let is_owner = || self.routes.load().view.owner(actor_type, actor_id) == Some(self.engine.local());
-        Ok(self.serves() && is_owner())
-    }
-
-    /// Watches the ranges that this silo owns on the ring of a type.
-    pub(crate) fn watch_ownership(&self, actor_type: Option<&str>) -> Result<OwnershipWatch> {
-        let actor_type = resolve_ring_type(actor_type, self.declared_types.as_deref())?;
-        Ok(self.watches.begin(actor_type, self.engine.local(), || self.serving_state()))
-    }
-
-    /// Updates the watches. To be called after any change that affects ownership.
-    pub(super) fn update_ownership(&self) {
-        self.watches.update(self.engine.local(), || self.serving_state());
-    }
-
-    /// Returns true if every watch has reported the loss of everything and the host has handled it.
-    pub(crate) fn is_ownership_released(&self) -> bool {
-        self.watches.are_released()
-    }
-
-    fn serving_state(&self) -> ServingState {
-        ServingState {
-            // Read before the rest: a loss that follows is reported by the next update.
-            losses: self.membership.lease_losses(),
-            view: self.view(),
-            serves: self.serves(),
-            is_over: !self.engine.is_running(),
-        }
-    }
-
-    /// Updates the watches whenever the lease changes, until the membership ends.
-    pub(crate) async fn follow_lease(self: Arc<Self>) {
-        let mut lease = self.membership.watch_lease();
-        while lease.changed().await.is_ok() {
-            self.update_ownership();
-        }
     }
 }
 

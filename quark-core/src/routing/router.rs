@@ -1,50 +1,65 @@
-//! The router: sends the program's requests to the local inbox or to the link of the actor's owner.
+//! The router: decides where each request goes, by the current view and the placement policy of the actor's type.
 //!
-//! The current view and the placement policy of the actor's type determine the destination. The router sets deadlines;
-//! the pending table enforces them. `forwarding` handles received requests.
+//! The program's requests go to the local inbox or to the link of the actor's owner. The router sets their deadlines;
+//! the pending table enforces them. Received requests are handled, forwarded to the owner, or returned to their caller.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use smallvec::SmallVec;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
-use super::ownership::OwnershipWatches;
+use super::callback_calls::{CallProgress, ResultCallback};
+use super::explanation::Explanation;
+use super::forwarding::{OneWayForwards, Owners, forward_call};
+use super::ownership::{OwnershipWatch, OwnershipWatches, ServingState, resolve_ring_type};
 use super::peer_lookup::Routes;
 use super::placement::{Placements, check_not_in_policy};
-use crate::membership::{Membership, View};
+use crate::membership::{Membership, MembershipEvent, View};
 use crate::metrics::Stopwatch;
 use crate::requests::handler::BoxFuture;
+use crate::requests::handler_table::HandlerTable;
 use crate::requests::inbox::Inbox;
-use crate::transport::{Completion, Dispatch, Engine, Peer, PendingCall, Recipient, Ticket};
+use crate::requests::request::Request;
+use crate::ring::{HashRing, hash_actor};
+use crate::silo_info::SiloStatus;
+use crate::transport::{
+    Completion, Dispatch, Endings, Engine, MAX_SEND_BATCH, OneWayHandoff, Peer, PendingCall, QueuedRequest,
+    Recipient, RequestReceiver, SharedCompletion, Ticket, begin_call_span, prepare_request,
+};
 use crate::types::envelope::Envelope;
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, ErrorKind, Result};
 use crate::types::health::Health;
-use crate::types::names::{INTERNAL_PREFIX, SiloId};
+use crate::types::names::{INTERNAL_PREFIX, SiloId, check_actor};
+
+/// Maximum time that [`Router::change`] waits until routing reflects the change.
+const VIEW_UPDATE_LIMIT: Duration = Duration::from_secs(1);
 
 /// The router of one silo or client.
 pub(crate) struct Router {
-    pub(super) this: Weak<Self>,
-    pub(super) engine: Arc<Engine>,
-    pub(super) membership: Arc<Membership>,
-    pub(super) routes: ArcSwap<Routes>,
+    this: Weak<Self>,
+    engine: Arc<Engine>,
+    membership: Arc<Membership>,
+    routes: ArcSwap<Routes>,
     /// The version of the view currently used for routing.
-    pub(super) followed: watch::Sender<u64>,
-    pub(super) placements: Placements,
-    pub(super) inbox: Inbox,
-    pub(super) leaving: AtomicBool,
+    followed: watch::Sender<u64>,
+    placements: Placements,
+    inbox: Inbox,
+    leaving: AtomicBool,
     /// The actor types that this silo declares; `None` if it serves all.
-    pub(super) declared_types: Option<Box<[String]>>,
+    declared_types: Option<Box<[String]>>,
     /// The types that this silo runs as actors.
-    pub(super) actors: Box<[String]>,
-    pub(super) watches: OwnershipWatches,
+    actors: Box<[String]>,
+    watches: OwnershipWatches,
+    one_way_forwards: Arc<OneWayForwards>,
 }
 
 /// The destination of a call.
-pub(super) enum Destination<'a> {
+enum Destination<'a> {
     Local,
     Remote(&'a Arc<Peer>),
 }
@@ -66,8 +81,9 @@ impl Router {
         actors: Vec<String>,
     ) -> Arc<Self> {
         let routes = ArcSwap::from_pointee(Routes::new(membership.view(), engine.local()));
-        Arc::new_cyclic(|this| Self {
+        Arc::new_cyclic(|this: &Weak<Self>| Self {
             this: this.clone(),
+            one_way_forwards: OneWayForwards::new(engine.clone(), this.clone()),
             engine,
             membership,
             routes,
@@ -108,9 +124,15 @@ impl Router {
         self.leaving.load(Ordering::Acquire)
     }
 
+    /// Returns true once other silos have received all one-way requests sent or forwarded to them. For a stop.
+    pub(crate) fn confirm_one_way(&self) -> bool {
+        self.one_way_forwards.is_empty() && self.engine.confirm_one_way()
+    }
+
     /// Ends everything immediately, without notifying other silos.
     pub(crate) fn abort(&self) {
         self.engine.abort();
+        self.one_way_forwards.close();
         self.membership.abort();
         self.inbox.close();
         self.update_ownership();
@@ -122,17 +144,13 @@ impl Router {
         if self.membership.may_serve() { Ok(()) } else { Err(self.isolated()) }
     }
 
-    pub(super) fn isolated(&self) -> Error {
+    fn isolated(&self) -> Error {
         let message =
             format!("silo {} may be cut off from the cluster and serves no actors now", self.engine.local());
         Error::new(ErrorKind::Isolated, message)
     }
 
-    pub(super) fn destination<'a>(
-        &self,
-        routes: &'a Routes,
-        envelope: &mut Envelope,
-    ) -> Result<Destination<'a>> {
+    fn destination<'a>(&self, routes: &'a Routes, envelope: &mut Envelope) -> Result<Destination<'a>> {
         if let Some(target) = envelope.target.clone() {
             return self.chosen_by_caller(routes, envelope, &target);
         }
@@ -157,7 +175,7 @@ impl Router {
     }
 
     /// Returns the destination of a call. A failure is recorded in the metrics.
-    pub(super) fn choose<'a>(&self, routes: &'a Routes, envelope: &mut Envelope) -> Result<Destination<'a>> {
+    fn choose<'a>(&self, routes: &'a Routes, envelope: &mut Envelope) -> Result<Destination<'a>> {
         let chosen = self.destination(routes, envelope);
         chosen.inspect_err(|error| {
             let called = &self.engine.metrics().called;
@@ -167,7 +185,7 @@ impl Router {
 
     /// Measures a call to another silo, unless it is internal to Quark.
     #[inline]
-    pub(super) fn measure(&self, completion: &mut Completion, envelope: &Envelope, now: Instant) {
+    fn measure(&self, completion: &mut Completion, envelope: &Envelope, now: Instant) {
         if !envelope.method_name.starts_with(INTERNAL_PREFIX) {
             let called = &self.engine.metrics().called;
             completion.measure(Stopwatch::begin(called, &envelope.actor_type, &envelope.method_name, now));
@@ -203,7 +221,7 @@ impl Router {
     }
 
     /// Validates and completes a caller's envelope and returns its deadline.
-    pub(super) fn prepare(
+    fn prepare(
         &self,
         envelope: PooledEnvelope,
         timeout: Option<Duration>,
@@ -211,7 +229,8 @@ impl Router {
     ) -> Result<(PooledEnvelope, Instant)> {
         self.engine.check_running()?;
         check_not_in_policy()?;
-        self.engine.prepare(envelope, timeout.unwrap_or(self.engine.config().default_timeout), now)
+        let config = self.engine.config();
+        prepare_request(envelope, timeout.unwrap_or(config.default_timeout), now, config.max_payload)
     }
 
     /// Sends a request and waits for the response.
@@ -266,7 +285,7 @@ impl Router {
     }
 
     /// Delivers a request to this silo itself, through the same inbox but without network and protobuf.
-    pub(super) fn deliver_locally(&self, dispatch: Dispatch, now: Instant) -> Result<Option<Ticket>> {
+    fn deliver_locally(&self, dispatch: Dispatch, now: Instant) -> Result<Option<Ticket>> {
         let one_way = dispatch.completion.is_none();
         let (ticket, request) = self.engine.local_request(dispatch)?;
         let admitted = self.inbox.admit(request, now);
@@ -283,6 +302,461 @@ impl Router {
             Err((request, error)) => {
                 request.refuse(error);
                 Ok(ticket)
+            }
+        }
+    }
+
+    /// Sends a request and passes the result to `done`, on any thread; `done` must not block.
+    pub(crate) fn call_with(
+        &self,
+        envelope: PooledEnvelope,
+        timeout: Option<Duration>,
+        done: ResultCallback,
+    ) -> CallProgress {
+        let done = Recipient::Callback(done).into();
+        let now = Instant::now();
+        match self.resolve(&self.routes.load(), now, envelope, timeout, done) {
+            None => CallProgress::Ended,
+            Some((Destination::Local, dispatch)) => {
+                self.deliver_locally(dispatch, now).unwrap_or(None).into()
+            }
+            Some((Destination::Remote(peer), dispatch)) => self.send_with(peer, dispatch),
+        }
+    }
+
+    /// Sends many requests, each with a key for `endings`. Requests to the same silo are sent together and keep their
+    /// order.
+    pub(crate) fn call_many(
+        &self,
+        calls: impl Iterator<Item = (usize, PooledEnvelope, Option<Duration>)>,
+        endings: &Arc<dyn Endings>,
+    ) {
+        let mut calls = calls.peekable();
+        while calls.peek().is_some() {
+            let (routes, now) = (self.routes.load(), Instant::now());
+            let mut remote = SmallVec::<[_; MAX_SEND_BATCH]>::new();
+            for (key, envelope, timeout) in calls.by_ref().take(MAX_SEND_BATCH) {
+                let completion = Recipient::Shared(SharedCompletion::new(endings.clone(), key)).into();
+                match self.resolve(&routes, now, envelope, timeout, completion) {
+                    None => {}
+                    Some((Destination::Local, dispatch)) => drop(self.deliver_locally(dispatch, now)),
+                    Some((Destination::Remote(peer), dispatch)) => remote.push((peer, dispatch)),
+                }
+            }
+            // Sorting allocates, and usually all calls go to the same silo.
+            if !remote.is_sorted_by_key(|(peer, _)| Arc::as_ptr(peer)) {
+                remote.sort_by_key(|(peer, _)| Arc::as_ptr(peer));
+            }
+            let mut rest = remote.into_iter();
+            while let Some(run) =
+                rest.as_slice().chunk_by(|(one, _), (next, _)| Arc::ptr_eq(one, next)).next()
+            {
+                let (peer, count) = (run[0].0, run.len());
+                let costs = self.engine.try_reserve_all(peer, run.iter().map(|(_, dispatch)| dispatch));
+                let run = rest.by_ref().take(count).map(|(_, dispatch)| dispatch);
+                match costs {
+                    Some(costs) => self.engine.send_all(peer, run, costs),
+                    None => run.for_each(|dispatch| drop(self.send_with(peer, dispatch))),
+                }
+            }
+        }
+    }
+
+    /// Finds the destination of a call and prepares it for sending. Returns `None` if the call has already ended.
+    fn resolve<'a>(
+        &self,
+        routes: &'a Routes,
+        now: Instant,
+        envelope: PooledEnvelope,
+        timeout: Option<Duration>,
+        mut completion: Completion,
+    ) -> Option<(Destination<'a>, Dispatch)> {
+        let prepared = self.prepare(envelope, timeout, now).and_then(|(mut envelope, deadline)| {
+            completion.begin_span(self.engine.metrics(), &mut envelope);
+            let destination = self.choose(routes, &mut envelope)?;
+            Ok((destination, envelope, deadline))
+        });
+        match prepared {
+            Ok((destination, envelope, deadline)) => {
+                if let Destination::Remote(_) = destination {
+                    self.measure(&mut completion, &envelope, now);
+                }
+                Some((destination, Dispatch::new(envelope, deadline, Some(completion))))
+            }
+            Err(error) => {
+                completion.complete(Err(error));
+                None
+            }
+        }
+    }
+
+    /// Sends a call with a callback, immediately or as soon as there is room.
+    fn send_with(&self, peer: &Arc<Peer>, dispatch: Dispatch) -> CallProgress {
+        match self.engine.try_send(peer, dispatch) {
+            Ok(ticket) => ticket.into(),
+            Err(dispatch) => CallProgress::wait_for_room(&self.engine, peer.clone(), dispatch),
+        }
+    }
+
+    /// Sends a one-way request. Completes when it is queued on a live link or in the local inbox.
+    pub(crate) async fn notify(&self, mut envelope: PooledEnvelope, timeout: Option<Duration>) -> Result<()> {
+        envelope.one_way = true;
+        let now = Instant::now();
+        let (mut envelope, deadline) = self.prepare(envelope, timeout, now)?;
+        let span = begin_call_span(self.engine.metrics(), &mut envelope);
+        let sent = self.notify_prepared(envelope, deadline, now).await;
+        if let Some(span) = span {
+            span.end(sent.as_ref().err());
+        }
+        sent
+    }
+
+    async fn notify_prepared(
+        &self,
+        mut envelope: PooledEnvelope,
+        deadline: Instant,
+        now: Instant,
+    ) -> Result<()> {
+        let peer = match self.choose(&self.routes.load(), &mut envelope)? {
+            Destination::Local => None,
+            Destination::Remote(peer) => Some(peer.clone()),
+        };
+        match peer {
+            None => self.deliver_locally(Dispatch::new(envelope, deadline, None), now).map(drop),
+            Some(peer) => self.post(&peer, envelope, deadline).await,
+        }
+    }
+
+    /// Puts a one-way request into the outbox, in order with the others, and, if there is no live link yet, waits until
+    /// a link has taken it.
+    async fn post(&self, peer: &Arc<Peer>, envelope: PooledEnvelope, deadline: Instant) -> Result<()> {
+        let (handoff, mut sender) = OneWayHandoff::new();
+        let dispatch = Dispatch { envelope, deadline, completion: None, handoff: Some(handoff) };
+        self.engine.send(peer, dispatch).await.map_err(|(_, error)| error)?;
+        if !peer.outbox.has_link() || !self.engine.is_running() {
+            let _ = tokio::time::timeout_at(deadline, sender.settled()).await;
+            if sender.give_up() {
+                return Err(self.engine.not_sent(peer));
+            }
+        }
+        sender.disarm();
+        Ok(())
+    }
+
+    fn admit_with(&self, handlers: &Option<Arc<HandlerTable>>, request: Request, now: Instant) {
+        if let Err((request, error)) = self.inbox.admit_with(handlers, request, now) {
+            self.engine.refuse(request, error);
+        }
+    }
+
+    /// Passes a received request to a handler, forwards it, or refuses it, according to the view.
+    fn route_received(
+        &self,
+        routes: &Routes,
+        handlers: &Option<Arc<HandlerTable>>,
+        may_own: bool,
+        now: Instant,
+        request: Request,
+    ) {
+        let (actor_type, actor_id) = (request.actor_type(), request.actor_id());
+        if let Err(error) = check_actor(actor_type, actor_id) {
+            return self.engine.refuse(request, error);
+        }
+        let anywhere = request.envelope().anywhere || !self.placements.is_by_ring(actor_type);
+        // For a type that this silo runs as actors, only Quark's own requests may skip the ownership check.
+        let is_internal = request.method_name().starts_with(INTERNAL_PREFIX);
+        let anywhere = anywhere && (is_internal || !self.actors.iter().any(|run| run == actor_type));
+        if anywhere && (is_internal || !routes.is_joining) {
+            return self.admit_with(handlers, request, now);
+        }
+        if !may_own {
+            return self.engine.refuse(request, self.isolated());
+        }
+        let view = &routes.view;
+        let owner = view.owner(actor_type, actor_id);
+        let ours = owner.map_or(!routes.is_joining, |owner| owner == self.engine.local());
+        let is_forwarded = request.envelope().hop_count > 0;
+        // If the owner according to this view forwarded the request, it is leaving or has a later view, so the request
+        // is accepted.
+        let handed_over = is_forwarded && owner == request.forwarder();
+        if ours || handed_over || (is_forwarded && self.leaving.load(Ordering::Acquire)) {
+            return self.admit_with(handlers, request, now);
+        }
+        match owner.and_then(|owner| routes.peer(&self.engine, owner.as_str())) {
+            _ if request.is_one_way() => self.one_way_forwards.forward(request, None, view.version()),
+            Some(owner) if !is_forwarded => forward_call(&self.engine, request, owner, view.version()),
+            _ => {
+                let refusal = self.not_owner(request.envelope(), view);
+                request.give_back_with(refusal);
+            }
+        }
+    }
+
+    fn not_owner(&self, request: &Envelope, view: &View) -> Error {
+        let message = format!(
+            "silo {} does not own {}/{} by its view {}",
+            self.engine.local(),
+            request.actor_type,
+            request.actor_id,
+            view.version()
+        );
+        Error::new(ErrorKind::NotOwner, message).with_view_version(view.version())
+    }
+
+    fn resend_one(&self, mut request: QueuedRequest) {
+        match self.destination(&self.routes.load(), &mut request.envelope) {
+            Ok(Destination::Remote(peer)) => self.engine.resend(peer, request),
+            Ok(Destination::Local) => {
+                if let Some(request) = self.engine.local_request_from(request) {
+                    self.admit(request);
+                }
+            }
+            Err(error) => self.engine.refuse_queued(request, error),
+        }
+    }
+
+    /// Forwards a request that has already reached a handler to `silo`, or returns it to its caller if `silo` is not in
+    /// the view.
+    pub(crate) fn forward_admitted(&self, request: Request, silo: &str) {
+        let routes = self.routes.load();
+        let Some(peer) = routes.peer(&self.engine, silo) else { return request.give_back() };
+        if request.is_one_way() {
+            self.one_way_forwards.forward(request, Some(peer.id.clone()), routes.view.version());
+        } else {
+            forward_call(&self.engine, request, peer, routes.view.version());
+        }
+    }
+
+    /// Applies a new view. Requests are routed according to it from now on, including those not sent yet.
+    pub(crate) fn set_view(&self, view: Arc<View>) {
+        self.engine.set_incarnation(self.membership.incarnation());
+        let before = self.routes.swap(Arc::new(Routes::new(view.clone(), self.engine.local())));
+        for event in view.events_since(&before.view) {
+            if before.view.version() > 0 {
+                self.record_event(&event);
+            }
+            match event {
+                MembershipEvent::Joined(info) | MembershipEvent::Updated(info) => {
+                    self.engine.update_peer(&info);
+                    if info.status == SiloStatus::ShuttingDown {
+                        self.engine.reroute_outbox(info.silo_id.as_str());
+                    }
+                }
+                MembershipEvent::Left(info) => self.engine.remove_peer(info.silo_id.as_str()),
+            }
+        }
+        self.update_ownership();
+        self.followed.send_replace(view.version());
+    }
+
+    fn record_event(&self, event: &MembershipEvent) {
+        let events = &self.engine.metrics().events;
+        match event {
+            MembershipEvent::Left(info) if info.status != SiloStatus::ShuttingDown => {
+                events.lost(info.silo_id.as_str());
+            }
+            _ => events.add("membership", event.to_string()),
+        }
+    }
+
+    /// Applies new views until the membership ends.
+    pub(crate) async fn follow_views(self: Arc<Self>) {
+        let mut views = self.membership.watch();
+        loop {
+            let view = views.borrow_and_update().clone();
+            self.set_view(view);
+            if views.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Follows changes of health until the membership ends.
+    pub(crate) async fn follow_health(self: Arc<Self>) {
+        let mut health = self.membership.watch_health();
+        loop {
+            let is_isolated = health.borrow_and_update().is_isolated();
+            self.engine.set_serving(!is_isolated);
+            if health.changed().await.is_err() {
+                return;
+            }
+            self.engine.metrics().events.add("health", health.borrow().to_string());
+        }
+    }
+
+    /// Changes the description that this silo publishes, then waits, for [`VIEW_UPDATE_LIMIT`] at most, until routing
+    /// reflects the change.
+    pub(crate) async fn change<'a, F: Future<Output = Result<()>>>(
+        &'a self,
+        change: impl FnOnce(&'a Membership) -> F,
+    ) -> Result<()> {
+        self.engine.check_running()?;
+        let changed = change(&self.membership).await;
+        // The router applies the new view promptly, unless the silo stops in the meantime.
+        let version = self.membership.view().version();
+        let mut followed = self.followed.subscribe();
+        let caught_up = followed.wait_for(|followed| *followed >= version);
+        let _ = tokio::time::timeout(VIEW_UPDATE_LIMIT, caught_up).await;
+        changed
+    }
+
+    /// Returns true if this silo serves the actors it owns.
+    fn serves(&self) -> bool {
+        self.engine.is_running() && !self.leaving.load(Ordering::Acquire) && self.membership.may_serve()
+    }
+
+    /// Returns true if this silo owns an actor and serves it.
+    pub(crate) fn owns(&self, actor_type: &str, actor_id: &str) -> Result<bool> {
+        check_actor(actor_type, actor_id)?;
+        let is_owner = || self.routes.load().view.owner(actor_type, actor_id) == Some(self.engine.local());
+        Ok(self.serves() && is_owner())
+    }
+
+    /// Watches the ranges that this silo owns on the ring of a type.
+    pub(crate) fn watch_ownership(&self, actor_type: Option<&str>) -> Result<OwnershipWatch> {
+        let actor_type = resolve_ring_type(actor_type, self.declared_types.as_deref())?;
+        Ok(self.watches.begin(actor_type, self.engine.local(), || self.serving_state()))
+    }
+
+    /// Updates the watches. To be called after any change that affects ownership.
+    fn update_ownership(&self) {
+        self.watches.update(self.engine.local(), || self.serving_state());
+    }
+
+    /// Returns true if every watch has reported the loss of everything and the host has handled it.
+    pub(crate) fn is_ownership_released(&self) -> bool {
+        self.watches.are_released()
+    }
+
+    fn serving_state(&self) -> ServingState {
+        ServingState {
+            // Read before the rest: a loss that follows is reported by the next update.
+            losses: self.membership.lease_losses(),
+            view: self.view(),
+            serves: self.serves(),
+            is_over: !self.engine.is_running(),
+        }
+    }
+
+    /// Updates the watches whenever the lease changes, until the membership ends.
+    pub(crate) async fn follow_lease(self: Arc<Self>) {
+        let mut lease = self.membership.watch_lease();
+        while lease.changed().await.is_ok() {
+            self.update_ownership();
+        }
+    }
+
+    /// Explains the placement of an actor according to the current view.
+    pub(crate) fn explain(&self, actor_type: &str, actor_id: &str) -> Result<Explanation> {
+        check_actor(actor_type, actor_id)?;
+        let view = self.view();
+        let is_owner = view.owner(actor_type, actor_id) == Some(self.engine.local());
+        let is_by_ring = self.placements.is_by_ring(actor_type);
+        Ok(Explanation::of(&view, actor_type, actor_id, is_owner && self.serves(), is_by_ring))
+    }
+
+    /// Returns this silo's share of the ring for each of its actor types; `None` stands for all types that no silo
+    /// declares.
+    pub(super) fn shares(&self) -> Vec<(Option<&str>, f64)> {
+        if self.engine.local().is_client() {
+            return Vec::new();
+        }
+        let serves = self.membership.may_serve() && !self.is_leaving();
+        let view = self.view();
+        let share = |ring: &HashRing| {
+            let index = ring.silos().position(|silo| silo == self.engine.local());
+            index.filter(|_| serves).and_then(|index| ring.shares().get(index).copied()).unwrap_or(0.0)
+        };
+        match &self.declared_types {
+            None => vec![(None, share(view.general_ring()))],
+            Some(types) => types.iter().map(|name| (Some(name.as_str()), share(view.ring(name)))).collect(),
+        }
+    }
+}
+
+impl Owners for Router {
+    fn next_owner(&self, request: &Envelope, chosen: Option<&SiloId>) -> Result<Option<Arc<Peer>>> {
+        let (routes, local) = (self.routes.load(), self.engine.local());
+        let peer = |silo: &SiloId| routes.peer(&self.engine, silo.as_str()).cloned();
+        if let Some(chosen) = chosen.and_then(peer) {
+            return Ok(Some(chosen));
+        }
+        let (actor_type, actor_id) = (&request.actor_type, &request.actor_id);
+        let owner = match routes.view.owner(actor_type, actor_id) {
+            // The view may not show the leave yet.
+            Some(owner) if owner == local && self.is_leaving() => {
+                routes.view.ring(actor_type).next_owners_at(hash_actor(actor_type, actor_id), 1).pop()
+            }
+            Some(owner) if owner == local => return self.check_may_own().map(|()| None),
+            owner => owner,
+        };
+        let no_silo = || Error::new(ErrorKind::NoSilo, format!("no other silo serves {actor_type}"));
+        owner.and_then(peer).map(Some).ok_or_else(no_silo)
+    }
+
+    fn admit(&self, request: Request) {
+        self.admit_with(&self.inbox.handlers(), request, Instant::now());
+    }
+}
+
+impl RequestReceiver for Router {
+    fn receive(&self, requests: &mut Vec<Request>) {
+        let (routes, handlers, may_own) =
+            (self.routes.load(), self.inbox.handlers(), self.membership.may_serve());
+        let now = Instant::now();
+        requests.drain(..).for_each(|request| self.route_received(&routes, &handlers, may_own, now, request));
+    }
+
+    fn link_lost(&self, peer: &SiloId) {
+        if let Some(info) = self.view().silo(peer.as_str()) {
+            self.membership.suspect(info);
+        }
+    }
+
+    /// Requests for `peer` wait for a view that shows it as leaving. `suspect` makes clients fetch that view at once.
+    fn peer_leaves(&self, peer: &SiloId) {
+        if let Some(info) = self.view().silo(peer.as_str())
+            && info.status != SiloStatus::ShuttingDown
+        {
+            self.membership.suspect(info);
+        }
+    }
+
+    fn can_resend(&self) -> bool {
+        true
+    }
+
+    /// Forwards a request whose caller cannot send it again.
+    fn forward_returned(&self, mut request: Request) {
+        let routes = self.routes.load();
+        if request.is_one_way() {
+            return self.one_way_forwards.forward(request, None, routes.view.version());
+        }
+        if let Some(admission) = request.take_admission() {
+            admission.undo();
+        }
+        let owner = routes.view.owner(request.actor_type(), request.actor_id());
+        let owner = owner.filter(|owner| *owner != self.engine.local());
+        let owner = owner.and_then(|owner| routes.peer(&self.engine, owner.as_str()));
+        match owner {
+            Some(owner) if request.envelope().hop_count == 0 => {
+                forward_call(&self.engine, request, owner, routes.view.version())
+            }
+            _ => {
+                let refusal = self.not_owner(request.envelope(), &routes.view);
+                self.engine.refuse(request, refusal);
+            }
+        }
+    }
+
+    /// Routes unsent requests again, to the current owners of their actors.
+    fn resend(&self, requests: Vec<QueuedRequest>) {
+        for request in requests {
+            match (self.placements.policy(&request.envelope.actor_type), self.this.upgrade()) {
+                (Some(policy), Some(router)) => {
+                    policy.ask_again(Box::new(move || router.resend_one(request)));
+                }
+                _ => self.resend_one(request),
             }
         }
     }

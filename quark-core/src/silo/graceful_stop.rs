@@ -54,6 +54,10 @@ async fn leave(router: Arc<Router>, drain: Duration) {
         }
     }
     router.inbox().stop_handlers(deadline).await;
+    // Nobody waits for one-way requests, such as those forwarded from mailboxes, so the steps above did not either.
+    while !router.confirm_one_way() && Instant::now() < deadline {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
     const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
     match tokio::time::timeout(LEAVE_TIMEOUT, router.membership().stop()).await {
         Ok(Err(error)) => tracing::warn!(target: SILO, silo = %id, %error, "the membership failed to stop"),

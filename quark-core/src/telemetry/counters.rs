@@ -6,10 +6,11 @@ use std::sync::{Arc, OnceLock};
 use super::events::EventLog;
 use super::hot_actors::HotActors;
 use super::spans::Tracer;
+use super::unawaited::UnawaitedFailures;
 use crate::metrics::Durations;
 use crate::types::error::ErrorKind;
 
-/// Measurements of a silo or client. `Router::collect_metrics` reads them.
+/// Measurements of a silo or client. `routing::exported_metrics` reads them.
 #[derive(Default)]
 pub(crate) struct SiloMetrics {
     /// The requests that arrive here, by actor type and method.
@@ -18,6 +19,7 @@ pub(crate) struct SiloMetrics {
     pub(crate) called: Arc<Durations>,
     pub(crate) hot_actors: HotActors,
     pub(crate) events: EventLog,
+    pub(crate) unawaited: UnawaitedFailures,
     pub(crate) traffic: Traffic,
     /// Records spans, if the program has set a tracer.
     pub(crate) tracer: OnceLock<Arc<dyn Tracer>>,

@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use super::carrier::{Accept, AcceptedStream, Hello, Incoming};
 use super::engine::Engine;
 use super::link::{Link, Outgoing, PeerKind};
+use super::receiving::read_link;
 use super::sender_check::Origins;
 use crate::tls::Proof;
 use crate::types::error::{Error, ErrorKind, Result, not_running};
@@ -29,7 +30,7 @@ impl Accept for Engine {
                         format!("this silo has the id {} itself", self.local()),
                     ));
                 }
-                self.check_link_limit(&hello.silo_id)?;
+                check_link_limit(self, &hello.silo_id)?;
                 (hello.silo_id, PeerKind::Announced)
             }
         };
@@ -48,37 +49,15 @@ impl Accept for Engine {
     }
 }
 
-impl Engine {
-    /// # Errors
-    /// `INCOMPATIBLE` if the peer belongs to another cluster or its protocol is too old.
-    pub(crate) fn check_cluster(&self, hello: &Hello) -> Result<()> {
-        if hello.cluster != self.config().cluster {
-            let message = format!(
-                "silo {} belongs to cluster {:?}, silo {} to cluster {:?}",
-                hello.silo_id,
-                hello.cluster,
-                self.local(),
-                self.config().cluster
-            );
-            return Err(Error::new(ErrorKind::Incompatible, message));
-        }
-        if hello.protocol == 0 {
-            let message = format!("silo {} speaks protocol {}, too old", hello.silo_id, hello.protocol);
-            return Err(Error::new(ErrorKind::Incompatible, message));
-        }
-        Ok(())
+/// # Errors
+/// `UNREACHABLE` if the peer has `max_links_per_peer` links already.
+fn check_link_limit(engine: &Engine, peer: &SiloId) -> Result<()> {
+    let limit = engine.config().max_links_per_peer;
+    if engine.links_of(peer) < limit {
+        return Ok(());
     }
-
-    /// # Errors
-    /// `UNREACHABLE` if the peer has `max_links_per_peer` links already.
-    fn check_link_limit(&self, peer: &SiloId) -> Result<()> {
-        let limit = self.config().max_links_per_peer;
-        if self.links_of(peer) < limit {
-            return Ok(());
-        }
-        let message = format!("silo {peer} has {limit} links to silo {} already", self.local());
-        Err(Error::new(ErrorKind::Unreachable, message))
-    }
+    let message = format!("silo {peer} has {limit} links to silo {} already", engine.local());
+    Err(Error::new(ErrorKind::Unreachable, message))
 }
 
 /// An accepted stream that has not been started yet.
@@ -93,7 +72,7 @@ impl AcceptedStream for AcceptedLink {
         let outgoing = Outgoing::new(link.clone());
         // The link is added before the peer is looked up, so that the peer is not removed as unused in
         // between.
-        let reading = engine.clone().read_link(link.clone(), incoming);
+        let reading = read_link(engine.clone(), link.clone(), incoming);
         if link.is_announced() && !link.peer().is_client() {
             engine.get_or_create_peer(link.peer()).adopt(&link, engine.local() < link.peer());
         }

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use crate::types::envelope::{Envelope, EnvelopeKind, Text};
 use crate::types::envelope_pool::PooledEnvelope;
 
-/// Asks the peer to confirm once it has delivered everything sent before this.
+/// Asks the peer to confirm once it has delivered everything sent before this. The id, which the answer
+/// repeats, is empty for a change of links, and a number before a stop.
 pub(crate) const FENCE: &str = "fence";
 /// Confirms a [`FENCE`].
 pub(crate) const FENCE_PASSED: &str = "fence-passed";

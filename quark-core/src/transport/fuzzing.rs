@@ -11,7 +11,8 @@ use tokio::time::Instant;
 use super::call_result::Recipient;
 use super::carrier::{Accept as _, Hello, Inbound};
 use super::control_messages;
-use super::engine::{Dispatch, Engine};
+use super::dispatch::Dispatch;
+use super::engine::Engine;
 pub(crate) use super::grpc::fuzzing::{frames, health, metadata};
 use super::http2_and_http3::Networks;
 use super::link::Outgoing;
@@ -156,7 +157,7 @@ async fn conversation(mut script: Script<'_>) {
         let link = engine.new_link(id.parse().unwrap(), None);
         link.attach(&engine.get_or_create_peer(link.peer()).outbox);
         let _ = sender.send(Ok(Inbound::Hello(Some(hello(id)).filter(|_| how & 0x40 != 0))));
-        engine.spawn(engine.clone().read_link(link.clone(), incoming));
+        engine.spawn(super::receiving::read_link(engine.clone(), link.clone(), incoming));
         Outgoing::new(link)
     } else {
         let hello = Some(hello(id)).filter(|_| how & 0x40 != 0);

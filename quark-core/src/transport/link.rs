@@ -28,6 +28,7 @@ use super::sender_check::Origins;
 use super::write_signal::WriteSignal;
 use crate::requests::request::Request;
 use crate::requests::responder::ReplySink;
+use crate::telemetry::SiloMetrics;
 use crate::transport::TransportConfig;
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Delivered, Error};
@@ -46,6 +47,7 @@ pub(crate) enum PeerKind {
 
 pub(crate) struct Link {
     engine: Weak<Engine>,
+    metrics: Arc<SiloMetrics>,
     peer: SiloId,
     dialled: bool,
     kind: OnceLock<PeerKind>,
@@ -97,6 +99,9 @@ struct LinkState {
     unannounced_epoch: Option<LinkEpoch>,
     /// The outbox whose requests were sent on this link, and their positions.
     sent: Option<(Arc<Outbox>, SentRanges)>,
+    /// The [`SentRanges::end`] up to which the peer was asked to confirm the receipt of requests, and up to which it has.
+    receipt_asked: u64,
+    receipt_confirmed: u64,
     /// No new requests are sent; the stream ends once everything received is answered.
     finishing: bool,
     /// The peer has been asked to send no more requests.
@@ -110,6 +115,7 @@ struct LinkState {
 impl Link {
     pub(crate) fn new(
         engine: Weak<Engine>,
+        metrics: Arc<SiloMetrics>,
         config: &TransportConfig,
         peer: SiloId,
         accepted: Option<(PeerKind, Origins)>,
@@ -123,6 +129,7 @@ impl Link {
         };
         Arc::new(Self {
             engine,
+            metrics,
             peer,
             dialled,
             kind,
@@ -321,6 +328,26 @@ impl Link {
         !self.is_announced() || self.lock().peer_quiesced
     }
 
+    /// Returns `true` once the peer has received all requests that this link has taken, and asks it to confirm that.
+    /// Always true for a plain peer, which cannot be asked.
+    pub(crate) fn confirm_receipt(self: &Arc<Self>) -> bool {
+        let mut state = self.lock();
+        let end = state.sent.as_ref().map_or(0, |(_, sent)| sent.end());
+        if !self.is_announced() || state.local_half_closed || state.receipt_confirmed >= end {
+            return true;
+        }
+        if std::mem::replace(&mut state.receipt_asked, end) < end {
+            drop(state);
+            self.send_control(control_messages::message(control_messages::FENCE, end.to_string()));
+        }
+        false
+    }
+
+    /// Records the peer's answer to [`confirm_receipt`](Self::confirm_receipt).
+    pub(crate) fn receipt_confirmed(&self, end: u64) {
+        self.lock().receipt_confirmed = end;
+    }
+
     /// Ready once nothing more can be written on an accepted link: all answers are sent, or the connection is
     /// lost.
     pub(crate) fn poll_written(&self, cx: &Context<'_>) -> Poll<()> {
@@ -337,6 +364,10 @@ fn increment_unshared(number: &AtomicU64) {
 impl ReplySink for Link {
     fn silo(&self) -> &SiloId {
         &self.peer
+    }
+
+    fn metrics(&self) -> &Arc<SiloMetrics> {
+        &self.metrics
     }
 
     fn answer(self: Arc<Self>, _token: u64, mut response: PooledEnvelope) {

@@ -28,6 +28,11 @@ impl OneWayHandoff {
         )
     }
 
+    /// Returns `true` if the sender has given up, and so knows that the request is not sent.
+    pub(crate) fn is_given_up(&self) -> bool {
+        self.settled.load(Ordering::Acquire)
+    }
+
     /// Takes the request for sending. Returns `false` if the sender has given up.
     pub(crate) fn take(self) -> bool {
         let first = !self.settled.swap(true, Ordering::AcqRel);

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 pub(super) use self::cancellation::cancelled_error;
 use super::call_result::Completion;
 use super::call_table::{Route, Ticket, ceil_millis};
-use super::engine::Dispatch;
+use super::dispatch::Dispatch;
 use super::link::Link;
 use super::numbered_queue::NumberedQueue;
 use super::one_way_handoff::OneWayHandoff;
@@ -85,6 +85,11 @@ impl SentRanges {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.small.is_empty() && self.large.is_empty()
+    }
+
+    /// A number that grows with each request taken.
+    pub(crate) fn end(&self) -> u64 {
+        self.small.end + self.large.end
     }
 
     /// Extends the ranges with the positions that the link took next.
@@ -258,12 +263,14 @@ impl Outbox {
     }
 
     /// Takes small requests for `link`, until `into` has `count` messages or `bytes` of payload were taken.
+    /// One-way requests whose deadline has passed go to `expired`.
     pub(crate) fn take_small(
         &self,
         link: &Arc<Link>,
         count: usize,
         bytes: usize,
         into: &mut VecDeque<PooledEnvelope>,
+        expired: &mut Vec<QueuedRequest>,
     ) -> SentRanges {
         let mut state = self.lock();
         let first = state.small.first_number();
@@ -276,7 +283,7 @@ impl Outbox {
             let Some(request) = state.small.pop() else { break };
             freed_units += request.cost.units;
             taken_bytes += request.envelope.payload_len() + 64;
-            into.extend(request.into_outgoing(now));
+            into.extend(request.into_outgoing(now, expired));
         }
         let small = first..state.small.first_number();
         drop(state);
@@ -303,6 +310,16 @@ impl Outbox {
         self.lock().link.is_some()
     }
 
+    /// Returns `true` if an accepted one-way request may still be sent.
+    pub(crate) fn has_one_way(&self) -> bool {
+        let (mut state, now) = (self.lock(), Instant::now());
+        let OutboxState { small, large, .. } = &mut *state;
+        small
+            .iter_mut()
+            .chain(large.iter_mut())
+            .any(|request| request.is_accepted_one_way() && request.deadline > now)
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         let state = self.lock();
         state.small.is_empty() && state.large.is_empty()
@@ -310,9 +327,18 @@ impl Outbox {
 }
 
 impl QueuedRequest {
+    /// Returns `true` for a one-way request whose sender takes it as sent.
+    pub(crate) fn is_accepted_one_way(&self) -> bool {
+        self.ticket.is_none() && !self.handoff.as_ref().is_some_and(OneWayHandoff::is_given_up)
+    }
+
     /// The envelope to send. `None` if its deadline has passed or its one-way sender has given up.
-    fn into_outgoing(self, now: Instant) -> Option<PooledEnvelope> {
-        let left = self.deadline.checked_duration_since(now).filter(|left| !left.is_zero())?;
+    fn into_outgoing(self, now: Instant, expired: &mut Vec<Self>) -> Option<PooledEnvelope> {
+        let Some(left) = self.deadline.checked_duration_since(now).filter(|left| !left.is_zero()) else {
+            // A call is ended by the pending table.
+            expired.extend(self.ticket.is_none().then_some(self));
+            return None;
+        };
         if !self.handoff.is_none_or(OneWayHandoff::take) {
             return None;
         }

@@ -15,6 +15,7 @@ use super::call_result::Completion;
 use super::call_table::{CallRecord, CallTable, Route, Ticket};
 use super::engine::Engine;
 use super::outbox::{CancelOutcome, Outbox, SentRanges, cancelled_error};
+use crate::telemetry::SiloMetrics;
 use crate::types::envelope::Envelope;
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, Result, not_running};
@@ -26,6 +27,7 @@ use crate::wakeups;
 /// Lock order: an outbox is locked before this table, never the other way round.
 pub(crate) struct PendingCalls {
     engine: Weak<Engine>,
+    metrics: Arc<SiloMetrics>,
     local: SiloId,
     state: Mutex<PendingCallsState>,
     /// Free capacity. Fair: the longest waiting caller is served first.
@@ -69,10 +71,17 @@ impl PendingCallsState {
 }
 
 impl PendingCalls {
-    pub(crate) fn new(engine: Weak<Engine>, local: SiloId, capacity: usize, max_payload: usize) -> Arc<Self> {
+    pub(crate) fn new(
+        engine: Weak<Engine>,
+        metrics: Arc<SiloMetrics>,
+        local: SiloId,
+        capacity: usize,
+        max_payload: usize,
+    ) -> Arc<Self> {
         let table = CallTable::new(fastrand::u64(..), Instant::now());
         Arc::new(Self {
             engine,
+            metrics,
             local,
             state: Mutex::new(PendingCallsState { table, next_check: None }),
             permits: Semaphore::new(capacity),

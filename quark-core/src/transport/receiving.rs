@@ -1,35 +1,39 @@
 //! Reads links: completes calls with responses, passes requests to the
 //! [`RequestReceiver`](super::RequestReceiver) and handles control messages.
 
-mod control_message_handling;
-mod request_defaults;
-mod request_refusals;
-
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream as _;
 use tokio::time::Instant;
 
 use super::carrier::{Inbound, Incoming};
+use super::control_messages;
 use super::engine::Engine;
 use super::link::{Link, PeerKind};
 use super::message_ids::check_received_id;
 use super::payload_parts::{AssembledPayload, PartAssembler};
+use super::peer::check_hello;
 use super::pending_calls::FreedPermits;
 use super::reconnect_order::{LatestEpoch, LinkEpoch};
 use crate::requests::request::Request;
-use crate::requests::responder::payload_too_large;
+use crate::requests::responder::{ReplyRoute, payload_too_large};
 use crate::types::envelope::{Envelope, EnvelopeKind};
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Delivered, Error, ErrorKind, Result, not_running};
+use crate::types::names::SiloId;
 use crate::wakeups;
 
 /// The maximum number of messages read from one link before other tasks run.
 const MAX_BATCH: usize = 256;
+
+/// Upper limit of received timeouts, in milliseconds (366 days), so that the current time plus a timeout cannot
+/// overflow.
+const MAX_TIMEOUT_MS: u64 = 366 * 24 * 3600 * 1000;
 
 /// Reads one link.
 struct LinkReader<'a> {
@@ -59,45 +63,43 @@ enum BatchEnd {
     StreamEnded,
 }
 
-impl Engine {
-    /// Reads a link until it ends, then closes it and fails the calls lost with it.
-    pub(crate) fn read_link(
-        self: Arc<Self>,
-        link: Arc<Link>,
-        mut incoming: Incoming,
-    ) -> impl Future<Output = ()> + Send + 'static {
-        /// Closes the link even if the task is aborted or never polled. Otherwise the link and its outbox
-        /// would keep each other alive.
-        struct CloseOnDrop(Arc<Engine>, Arc<Link>, Option<Error>);
-        impl Drop for CloseOnDrop {
-            fn drop(&mut self) {
-                self.0.close_link(&self.1, self.2.take());
-            }
+/// Reads a link until it ends, then closes it and fails the calls lost with it.
+pub(crate) fn read_link(
+    engine: Arc<Engine>,
+    link: Arc<Link>,
+    mut incoming: Incoming,
+) -> impl Future<Output = ()> + Send + 'static {
+    /// Closes the link even if the task is aborted or never polled. Otherwise the link and its outbox
+    /// would keep each other alive.
+    struct CloseOnDrop(Arc<Engine>, Arc<Link>, Option<Error>);
+    impl Drop for CloseOnDrop {
+        fn drop(&mut self) {
+            self.0.close_link(&self.1, self.2.take());
         }
-        self.add_link(&link);
-        let close = CloseOnDrop(self.clone(), link.clone(), None);
-        async move {
-            let mut close = close;
-            let _presence = self.sender_epochs().register_link(link.peer());
-            let mut reader = LinkReader {
-                engine: &self,
-                link: &link,
-                epochs: None,
-                now: Instant::now(),
-                is_outdated: false,
-                arrived: Vec::new(),
-                freed_permits: self.calls().freed_permits(),
-                request_parts: PartAssembler::default(),
-                response_parts: PartAssembler::default(),
-                received_bytes: 0,
-            };
-            let ended = std::future::poll_fn(|cx| wakeups::run(|| reader.poll_read(&mut incoming, cx))).await;
-            if ended.is_ok() && !link.is_dialled() {
-                link.peer_finished();
-                std::future::poll_fn(|cx| link.poll_written(cx)).await;
-            }
-            close.2 = ended.err();
+    }
+    engine.add_link(&link);
+    let close = CloseOnDrop(engine.clone(), link.clone(), None);
+    async move {
+        let mut close = close;
+        let _presence = engine.sender_epochs().register_link(link.peer());
+        let mut reader = LinkReader {
+            engine: &engine,
+            link: &link,
+            epochs: None,
+            now: Instant::now(),
+            is_outdated: false,
+            arrived: Vec::new(),
+            freed_permits: engine.calls().freed_permits(),
+            request_parts: PartAssembler::default(),
+            response_parts: PartAssembler::default(),
+            received_bytes: 0,
+        };
+        let ended = std::future::poll_fn(|cx| wakeups::run(|| reader.poll_read(&mut incoming, cx))).await;
+        if ended.is_ok() && !link.is_dialled() {
+            link.peer_finished();
+            std::future::poll_fn(|cx| link.poll_written(cx)).await;
         }
+        close.2 = ended.err();
     }
 }
 
@@ -141,7 +143,7 @@ impl LinkReader<'_> {
                     }
                 }
                 Poll::Ready(Some(Ok(Inbound::Hello(hello)))) => {
-                    self.engine.check_hello(self.link, hello.as_ref())?;
+                    check_hello(self.engine, self.link, hello.as_ref())?;
                 }
                 Poll::Ready(Some(Err(error))) => return Err(error),
                 Poll::Ready(None) => return Ok(Poll::Ready(BatchEnd::StreamEnded)),
@@ -223,6 +225,106 @@ impl LinkReader<'_> {
         }
         Ok(())
     }
+
+    /// Adds a request to the current batch, or refuses it.
+    fn receive_request(&mut self, mut envelope: PooledEnvelope) -> Result<()> {
+        // A plain peer does not set `kind`, but another silo needs it if the request is forwarded.
+        envelope.kind = EnvelopeKind::Request;
+        let limit = self.engine.config().max_payload;
+        let mut refusal = self.link.origins().check(&envelope).err();
+        if envelope.parts_bytes > 0 || envelope.payload.len() > limit {
+            match take_payload(self.link, &mut self.request_parts, &envelope, &envelope.payload, limit)? {
+                Ok(payload) => envelope.payload = payload,
+                Err(length) => refusal = Some(payload_too_large("payload", length as usize, limit)),
+            }
+        }
+        if self.is_outdated {
+            self.link.check_unread_limit()?;
+            refusal =
+                Some(Error::new(ErrorKind::Unreachable, "came on a link that a later one has replaced"));
+        } else if self.link.is_overloaded() {
+            self.link.check_unread_limit()?;
+            refusal = Some(Error::new(ErrorKind::Overloaded, "the caller reads its answers too slowly"));
+        }
+        let request = self.request_from(envelope);
+        match refusal {
+            Some(error) => self.engine.refuse(request, error),
+            None => self.arrived.push(request),
+        }
+        Ok(())
+    }
+
+    /// Creates a request received on this link; its answer goes back on the same link.
+    fn request_from(&self, mut envelope: PooledEnvelope) -> Request {
+        let (link, now) = (self.link, self.now);
+        let timeout = match envelope.timeout_ms {
+            0 => self.engine.config().default_timeout,
+            ms => Duration::from_millis(ms.min(MAX_TIMEOUT_MS)),
+        };
+        if envelope.correlation_id.is_empty() {
+            envelope.correlation_id = envelope.message_id.clone();
+        }
+        let origin = match envelope.origin.as_str() {
+            origin if origin.is_empty() || origin == link.peer().as_str() => None,
+            origin => SiloId::new(origin).ok(),
+        };
+        let awaited = !envelope.one_way;
+        if awaited {
+            link.request_received();
+        }
+        let request = Request::new(envelope, now + timeout, ReplyRoute::new(link.clone()), awaited);
+        match origin {
+            Some(origin) => request.with_origin(origin),
+            None => request,
+        }
+    }
+
+    /// Handles a control message. Returns the epoch if the message announces one.
+    fn receive_control(&mut self, message: &Envelope) -> Result<Option<LinkEpoch>> {
+        self.link.check_unread_limit()?;
+        let (link, id) = (self.link, message.message_id.as_str());
+        let peer = || self.engine.peer(link.peer().as_str());
+        match message.method_name.as_str() {
+            control_messages::REQUEST_PART | control_messages::RESPONSE_PART => {
+                let parts = match message.method_name.as_str() {
+                    control_messages::REQUEST_PART => &mut self.request_parts,
+                    _ => &mut self.response_parts,
+                };
+                parts.add(id, &message.payload, message.parts_bytes, self.engine.config().max_payload)?;
+                link.send_control(control_messages::message(control_messages::PART_SEEN, ""));
+            }
+            control_messages::PART_SEEN => link.part_seen(),
+            control_messages::CANCEL => {
+                self.request_parts.forget(id);
+                link.abandon(id);
+            }
+            control_messages::EPOCH => match LinkEpoch::parse(id) {
+                Some(epoch) => return Ok(Some(epoch)),
+                None => self.count_unknown(),
+            },
+            control_messages::FENCE => {
+                link.send_control(control_messages::message(control_messages::FENCE_PASSED, id));
+            }
+            control_messages::FENCE_PASSED => {
+                if let Ok(end) = id.parse() {
+                    link.receipt_confirmed(end);
+                } else if let Some(peer) = peer() {
+                    peer.fence_passed(link);
+                }
+            }
+            control_messages::LEAVING => {
+                link.detach();
+                link.send_control(control_messages::message(control_messages::LEAVING_SEEN, id));
+                if let Some(peer) = peer() {
+                    peer.notify();
+                }
+                self.engine.peer_leaves(link.peer());
+            }
+            control_messages::LEAVING_SEEN => link.set_peer_quiesced(),
+            _ => self.count_unknown(),
+        }
+        Ok(None)
+    }
 }
 
 /// Returns the payload of a message that carries all of it or its last part.
@@ -245,17 +347,13 @@ fn take_payload(
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use futures_util::StreamExt as _;
 
     use super::*;
     use crate::tls::Proof;
     use crate::transport::TransportConfig;
     use crate::transport::carrier::{Accept as _, Hello};
-    use crate::transport::control_messages;
     use crate::transport::http2_and_http3::Networks;
-    use crate::types::names::SiloId;
 
     struct IgnoreRequests;
 

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::{
     Carrier, Dispatch, Engine, LoopbackNetwork, Networks, PendingCall, QueuedRequest, Recipient,
-    RequestReceiver, Ticket, TransportConfig,
+    RequestReceiver, Ticket, TransportConfig, prepare_request,
 };
 use crate::requests::handler::Handler;
 use crate::requests::request::Request;
@@ -183,8 +183,12 @@ impl Transport {
     pub async fn send(&self, target: &str, envelope: Envelope, timeout: Duration) -> Result<Envelope> {
         self.engine.check_running()?;
         check_name("target", target, MAX_SILO_ID_BYTES)?;
-        let (envelope, deadline) =
-            self.engine.prepare(PooledEnvelope::from(envelope), timeout, Instant::now())?;
+        let (envelope, deadline) = prepare_request(
+            PooledEnvelope::from(envelope),
+            timeout,
+            Instant::now(),
+            self.engine.config().max_payload,
+        )?;
         if target == self.engine.local().as_str() {
             let one_way = envelope.one_way;
             let (sender, receiver) = oneshot::channel();

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use super::Inbox;
 use crate::requests::request::Request;
+use crate::types::error::not_running;
 
 impl Inbox {
     /// Starts passing requests to handlers. Other silos may find this one before its program has received the silo
@@ -26,10 +27,9 @@ impl Inbox {
                 if !request.dequeue(Instant::now()) {
                     continue;
                 }
-                if let Some(entry) =
-                    self.handlers.load().as_ref().and_then(|handlers| handlers.of(request.actor_type()))
-                {
-                    entry.handler.handle(request);
+                match self.handlers.load().as_ref().and_then(|handlers| handlers.of(request.actor_type())) {
+                    Some(entry) => entry.handler.handle(request),
+                    None => request.refuse(not_running()),
                 }
             }
         }

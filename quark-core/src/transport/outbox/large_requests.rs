@@ -28,6 +28,7 @@ impl Outbox {
         progress: &mut PartProgress,
         max_part: Option<usize>,
         into: &mut VecDeque<PooledEnvelope>,
+        expired: &mut Vec<QueuedRequest>,
     ) -> Piece {
         let mut state = self.lock();
         if !state.is_attached_to(link) {
@@ -66,7 +67,7 @@ impl Outbox {
         }
         request.envelope.parts_bytes = progress.sent as u64;
         request.envelope.payload = request.envelope.payload.slice(progress.sent..);
-        into.extend(request.into_outgoing(Instant::now()));
+        into.extend(request.into_outgoing(Instant::now(), expired));
         Piece::Request(SentRanges { large: number..number + 1, ..SentRanges::default() })
     }
 }

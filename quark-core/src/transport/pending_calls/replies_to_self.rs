@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use super::PendingCalls;
 use crate::requests::request::Request;
 use crate::requests::responder::{ReplyRoute, ReplySink};
+use crate::telemetry::SiloMetrics;
 use crate::transport::abandoned_requests::OnAbandoned;
 use crate::transport::call_table::Ticket;
 use crate::types::envelope_pool::PooledEnvelope;
@@ -22,7 +23,13 @@ impl PendingCalls {
         ticket: Option<Ticket>,
     ) -> Request {
         let reply_route = ReplyRoute::with_token(self.clone(), ticket.map_or(0, Ticket::to_bits));
-        Request::new(envelope, deadline, reply_route, ticket.is_some())
+        // A request that this silo was about to forward keeps its caller.
+        let origin = (envelope.hop_count > 0).then(|| SiloId::new(&envelope.origin).ok()).flatten();
+        let request = Request::new(envelope, deadline, reply_route, ticket.is_some());
+        match origin {
+            Some(origin) => request.with_origin(origin),
+            None => request,
+        }
     }
 }
 
@@ -30,6 +37,10 @@ impl PendingCalls {
 impl ReplySink for PendingCalls {
     fn silo(&self) -> &SiloId {
         &self.local
+    }
+
+    fn metrics(&self) -> &Arc<SiloMetrics> {
+        &self.metrics
     }
 
     fn answer(self: Arc<Self>, token: u64, mut response: PooledEnvelope) {

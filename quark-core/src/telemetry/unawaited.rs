@@ -1,0 +1,74 @@
+//! Failures that no caller learns of, such as those of one-way requests and timers: logged and counted instead.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard};
+
+use super::logging::{HANDLER, LogThrottle};
+use crate::types::envelope::Text;
+use crate::types::error::Error;
+use crate::types::names::INTERNAL_PREFIX;
+
+/// The maximum number of kinds of failure with names of their own. Names come from callers, who could invent any number.
+const MAX_NAMED: usize = 100;
+/// The maximum length of a name or a reason, in characters.
+const MAX_TEXT: usize = 300;
+
+/// A kind of failure: the actor type with the method, and the error code. No names beyond [`MAX_NAMED`].
+pub(crate) type FailureKind = (Option<(Text, Text)>, &'static str);
+
+/// Each kind has its own limit on the rate, so that a frequent failure does not hide a rare one.
+#[derive(Default)]
+pub(crate) struct UnawaitedFailures(Mutex<BTreeMap<FailureKind, (u64, LogThrottle)>>);
+
+impl UnawaitedFailures {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<FailureKind, (u64, LogThrottle)>> {
+        self.0.lock().expect("no panic while locked")
+    }
+
+    /// Counts a failure, and logs it unless its kind was logged a moment ago.
+    #[cold]
+    pub(crate) fn report(&self, actor_type: &str, actor_id: &str, method: &str, error: &Error) {
+        // Quark's own one-way requests are hints, whose loss does no harm.
+        if actor_type.starts_with(INTERNAL_PREFIX) || method.starts_with(INTERNAL_PREFIX) {
+            return;
+        }
+        let (actor_type, method, code) = (one_line(actor_type), one_line(method), error.kind().code());
+        let named = (Some((actor_type.clone(), method.clone())), code);
+        let mut kinds = self.lock();
+        let kind = if kinds.len() < MAX_NAMED || kinds.contains_key(&named) { named } else { (None, code) };
+        let (count, throttle) = kinds.entry(kind).or_default();
+        *count += 1;
+        let allowed = throttle.allow();
+        drop(kinds);
+        if let Some(others) = allowed {
+            let (actor_id, error) = (one_line(actor_id), one_line(&error.to_string()));
+            tracing::warn!(target: HANDLER, %actor_type, %actor_id, %method, %error, others, "a call that nobody waits for failed");
+        }
+    }
+
+    /// Returns the number of failures of each kind.
+    pub(crate) fn counts(&self) -> Vec<(FailureKind, u64)> {
+        self.lock().iter().map(|(kind, (count, _))| (kind.clone(), *count)).collect()
+    }
+}
+
+/// Shortens a text and blanks its control characters: the names of a refused request may be unchecked.
+fn one_line(text: &str) -> Text {
+    text.chars().take(MAX_TEXT).map(|c| if c.is_control() { ' ' } else { c }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::error::not_running;
+
+    #[test]
+    fn invented_names_share_one_count() {
+        let failures = UnawaitedFailures::default();
+        (0..250).for_each(|number| failures.report("T", "1", &format!("m\n{number}"), &not_running()));
+        failures.report("T", "2", "m\n0", &not_running());
+        let counts = failures.counts();
+        assert_eq!((counts.len(), &counts[0]), (MAX_NAMED + 1, &((None, "NOT_RUNNING"), 150)));
+        assert_eq!(counts[1], ((Some(("T".into(), "m 0".into())), "NOT_RUNNING"), 2));
+    }
+}
