@@ -29,6 +29,7 @@ class Job:
 
     #: The fake silos have no timers or reminders.
     timer = None
+    is_loan = False
 
     def __init__(self, mailbox: "Mailbox", request: Any = None, reason: Any = None, ticket: Any = None) -> None:
         self.mailbox, self.request, self.reason, self.ticket = mailbox, request, reason, ticket
@@ -73,7 +74,7 @@ class Job:
         if job is not None:
             self.mailbox.run(job)
 
-    def fail(self, message: str, data: Any = None, changed: bool = False, refusal: bool = False) -> Optional["Job"]:
+    def fail(self, message: str, data: Any = None, changed: bool = False, refusal: bool = False, code: Any = None) -> Optional["Job"]:
         message.encode()  # Like the native job, rejects text that cannot be encoded as UTF-8.
         self.mailbox.failed.append((message, changed, refusal))
         error = quark.HandlerFailedError(message) if data is None else _actor_errors.received(message, data)
@@ -93,6 +94,22 @@ class Job:
             self.mailbox.push(Job(self.mailbox, ticket=ticket))
         else:
             self.mailbox.begin(NoTurn(self.mailbox, reason="it has ended", ticket=ticket))
+
+    def await_turn(self, ticket: Any, prepare: Any) -> None:
+        given = threading.Event()
+        prepare(given.set)
+        self.ask_turn(ticket)
+        given.wait()
+
+    def check_granted(self) -> None:
+        if self.reason is not None:
+            raise quark.ActivationFailedError(self.reason)
+
+    def on_thread(self, function: Any) -> None:
+        threading.Thread(target=function, daemon=True).start()
+
+    def set_running(self) -> None:
+        pass
 
     def on_cancel(self, bridge: Any, cancel: Any) -> None:
         self.cancel = cancel

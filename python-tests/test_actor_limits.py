@@ -12,9 +12,6 @@ import quark
 from quark import blocking
 from support import LIMIT, until
 
-#: Seconds that the core waits after a limit before it gives up a `def` method, which cannot be cancelled.
-GRACE = 5.0
-
 
 class Slow(quark.Actor[int]):
     """Hangs in `on_activate` if its id is "start", and in `on_deactivate` if its id is "end"."""
@@ -97,26 +94,22 @@ def fresh() -> Any:
 
 @pytest.mark.parametrize("kind", [Slow, SlowHooksBesideCoroutines])
 async def test_starts_and_ends_have_a_limit(kind: Any, cluster_name: str, caplog: pytest.LogCaptureFixture):
-    began = time.monotonic()
     async with quark.Silo("a", membership=f"memory://{cluster_name}", actors=[kind]) as silo:
-        with pytest.raises(quark.ActivationFailedError, match="CancelledError: it took longer than start_timeout=0.5"):
+        with pytest.raises(quark.ActivationFailedError, match="start took longer than start_timeout=0.5"):
             await silo.actor(kind, "start").get()
         await silo.actor(kind, "end").leave()
         assert await silo.actor(kind, "end").get() == 0
-        assert f"the end of {kind.__name__} 'end' failed" in caplog.text
+        assert f"{kind.__name__}/end took longer than start_timeout=0.5" in caplog.text
         SlowHooks.ends.set()
-    assert time.monotonic() - began < GRACE
 
 
 def test_starts_and_ends_on_threads_have_a_limit(cluster_name: str):
-    began = time.monotonic()
     with blocking.Silo("a", membership=f"memory://{cluster_name}", actors=[SlowHooks]) as silo, ThreadPoolExecutor() as pool:
         start = pool.submit(silo.actor(SlowHooks, "start").get)
         silo.actor(SlowHooks, "end").leave()
         assert silo.actor(SlowHooks, "end").get() == 0
-        with pytest.raises(quark.ActivationFailedError, match="SlowHooks/start took too long and was given up"):
+        with pytest.raises(quark.ActivationFailedError, match="SlowHooks/start took longer than start_timeout=0.5"):
             start.result(LIMIT)
-        assert GRACE < time.monotonic() - began < 2 * GRACE
         SlowHooks.ends.set()
 
 

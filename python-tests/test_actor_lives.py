@@ -144,13 +144,6 @@ def test_a_child_forked_by_a_method_ends_with_it(monkeypatch: pytest.MonkeyPatch
     assert [str(error) for error in ended] == ["None", "None", "None", "unchanged"], "two starts and two turns"
 
 
-async def test_a_turn_that_takes_too_long_is_cancelled():
-    actor = Silo(Mixed).actor(Mixed, "1")
-    with pytest.raises(quark.HandlerFailedError, match="CancelledError"):
-        await actor.hang()
-    assert (await actor.on_loop())[1]
-
-
 async def test_a_long_queue_lets_the_event_loop_do_other_work():
     silo = Silo(Cart)
     await silo.actor(Cart, "ann").total()

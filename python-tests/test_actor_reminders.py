@@ -201,7 +201,7 @@ def test_a_reminder_that_keeps_ending_its_process_is_set_aside(tmp_path: Path):
         ({"args": (1,)}, "method='_note': .*text=1"),
         ({"args": ("a", "b", "c")}, "one argument too many"),
         ({"args": ({1, object()},)}, "cannot be encoded"),
-        ({"after": -1}, "after=-1.0: must be 0 or a positive"),
+        ({"after": float("nan")}, "after=NaN: must be 0 or a positive"),
         ({"after": "soon"}, "after='soon': must be a number of seconds"),
         ({"after": None}, "needs after=, every= or both"),
         ({"every": 0.5}, "every=500ms: must be at least 1 s; timers have shorter intervals"),

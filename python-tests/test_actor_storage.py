@@ -194,7 +194,7 @@ async def test_an_interleaved_method_that_outlives_its_actor_sees_the_last_state
         await asyncio.wait_for(ended.wait(), LIMIT)
         await asyncio.sleep(0.05)  # The actor is removed shortly after `on_deactivate`.
         proceed.set()
-        assert await asyncio.wait_for(reading, LIMIT) == ["x"], "as the method last saw it"
+        assert await asyncio.wait_for(reading, LIMIT) == ["x", "y"], "as last stored"
         assert await log.add_beside("z", "delete") == []
         assert await log.read() == []
 

@@ -6,7 +6,7 @@ import dataclasses
 import json
 import os
 from pathlib import Path
-from typing import Annotated, Any, AsyncIterator, Dict, List, Set
+from typing import Annotated, Any, AsyncIterator, Dict, List, Optional, Set
 
 import quark
 from fastapi import Body, Depends, FastAPI, Request
@@ -48,8 +48,12 @@ class Chat(quark.Actor[History]):
 
     def __init__(self) -> None:
         #: The browser tabs that follow the session.
-        self._tabs: "Set[asyncio.Queue[Line]]" = set()
+        self._tabs: "Set[asyncio.Queue[Optional[Line]]]" = set()
         self._is_answering = False
+
+    async def on_deactivate(self, reason: str) -> None:
+        """Lets the tabs connect again, to the session's next object. An answer that is under way goes on."""
+        self._tell(None)
 
     async def ask(self, text: str) -> AsyncIterator[str]:
         """Answers word by word. If the caller stops reading, the answer ends there."""
@@ -71,13 +75,13 @@ class Chat(quark.Actor[History]):
 
     async def follow(self) -> AsyncIterator[Line]:
         """Yields the history, then each change. A line whose ``who`` is ``...`` is unfinished; the next line replaces it."""
-        tab: "asyncio.Queue[Line]" = asyncio.Queue()
+        tab: "asyncio.Queue[Optional[Line]]" = asyncio.Queue()
         self._tabs.add(tab)
         try:
             for line in self.state.lines:
                 yield line
-            while True:
-                yield await tab.get()
+            while (change := await tab.get()) is not None:
+                yield change
         finally:
             self._tabs.discard(tab)
 
@@ -86,7 +90,7 @@ class Chat(quark.Actor[History]):
             self.state.lines.append(line)
         self._tell(line)
 
-    def _tell(self, line: Line) -> None:
+    def _tell(self, line: Optional[Line]) -> None:
         for tab in self._tabs:
             tab.put_nowait(line)
 
@@ -123,7 +127,9 @@ async def ask(chat: ChatOfPath, text: Annotated[str, Body(embed=True)]) -> Strea
 @app.get("/chats/{chat_id}/events")
 async def events(chat: ChatOfPath) -> StreamingResponse:
     async def lines() -> AsyncIterator[str]:
-        async for line in chat.follow():
-            yield f"data: {json.dumps(dataclasses.asdict(line))}\n\n"
+        # The browser connects again when this ends.
+        with contextlib.suppress(quark.QuarkError):
+            async for line in chat.follow():
+                yield f"data: {json.dumps(dataclasses.asdict(line))}\n\n"
 
     return StreamingResponse(lines(), media_type="text/event-stream")

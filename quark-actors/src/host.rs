@@ -3,28 +3,16 @@
 use std::sync::Arc;
 
 pub use quark_core::host::inheriting;
-use quark_core::{Error, MembershipUrl, Result, SiloConfig};
+use quark_core::{MembershipUrl, Result, SiloConfig};
 
-pub use crate::job::{DueCall, Failure, Job, Then, Turns, Work};
+pub use crate::actor::Failure;
+pub use crate::delivery::DueCall;
+pub use crate::directory::{Host, Job, Turns, Work};
 pub use crate::options::{Options, Supervisor};
 pub use crate::persist::StoredState;
 pub use crate::simulated_network::SimulatedNetwork;
 use crate::storage::{self, StorageUrl, Store, StoreOptions};
-pub use crate::turn_changes::TurnChanges;
-
-/// Runs the actors of one type.
-pub trait Host: Sized + Send + Sync + 'static {
-    /// A live actor.
-    type Object: Send + Sync + 'static;
-    /// Identifies an interleaved method that waits for a turn.
-    type Ticket: Send + 'static;
-
-    /// Runs a job, now or later, on any thread. Must not block.
-    fn run(&self, job: Job<Self>);
-
-    /// Denies the turn that an interleaved method requested with this ticket.
-    fn refuse(&self, ticket: Self::Ticket, error: Error);
-}
+pub use crate::turn_changes::{Then, TurnChanges};
 
 /// Opens the store of a starting silo. A Redis store uses the Redis credentials of `config`, and removes them from
 /// `config` unless the membership uses Redis too.

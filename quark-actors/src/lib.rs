@@ -31,42 +31,31 @@
 // The macro refers to this crate by name, even when used inside it.
 extern crate self as quark_actors;
 
-mod activation;
-mod actor_type;
+mod actor;
 mod clock;
 mod codec;
-mod concessions;
-mod deadline_queue;
-mod deadlocks_and_timeouts;
+mod delivery;
+mod directory;
 mod handover;
-mod handover_rules;
 pub mod host;
-mod idle_timeout;
-mod job;
-mod lifecycle;
 mod options;
 mod persist;
-mod reminders;
-mod restart_backoff;
 mod rust_actors;
-mod scheduler;
+mod schedule;
 mod simulated_network;
 pub mod storage;
-mod supervisor_notifications;
-mod timers;
 mod turn_changes;
-mod type_metrics;
 mod typed_calls;
 
-pub use actor_type::ActorType;
+pub use actor::EndReason;
 #[doc(hidden)]
 pub use bytes::Bytes as Payload;
 pub use clock::Clock;
 pub use codec::{decode, encode};
-pub use lifecycle::{EndReason, OnFailure};
+pub use directory::ActorType;
+pub use options::OnFailure;
 pub use quark_actors_macros::actor;
 pub use quark_core::*;
-pub use reminders::Schedule;
 pub use rust_actors::WithActors;
 pub use rust_actors::actor_trait::Actor;
 pub use rust_actors::interleaved_methods::Beside;
@@ -74,5 +63,6 @@ pub use rust_actors::interleaved_methods::Beside;
 pub use rust_actors::method_arguments::arguments;
 pub use rust_actors::method_errors::MethodError;
 pub use rust_actors::turn::Turn;
-pub use timers::Timer;
+pub use schedule::Schedule;
+pub use turn_changes::Timer;
 pub use typed_calls::{ActorRef, Parts};

@@ -7,12 +7,23 @@ use bytes::Bytes;
 use quark_core::{MAX_TIMEOUT, Text};
 
 use crate::clock::Clock;
-use crate::lifecycle::OnFailure;
 use crate::storage::Store;
 use crate::typed_calls::JSON;
 
 /// Maps an actor's id to the type and id of its supervisor, the actor that is notified of its failures.
 pub type Supervisor = Arc<dyn Fn(&str) -> Option<(Text, Text)> + Send + Sync>;
+
+/// The consequence of a failed turn.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OnFailure {
+    /// The actor stays active, unless the turn had changed the state.
+    #[default]
+    Resume,
+    /// The actor is deactivated until its next request. Backoff applies after three restarts in a minute.
+    Restart,
+    /// The actor is deactivated, and its queued requests are refused.
+    Stop,
+}
 
 /// The settings of an actor type.
 #[derive(Clone)]
@@ -29,6 +40,9 @@ pub struct Options {
     pub turn_timeout: Duration,
     /// The timeout of activation and of deactivation.
     pub start_timeout: Duration,
+    /// An answer in parts whose object has ended fails once it has sent nothing for this long, because it may be waiting for
+    /// that object.
+    pub silence_timeout: Duration,
     /// The methods that run concurrently with turns.
     pub interleaved: Vec<Text>,
     /// The encoding of arguments, results and states. Requests with a different encoding are refused.
@@ -56,7 +70,9 @@ pub struct Options {
 impl Options {
     /// Limits all durations to [`MAX_TIMEOUT`].
     pub(crate) fn clamp_durations(&mut self) {
-        for limit in [&mut self.idle, &mut self.turn_timeout, &mut self.start_timeout] {
+        for limit in
+            [&mut self.idle, &mut self.turn_timeout, &mut self.start_timeout, &mut self.silence_timeout]
+        {
             *limit = (*limit).min(MAX_TIMEOUT);
         }
         if let Some(delay) = &mut self.save_every {
@@ -74,6 +90,7 @@ impl Default for Options {
             on_failure: OnFailure::default(),
             turn_timeout: Duration::from_secs(5 * 60),
             start_timeout: Duration::from_secs(30),
+            silence_timeout: Duration::from_secs(10),
             interleaved: Vec::new(),
             encoding: JSON.into(),
             schema: 1,

@@ -14,24 +14,21 @@ use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Waker};
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use quark_core::host::{RequestScope, Starters};
 use quark_core::{Caller, Error, ErrorKind, Request, Result, SiloBuilder, Text};
 
-use self::activate_and_deactivate_hooks::{activate, deactivate};
+use self::activate_and_deactivate_hooks::{activate, deactivate, load};
 use self::actor_trait::Actor;
 use self::commit_and_rollback::end_turn;
 use self::interleaved_methods::{TurnFn, run_interleaved};
-use self::method_errors::{panicked, with_timeout};
-use self::turn::{SaveState, Saves, Turn};
+use self::method_errors::{panicked, until_cancelled};
+use self::turn::{Saves, Turn};
 use self::unknown_fields::UnknownFields;
-use crate::activation::Activation;
-use crate::actor_type::ActorType;
-use crate::host::{Host, Job, Options, StoredState, TurnChanges, Work};
-use crate::reminders::ReminderOp;
+use crate::directory::ActorType;
+use crate::host::{Failure, Host, Job, Options, StoredState, TurnChanges, Work};
 
 /// Adds actors to a silo.
 pub trait WithActors: Sized {
@@ -63,8 +60,6 @@ impl WithActors for SiloBuilder {
             hasher: RandomState::new(),
             starters: Starters::default(),
             caller: OnceLock::new(),
-            start_timeout: options.start_timeout,
-            turn_timeout: options.turn_timeout,
             schema: options.schema,
             default_state: options.default_state.clone(),
         });
@@ -88,8 +83,6 @@ struct Shared<A: Actor> {
     hasher: RandomState,
     starters: Starters<RustJob<A>>,
     caller: OnceLock<Caller>,
-    start_timeout: Duration,
-    turn_timeout: Duration,
     schema: u32,
     /// The encoded default state. An actor whose own differs has a default that is not constant.
     default_state: Bytes,
@@ -103,20 +96,13 @@ impl<A: Actor> Shared<A> {
         unknown_fields: UnknownFields,
         before: Bytes,
     ) -> Option<Turn<A::State>> {
-        let (activation, generation) = job.activation();
         Some(Turn {
             state,
             unknown_fields,
             id: job.actor_id().clone(),
             caller: self.caller.get()?.clone(),
             changes: TurnChanges::default(),
-            saves: Saves {
-                activation: activation.clone(),
-                generation,
-                before,
-                is_unsure: false,
-                error: None,
-            },
+            saves: Saves { saver: job.saver(), before, is_unsure: false, error: None },
             is_turn: is_turn::<A>,
             reminder: job.due_call().cloned(),
         })
@@ -136,22 +122,6 @@ impl<A: Actor> Shared<A> {
             );
             Error::new(ErrorKind::HandlerFailed, message)
         })
-    }
-}
-
-impl<A: Actor> SaveState for Activation<RustHost<A>> {
-    fn save(
-        self: Arc<Self>,
-        generation: u32,
-        state: Option<Bytes>,
-        reminders: Vec<ReminderOp>,
-        answer: Box<dyn FnOnce(Result<()>) + Send>,
-    ) {
-        Self::save(&self, generation, state, reminders, answer);
-    }
-
-    fn check_reminders(&self) -> Result<()> {
-        Self::check_reminders(self)
     }
 }
 
@@ -178,6 +148,9 @@ impl<A: Actor> Host for RustHost<A> {
     type Object = Live<A>;
     type Ticket = TurnFn<A::State>;
 
+    const TAKES_LOANS: bool = true;
+    const CANCELS_TURNS: bool = true;
+
     fn run(&self, job: Job<Self>) {
         let hash = |job: &Job<Self>| self.0.hasher.hash_one(job.actor_id());
         // Fails only before the silo starts.
@@ -185,7 +158,7 @@ impl<A: Actor> Host for RustHost<A> {
     }
 
     fn refuse(&self, change: Self::Ticket, error: Error) {
-        change(Err(error.clone()))(Err(error));
+        deny(change, error);
     }
 }
 
@@ -222,20 +195,11 @@ async fn run<A: Actor>(shared: &Shared<A>, mut job: RustJob<A>) -> Option<RustJo
                     None => live.actor.turn(&mut turn, method, arguments).left_future(),
                     Some(_) => live.actor.scheduled(&mut turn, method, arguments).right_future(),
                 }));
-                with_timeout(shared.turn_timeout, run).await
+                until_cancelled(&mut job, run).await
             };
             end_turn(job, &live, turn, ended, |ended| answer(request, ended))
         }
-        (Work::Granted(change), Some(live)) => {
-            let mut turn = live.begin_turn(shared, &job)?;
-            let changed = std::panic::catch_unwind(AssertUnwindSafe(|| change(Ok(&mut turn))));
-            match changed {
-                Ok(on_turn_end) => {
-                    end_turn(job, &live, turn, Ok(Bytes::new()), |ended| on_turn_end(ended.map(drop)))
-                }
-                Err(panic) => end_turn(job, &live, turn, Err(panicked(&*panic)), drop),
-            }
-        }
+        (Work::Granted(change), Some(live)) => granted(shared, job, &live, change),
         (Work::Timer(method), Some(live)) => Box::pin(tick(shared, job, &live, method)).await,
         (Work::Interleaved(request), Some(live)) => {
             Box::pin(run_interleaved(shared, job, &live, request)).await
@@ -245,20 +209,38 @@ async fn run<A: Actor>(shared: &Shared<A>, mut job: RustJob<A>) -> Option<RustJo
     }
 }
 
+/// Runs the turn of an interleaved method.
+fn granted<A: Actor>(
+    shared: &Shared<A>,
+    job: RustJob<A>,
+    live: &Live<A>,
+    change: TurnFn<A::State>,
+) -> Option<RustJob<A>> {
+    let mut turn = match job.is_loan().then(|| load(shared, &job, &live.actor)) {
+        None => live.begin_turn(shared, &job)?,
+        Some(Ok((state, unknown_fields, before))) => shared.turn(&job, state, unknown_fields, before)?,
+        Some(Err(error)) => return job.failed(|error| deny(change, error), Failure::refusal(error)),
+    };
+    match std::panic::catch_unwind(AssertUnwindSafe(|| change(Ok(&mut turn)))) {
+        Ok(on_turn_end) => end_turn(job, live, turn, Ok(Bytes::new()), |ended| on_turn_end(ended.map(drop))),
+        Err(panic) => end_turn(job, live, turn, Err(panicked(&*panic)), drop),
+    }
+}
+
+fn deny<S>(change: TurnFn<S>, error: Error) {
+    change(Err(error.clone()))(Err(error));
+}
+
 async fn tick<A: Actor>(
     shared: &Shared<A>,
     mut job: RustJob<A>,
     live: &Live<A>,
     method: Text,
 ) -> Option<RustJob<A>> {
-    let (mut turn, scope, id) = (live.begin_turn(shared, &job)?, job.take_scope()?, job.actor_id().clone());
+    let (mut turn, scope) = (live.begin_turn(shared, &job)?, job.take_scope()?);
     let run = live.actor.scheduled(&mut turn, &method, b"");
-    let ended = with_timeout(shared.turn_timeout, pin!(scope.wrap(run))).await;
-    end_turn(job, live, turn, ended, move |ended| {
-        if let Err(error) = ended {
-            tracing::warn!(target: quark_core::HANDLER, actor_type = A::NAME, actor_id = %id, %method, %error, "a timer's method failed");
-        }
-    })
+    let ended = until_cancelled(&mut job, pin!(scope.wrap(run))).await;
+    end_turn(job, live, turn, ended, drop)
 }
 
 /// Returns true for the methods that timers and reminders can call.

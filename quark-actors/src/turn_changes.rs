@@ -1,21 +1,94 @@
 //! The side effects that a turn requests: timers, reminders and deactivation. They apply only if the turn succeeds.
 
-use quark_core::{Result, Text};
+use std::time::Duration;
 
-use crate::host::Then;
-use crate::reminders::{ReminderOp, Schedule};
-use crate::timers::Timer;
+use quark_core::{Error, MAX_TIMEOUT, Result, Text};
+
+use crate::schedule::{ReminderOp, Schedule};
+
+/// The settings of a timer. A [`Duration`] converts to a timer with that interval.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timer {
+    every: Duration,
+    keeps_alive: bool,
+}
+
+impl Timer {
+    /// Creates a timer with this interval.
+    #[must_use]
+    pub fn every(interval: Duration) -> Self {
+        Self { every: interval, keeps_alive: false }
+    }
+
+    /// Keeps the actor from becoming idle.
+    #[must_use]
+    pub fn keep_alive(mut self) -> Self {
+        self.keeps_alive = true;
+        self
+    }
+
+    pub(crate) fn interval(self) -> Duration {
+        self.every
+    }
+
+    pub(crate) fn keeps_alive(self) -> bool {
+        self.keeps_alive
+    }
+
+    /// Rejects an interval of zero, and limits the interval to [`MAX_TIMEOUT`].
+    fn checked(mut self) -> Result<Self> {
+        if self.every.is_zero() {
+            return Err(Error::invalid("every", self.every, "must be longer than zero"));
+        }
+        self.every = self.every.min(MAX_TIMEOUT);
+        Ok(self)
+    }
+}
+
+impl From<Duration> for Timer {
+    fn from(interval: Duration) -> Self {
+        Self::every(interval)
+    }
+}
+
+/// A deactivation to perform after a successful turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Then {
+    /// Deactivate the actor; its next request activates it again.
+    Deactivate,
+    /// Deactivate the actor and delete its state.
+    Delete,
+}
 
 /// Changes to apply after a successful turn, activation or deactivation.
 #[derive(Default)]
 pub struct TurnChanges {
-    pub(crate) then: Option<Then>,
+    then: Option<Then>,
     /// The timers to set or, with `None`, to cancel, by method.
-    pub(crate) timers: Vec<(Text, Option<Timer>)>,
-    pub(crate) reminders: Vec<ReminderOp>,
+    timers: Vec<(Text, Option<Timer>)>,
+    reminders: Vec<ReminderOp>,
 }
 
+/// The parts of [`TurnChanges`].
+type Parts = (Option<Then>, Vec<(Text, Option<Timer>)>, Vec<ReminderOp>);
+
 impl TurnChanges {
+    pub(crate) fn of_reminders(reminders: Vec<ReminderOp>) -> Self {
+        Self { reminders, ..Self::default() }
+    }
+
+    pub(crate) fn then(&self) -> Option<Then> {
+        self.then
+    }
+
+    pub(crate) fn take_reminders(&mut self) -> Vec<ReminderOp> {
+        std::mem::take(&mut self.reminders)
+    }
+
+    pub(crate) fn into_parts(self) -> Parts {
+        (self.then, self.timers, self.reminders)
+    }
+
     /// Requests deactivation or deletion. An earlier deletion takes precedence.
     pub fn end(&mut self, then: Then) {
         if self.then != Some(Then::Delete) {

@@ -67,6 +67,19 @@ const LAYERS: &[&[&str]] = &[
     &["types"],
 ];
 
+/// The same for `quark-actors`.
+const ACTOR_LAYERS: &[&[&str]] = &[
+    &["rust_actors"],
+    &["host"],
+    &["directory", "simulated_network"],
+    &["handover", "delivery"],
+    &["actor"],
+    &["persist", "turn_changes", "options"],
+    &["schedule"],
+    &["storage", "typed_calls"],
+    &["clock", "codec"],
+];
+
 /// Returns the modules that this code imports from.
 fn modules_used(code: &str) -> Vec<&str> {
     let mut used = Vec::new();
@@ -94,13 +107,19 @@ fn modules_used(code: &str) -> Vec<&str> {
 
 #[test]
 fn imports_point_downwards() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let core = Path::new(env!("CARGO_MANIFEST_DIR"));
+    assert!(check_imports(&core.join("src"), LAYERS) > 200);
+    assert!(check_imports(&core.join("../quark-actors/src"), ACTOR_LAYERS) > 50);
+}
+
+/// Returns the number of imports between modules.
+fn check_imports(root: &Path, layers: &[&[&str]]) -> usize {
     let mut files = Vec::new();
-    sources(&root, &mut files);
-    let layer = |module: &str| LAYERS.iter().position(|layer| layer.contains(&module));
+    sources(root, &mut files);
+    let layer = |module: &str| layers.iter().position(|layer| layer.contains(&module));
     let mut checked = 0;
     for file in files {
-        let name = file.strip_prefix(&root).unwrap().to_string_lossy().into_owned();
+        let name = file.strip_prefix(root).unwrap().to_string_lossy().into_owned();
         let module = name.split(['/', '.']).next().unwrap();
         // `lib.rs` re-exports everything; tests, the simulation and fuzz targets may combine any modules.
         let is_test = ["fuzzing", "simulation", "tests", "suite"].iter().any(|part| name.contains(part));
@@ -117,7 +136,7 @@ fn imports_point_downwards() {
             checked += 1;
         }
     }
-    assert!(checked > 200);
+    checked
 }
 
 /// Returns the concatenated text of all Rust and Python files below a folder.

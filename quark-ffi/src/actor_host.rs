@@ -5,7 +5,7 @@ use std::ffi::c_void;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use quark_actors::host::{Failure, Host, Job};
+use quark_actors::host::{Failure, Host, Job, Work};
 use quark_core::{Error, host};
 
 use crate::actor_callback_types::quark_actor_functions_t;
@@ -51,8 +51,17 @@ impl Host for ActorHost {
     type Object = ActorData;
     type Ticket = Infallible;
 
-    fn run(&self, job: Job<Self>) {
-        let is_scheduled = job.due_call().is_some();
+    fn run(&self, mut job: Job<Self>) {
+        // A loop, because a mailbox may be full of such calls.
+        while job.due_call().is_none()
+            && job.request().is_some_and(|request| request.method_name().starts_with('_'))
+        {
+            let Some(Work::Turn(request) | Work::Interleaved(request)) = job.take_work() else { return };
+            let problem = "is private: only timers and reminders can call it";
+            let failure = Failure::refusal(Error::invalid("method", request.method_name(), problem));
+            let Some(next) = job.failed(|error| request.refuse(error), failure) else { return };
+            job = next;
+        }
         let Some(mut turn) = quark_turn_t::new(job) else { return };
         match turn.kind {
             TurnKind::Start if self.functions.activate.is_none() => {
@@ -62,13 +71,6 @@ impl Host for ActorHost {
             TurnKind::End(_) if self.functions.deactivate.is_none() => return turn.reply(Bytes::new()),
             _ => {}
         }
-        if let (TurnKind::Request { request, .. }, false) = (&turn.kind, is_scheduled)
-            && request.request.method_name().starts_with('_')
-        {
-            let problem = "is private: only timers and reminders can call it";
-            let error = Error::invalid("method", request.request.method_name(), problem);
-            return turn.fail(Failure::refusal(error));
-        }
         // If the silo is gone, the turn is dropped, which ends it.
         let (usage, token) = match turn.object().map(ActorData::acquire) {
             Some(acquired) => acquired.unzip(),
@@ -77,12 +79,19 @@ impl Host for ActorHost {
         if let Some(token) = token {
             let (functions, user_data) = (self.functions, self.user_data);
             turn.data_use = usage;
+            turn.job.set_running(false);
             self.executor.push(CallbackTask::Turn { functions, user_data, turn, token });
         }
     }
 
     fn refuse(&self, ticket: Infallible, _error: Error) {
         match ticket {}
+    }
+
+    fn add_stuck(&self, change: isize) {
+        if let CallbackExecutor::Threads(workers) = &self.executor {
+            workers.add_stuck(change);
+        }
     }
 }
 
@@ -98,6 +107,7 @@ pub(crate) fn run_turn(
         return drop(turn);
     }
     let data = turn.object().map_or(std::ptr::null_mut(), |object| object.pointer.0);
+    turn.job.set_running(true);
     let scope = turn.take_scope();
     let reason = if let TurnKind::End(reason) = turn.kind { Some(reason) } else { None };
     let is_start = matches!(turn.kind, TurnKind::Start);

@@ -32,15 +32,7 @@ impl quark_turn_t {
                 };
                 job.done(answer, state, changes)
             }
-            TurnKind::Timer(method) => {
-                let id = job.actor_id().clone();
-                let answer = move |stored: Result<()>| {
-                    if let Err(error) = stored {
-                        log_timer_failure(&id, &method, &error);
-                    }
-                };
-                job.done(answer, state, changes)
-            }
+            TurnKind::Timer(_) => job.done(drop, state, changes),
             TurnKind::End(_) => job.ended(state, changes),
         };
         run(next);
@@ -64,11 +56,9 @@ impl quark_turn_t {
     pub(crate) fn fail(self: Box<Self>, failure: Failure) {
         let Self { job, kind, data_use, .. } = *self;
         drop(data_use);
-        let id = job.actor_id().clone();
         let answer = move |error| match kind {
             TurnKind::Request { request, .. } => request.request.refuse(error),
-            TurnKind::Timer(method) => log_timer_failure(&id, &method, &error),
-            TurnKind::Start | TurnKind::End(_) => {}
+            TurnKind::Timer(_) | TurnKind::Start | TurnKind::End(_) => {}
         };
         run(job.failed(answer, failure));
     }
@@ -78,10 +68,6 @@ fn run(next: Option<Job<ActorHost>>) {
     if let Some(next) = next {
         next.run();
     }
-}
-
-fn log_timer_failure(id: &str, method: &str, error: &Error) {
-    tracing::warn!(target: quark_core::HANDLER, actor_id = %id, %method, %error, "a timer's method failed");
 }
 
 /// Takes ownership of a turn in order to end it.

@@ -19,8 +19,10 @@ use crate::interpreter_state::{self, call_python};
 use crate::shared_callable::SharedCallable;
 use crate::thread_setup::python_hooks;
 
-/// Maximum number of worker threads for an actor type without coroutine functions.
+/// The number of `def` turns of a class that run at once, and that of its interleaved `def` methods.
 const MAX_THREADS: usize = 32;
+/// The number of further ones that may wait in calls of Quark.
+const MAX_BLOCKED: usize = 4096;
 
 /// An actor type as passed by `quark._actor_registration`: its name, the function that starts jobs, whether the function
 /// needs an event loop, and the settings.
@@ -51,8 +53,8 @@ impl PythonActors {
         max_state: usize,
         clock: &Clock,
     ) -> PyResult<impl FnOnce(SiloBuilder) -> SiloBuilder + Send + use<>> {
-        let runner = match (self.is_async, bridge) {
-            (true, Some(bridge)) => Runner::Loop(bridge.get().mailbox()),
+        let mailbox = match (self.is_async, bridge) {
+            (true, Some(bridge)) => Some(bridge.get().mailbox()),
             (true, None) => {
                 let problem = format!(
                     "{} has coroutine functions, which need an event loop: use quark.Silo",
@@ -60,17 +62,19 @@ impl PythonActors {
                 );
                 return Err(PyTypeError::new_err(problem));
             }
-            (false, _) => Runner::Threads(Workers::with_hooks(
-                "quark-actor",
-                MAX_THREADS,
-                python_hooks(),
-                run_on_thread,
-            )),
+            (false, _) => None,
         };
+        let pool = |name| {
+            Workers::with_hooks(name, MAX_THREADS, python_hooks(), run_on_thread).blocking_up_to(MAX_BLOCKED)
+        };
+        let (turns, interleaved) = (pool("quark-actor"), pool("quark-interleaved"));
         let mut options = self.options.lock().expect("no panic while locked").take().unwrap_or_default();
         (options.store, options.max_state, options.clock) = (store.cloned(), max_state, clock.clone());
-        let actors =
-            ActorType::new(self.name.as_str(), options, PythonHost { start: self.start.clone(), runner });
+        let actors = ActorType::new(
+            self.name.as_str(),
+            options,
+            PythonHost { start: self.start.clone(), mailbox, turns, interleaved },
+        );
         Ok(move |silo| actors.join(silo))
     }
 }
@@ -78,12 +82,16 @@ impl PythonActors {
 /// Runs the actors of one Python class.
 pub(crate) struct PythonHost {
     start: Arc<SharedCallable>,
-    runner: Runner,
+    /// The event loop, if the class has coroutine functions.
+    mailbox: Option<Arc<Mailbox<LoopEvent>>>,
+    /// The threads of `def` methods. Interleaved ones have their own, so that slow ones hold up no turn.
+    turns: Workers<ThreadWork>,
+    interleaved: Workers<ThreadWork>,
 }
 
-enum Runner {
-    Loop(Arc<Mailbox<LoopEvent>>),
-    Threads(Workers<(Arc<SharedCallable>, ActorTask)>),
+enum ThreadWork {
+    Start(Arc<SharedCallable>, ActorTask),
+    Call(Py<PyAny>),
 }
 
 /// A job, or the denial of a turn that an interleaved method requested.
@@ -95,16 +103,23 @@ pub(crate) enum ActorTask {
 impl PythonHost {
     fn push(&self, task: ActorTask) {
         let start = self.start.clone();
-        match &self.runner {
-            Runner::Loop(mailbox) => mailbox.push(LoopEvent::StartJob(start, task)),
-            Runner::Threads(workers) => workers.push((start, task)),
+        match &self.mailbox {
+            Some(mailbox) => mailbox.push(LoopEvent::StartJob(start, task)),
+            None => self.turns.push(ThreadWork::Start(start, task)),
         }
+    }
+
+    /// Calls a function on one of the class's threads.
+    pub(crate) fn call_on_thread(&self, function: Py<PyAny>, is_interleaved: bool) {
+        if is_interleaved { &self.interleaved } else { &self.turns }.push(ThreadWork::Call(function));
     }
 }
 
 impl Host for PythonHost {
     type Object = Py<PyAny>;
     type Ticket = Py<PyAny>;
+
+    const TAKES_LOANS: bool = true;
 
     fn run(&self, job: CoreJob<Self>) {
         self.push(ActorTask::Job(job));
@@ -113,15 +128,25 @@ impl Host for PythonHost {
     fn refuse(&self, ticket: Py<PyAny>, error: Error) {
         self.push(ActorTask::Refused(ticket, error));
     }
+
+    fn add_stuck(&self, change: isize) {
+        self.turns.add_stuck(change);
+    }
 }
 
-fn run_on_thread((start, task): (Arc<SharedCallable>, ActorTask)) {
+fn run_on_thread(work: ThreadWork) {
     if interpreter_state::is_exiting() {
-        return std::mem::forget(task);
+        return std::mem::forget(work);
     }
     let _ = Python::try_attach(|py| {
-        let Some((start, job)) = task.prepare(py, &start) else { return };
-        if let Err(error) = call_python(start.bind(py), (job,)) {
+        let called = match work {
+            ThreadWork::Call(function) => call_python(function.bind(py), ()),
+            ThreadWork::Start(start, task) => {
+                let Some((start, job)) = task.prepare(py, &start) else { return };
+                call_python(start.bind(py), (job,))
+            }
+        };
+        if let Err(error) = called {
             error.write_unraisable(py, None);
         }
     });

@@ -1,13 +1,14 @@
 //! The class `Job`, with which Python reads one step of an actor, saves its state, sets timers and reminders, and ends it.
 
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use pyo3::exceptions::{PyRuntimeError, PyTypeError};
 use pyo3::prelude::*;
-use pyo3::types::PyBytes;
-use quark_actors::host::{Failure, Job as CoreJob, StoredState, Then, TurnChanges, Turns, Work};
+use pyo3::types::{PyBytes, PyCFunction};
+use quark_actors::host::{Failure, Job as CoreJob, Then, TurnChanges, Turns, Work};
 use quark_actors::{Schedule, Timer};
-use quark_core::host::RequestScope;
+use quark_core::host::{self, RequestScope};
 use quark_core::{Error, ErrorKind};
 
 use crate::actor_host::{ActorTask, PythonHost};
@@ -44,8 +45,12 @@ pub(crate) struct Job {
     is_start: bool,
     /// The changes to apply if the step succeeds.
     changes: Mutex<TurnChanges>,
-    /// The state that an interleaved method saw last, kept because the method may outlive its actor.
-    seen: Mutex<Option<StoredState>>,
+    /// True if the step is the turn of an interleaved method whose object has ended.
+    #[pyo3(get)]
+    is_loan: bool,
+    /// The reason for denying a turn.
+    denial: Option<Error>,
+    is_on_thread: AtomicBool,
 }
 
 impl Job {
@@ -61,22 +66,24 @@ impl Job {
             timer: None,
             is_start: false,
             changes: Mutex::default(),
-            seen: Mutex::default(),
+            is_loan: false,
+            denial: None,
+            is_on_thread: AtomicBool::new(false),
         };
         let mut job = match task {
             ActorTask::Job(job) => job,
             ActorTask::Refused(ticket, error) => {
-                return Self { ticket: Some(ticket), reason: Some(error.message().to_owned()), ..this };
+                let reason = Some(error.message().to_owned());
+                return Self { ticket: Some(ticket), reason, denial: Some(error), ..this };
             }
         };
-        this.scope = job.take_scope();
+        (this.scope, this.is_loan) = (job.take_scope(), job.is_loan());
         let due = job.due_call().cloned();
         match job.take_work() {
             Some(Work::Turn(request)) => this.request = Py::new(py, Request::of_actor(request, due)).ok(),
             Some(Work::Interleaved(request)) => {
                 this.request = Py::new(py, Request::new(request)).ok();
                 (this.interleaved, this.turns) = (true, Some(job.turns()));
-                this.seen = Mutex::new(job.state());
             }
             Some(Work::Granted(ticket)) => this.ticket = Some(ticket),
             Some(Work::Timer(method)) => this.timer = Some(method.to_string()),
@@ -93,6 +100,9 @@ impl Job {
     }
 
     fn take(&self) -> PyResult<CoreJob<PythonHost>> {
+        if let Some(request) = &self.request {
+            request.get().end_turn();
+        }
         let job = self.job.lock().expect("no panic while locked").take();
         job.ok_or_else(|| PyRuntimeError::new_err("this step has ended"))
     }
@@ -149,22 +159,36 @@ impl Job {
     /// Schema and data of the last stored state; None if there is none.
     #[getter]
     fn state<'py>(&self, py: Python<'py>) -> Option<(u32, Bound<'py, PyBytes>)> {
-        let mut stored = self.with(CoreJob::state).flatten();
-        if self.interleaved {
-            let mut seen = self.seen.lock().expect("no panic while locked");
-            match self.with(CoreJob::is_orphaned) {
-                Some(false) => seen.clone_from(&stored),
-                _ => stored.clone_from(&seen),
-            }
-        }
+        let stored = self.with(CoreJob::state).flatten();
         stored.map(|stored| (stored.schema, PyBytes::new(py, &stored.data)))
     }
 
-    /// Sets the function that cancels the step's task. The function runs on the event loop when the silo leaves,
-    /// or when the step times out with requests queued.
+    /// Raises the error with which the turn was denied, if it was.
+    fn check_granted(&self, py: Python<'_>) -> PyResult<()> {
+        self.denial.clone().map_or(Ok(()), Err).or_raise(py)
+    }
+
+    /// Calls a function on a thread of the class. Such a step cannot be cancelled, and its timeout counts from there on.
+    fn on_thread(&self, function: Py<PyAny>) {
+        self.is_on_thread.store(true, Ordering::Relaxed);
+        self.with(|job| {
+            job.set_running(false);
+            job.host().call_on_thread(function, self.interleaved);
+        });
+    }
+
+    /// Records that the step has got its thread.
+    fn set_running(&self) {
+        self.with(|job| job.set_running(true));
+    }
+
+    /// Sets the function that cancels the step's task. The function runs on the event loop when the step times out, or when
+    /// the silo's time for its stop is over.
     fn on_cancel(&self, bridge: &Bound<'_, Bridge>, cancel: Py<PyAny>) {
-        let mailbox = bridge.get().mailbox();
-        self.with(|job| job.on_cancel(move || mailbox.push(LoopEvent::CancelTask(cancel))));
+        if !self.is_on_thread.load(Ordering::Relaxed) {
+            let mailbox = bridge.get().mailbox();
+            self.with(|job| job.on_cancel(move || mailbox.push(LoopEvent::CancelTask(cancel))));
+        }
     }
 
     /// Returns the context for calls made in an activation, a deactivation, a timer's turn, or a turn taken
@@ -303,7 +327,7 @@ impl Job {
         name: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<()> {
         self.with(CoreJob::check_reminders).unwrap_or(Ok(())).or_raise(py)?;
-        let after = after.map(|after| args::time_span("after", after)).transpose()?;
+        let after = after.map(|after| args::delay("after", after)).transpose()?;
         let every = every.map(|every| args::time_span("every", every)).transpose()?;
         let schedule = match (after, every) {
             (Some(after), Some(every)) => Schedule::after(after).and_every(every),
@@ -321,6 +345,24 @@ impl Job {
 
     fn cancel_reminder(&self, name: String) {
         self.changes.lock().expect("no panic while locked").cancel_reminder(name);
+    }
+
+    /// Same as `ask_turn`, and blocks until the ticket calls the function that `prepare` is given. Another thread of the class
+    /// takes over meanwhile.
+    fn await_turn(&self, py: Python<'_>, ticket: Py<PyAny>, prepare: &Bound<'_, PyAny>) -> PyResult<()> {
+        let (sender, waiter) = host::result_channel();
+        let sender = Mutex::new(Some(sender));
+        let wake = PyCFunction::new_closure(py, None, None, move |_, _| {
+            sender
+                .lock()
+                .expect("no panic while locked")
+                .take()
+                .into_iter()
+                .for_each(|sender| sender.send(Ok(())));
+        })?;
+        prepare.call1((wake,))?;
+        self.ask_turn(ticket);
+        py.detach(|| waiter.wait()).or_raise(py)
     }
 
     /// Requests a turn for an interleaved method. The turn arrives as a job with this ticket.

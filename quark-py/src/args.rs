@@ -95,6 +95,12 @@ pub(crate) fn time_span(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Durati
         .map_err(|_| raise(value.py(), &Error::invalid(name, seconds, problem)))
 }
 
+/// Like [`time_span`], but a time that has passed counts as zero.
+pub(crate) fn delay(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Duration> {
+    let seconds = seconds(name, value, "a number of seconds")?;
+    if seconds < 0.0 && seconds.is_finite() { Ok(Duration::ZERO) } else { time_span(name, value) }
+}
+
 /// Accepts anything that converts to a float or int, such as NumPy numbers, and a `timedelta`.
 fn seconds(name: &str, value: &Bound<'_, PyAny>, wanted: &str) -> PyResult<f64> {
     if value.is_instance_of::<PyBool>() {

@@ -52,6 +52,11 @@ impl Request {
         let _ = self.0.lock().expect("no panic while a request is locked").reply(payload);
     }
 
+    /// Records that the actor's method has returned, so that later calls are in no chain.
+    pub(crate) fn end_turn(&self) {
+        host::end_turn(&mut self.0.lock().expect("no panic while a request is locked"));
+    }
+
     /// Answers with an error of any kind.
     pub(crate) fn refuse(&self, error: Error) {
         host::refuse_in_place(&mut self.0.lock().expect("no panic while a request is locked"), error);

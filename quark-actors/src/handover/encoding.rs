@@ -4,8 +4,9 @@ use bytes::Bytes;
 use prost::Message;
 use quark_core::{HashRange, HashRanges, SiloId};
 
-use crate::handover_rules::{self, Holder, RingKey};
-use crate::host::StoredState;
+use super::rights::{self, Holder, RingKey};
+use crate::actor::{Luggage, Origin};
+use crate::persist::StoredState;
 
 #[derive(Clone, PartialEq, Message)]
 struct WireHandover {
@@ -52,6 +53,17 @@ struct WireArrival {
     /// The version of the state's structure.
     #[prost(uint32, tag = "5")]
     schema: u32,
+    /// The ended objects whose interleaved methods go on.
+    #[prost(message, repeated, tag = "6")]
+    survivors: Vec<WireOrigin>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct WireOrigin {
+    #[prost(fixed64, tag = "1")]
+    number: u64,
+    #[prost(bool, tag = "2")]
+    is_deleted: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -104,16 +116,16 @@ pub(super) fn decode_ranges(bytes: &Bytes) -> Option<HashRanges> {
     WireRanges::decode(bytes.clone()).ok().map(|message| from_pairs(&message.ranges))
 }
 
-pub(super) fn encode_reply(reply: &handover_rules::HandoverReply) -> Bytes {
+pub(super) fn encode_reply(reply: &rights::HandoverReply) -> Bytes {
     WireReply { leaves: reply.leaves, not_here: reply.not_here.clone() }.encode_to_vec().into()
 }
 
-pub(super) fn decode_reply(bytes: &Bytes) -> Option<handover_rules::HandoverReply> {
+pub(super) fn decode_reply(bytes: &Bytes) -> Option<rights::HandoverReply> {
     let WireReply { leaves, not_here } = WireReply::decode(bytes.clone()).ok()?;
-    Some(handover_rules::HandoverReply { leaves, not_here })
+    Some(rights::HandoverReply { leaves, not_here })
 }
 
-pub(super) fn encode_hand_over(message: &handover_rules::HandoverMessage) -> Bytes {
+pub(super) fn encode_hand_over(message: &rights::HandoverMessage) -> Bytes {
     let elsewhere = message.elsewhere.iter().map(|((position, id), holder)| WireHolder {
         position: *position,
         actor_id: id.to_string(),
@@ -125,8 +137,11 @@ pub(super) fn encode_hand_over(message: &handover_rules::HandoverMessage) -> Byt
         position: arrival.ring_key.0,
         actor_id: arrival.ring_key.1.to_string(),
         number: arrival.number,
-        state: arrival.state.as_ref().map(|state| state.data.clone()),
-        schema: arrival.state.as_ref().map_or(0, |state| state.schema),
+        state: arrival.luggage.state.as_ref().map(|state| state.data.clone()),
+        schema: arrival.luggage.state.as_ref().map_or(0, |state| state.schema),
+        survivors: (arrival.luggage.survivors.iter())
+            .map(|origin| WireOrigin { number: origin.number, is_deleted: origin.is_deleted })
+            .collect(),
     });
     let message = WireHandover {
         number: message.number,
@@ -139,7 +154,7 @@ pub(super) fn encode_hand_over(message: &handover_rules::HandoverMessage) -> Byt
     message.encode_to_vec().into()
 }
 
-pub(super) fn decode_hand_over(bytes: &Bytes) -> Option<handover_rules::HandoverMessage> {
+pub(super) fn decode_hand_over(bytes: &Bytes) -> Option<rights::HandoverMessage> {
     let message = WireHandover::decode(bytes.clone()).ok()?;
     let ring_key = |position, id: String| -> RingKey { (position, id.into()) };
     let elsewhere = message.elsewhere.into_iter().map(|one| {
@@ -147,12 +162,17 @@ pub(super) fn decode_hand_over(bytes: &Bytes) -> Option<handover_rules::Handover
             Holder { silo: SiloId::new(&one.silo).ok()?, incarnation: one.incarnation, number: one.number };
         Some((ring_key(one.position, one.actor_id), holder))
     });
-    let arrivals = message.arrivals.into_iter().map(|one| handover_rules::Arrival {
+    let arrivals = message.arrivals.into_iter().map(|one| rights::Arrival {
         ring_key: ring_key(one.position, one.actor_id),
         number: one.number,
-        state: one.state.map(|data| StoredState { data, schema: one.schema }),
+        luggage: Luggage {
+            state: one.state.map(|data| StoredState { data, schema: one.schema }),
+            survivors: (one.survivors.iter())
+                .map(|one| Origin { number: one.number, is_deleted: one.is_deleted })
+                .collect(),
+        },
     });
-    Some(handover_rules::HandoverMessage {
+    Some(rights::HandoverMessage {
         number: message.number,
         leaves: message.leaves,
         ranges: from_pairs(&message.ranges),

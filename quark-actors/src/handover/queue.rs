@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use quark_core::{HashRing, SiloId};
 
-use crate::handover_rules::RingKey;
+use super::RingKey;
 
 #[derive(Default)]
 pub(super) struct HandoverQueue {

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::writer::Draft;
 use crate::clock::Clock;
-use crate::reminders::ReminderOp;
+use crate::schedule::ReminderOp;
 use crate::storage::commit::{Commit, Condition, Found, Outcome, RecordChange, RowChange};
 use crate::storage::{ActorKey, Committer, ReminderChange, Store, whole_millis};
 

@@ -28,7 +28,7 @@ pub(crate) struct Policy {
 
 impl Policy {
     /// Returns a state with the type's schema.
-    pub(super) fn state(&self, data: Bytes) -> StoredState {
+    pub(crate) fn state(&self, data: Bytes) -> StoredState {
         StoredState { data, schema: self.schema }
     }
 
@@ -46,7 +46,7 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    pub(super) fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         format!("{}/{}", self.policy.actor_type, self.actor_id)
     }
 

@@ -22,7 +22,7 @@ use quark_core::{Delivered, Error, ErrorKind, Result, Text};
 
 use super::Context;
 use super::tags::OwnTags;
-use crate::reminders::ReminderOp;
+use crate::schedule::ReminderOp;
 use crate::storage::commit::{Found, Head, Outcome, StateChange};
 use crate::storage::{Reminder, Tag};
 
@@ -46,13 +46,12 @@ pub(crate) struct Change {
 pub(crate) enum NewState {
     #[default]
     Same,
-    /// A state with the type's schema.
-    Set(Bytes),
+    Set(StoredState),
     Deleted,
 }
 
-impl From<Option<Bytes>> for NewState {
-    fn from(state: Option<Bytes>) -> Self {
+impl From<Option<StoredState>> for NewState {
+    fn from(state: Option<StoredState>) -> Self {
         state.map_or(Self::Same, Self::Set)
     }
 }
@@ -101,14 +100,6 @@ pub(crate) struct Draft {
     pub(super) reminders: Vec<ReminderOp>,
     /// A reminder that must still have its time.
     pub(super) amends: Option<Box<Reminder>>,
-    is_background: bool,
-}
-
-impl Draft {
-    /// Returns true if the clock has caused this commit, not a task.
-    pub(crate) fn is_background(&self) -> bool {
-        self.is_background
-    }
 }
 
 /// What the answer to a commit has shown.
@@ -246,6 +237,15 @@ impl<W> RecordWriter<W> {
         self.state.is_none() && !self.must_fence && !self.is_busy()
     }
 
+    pub(crate) fn has_tasks(&self) -> bool {
+        !self.queue.is_empty()
+    }
+
+    /// Returns true while a commit that no task waits for is under way.
+    pub(crate) fn is_writing_by_itself(&self) -> bool {
+        self.sent.as_ref().is_some_and(|sent| sent.is_background)
+    }
+
     // ---- Tasks ---------------------------------------------------------------------------------------------------
 
     /// Does a task if that needs no waiting. Otherwise returns `None`, and the task must be [pushed](Self::push).
@@ -361,7 +361,7 @@ impl<W> RecordWriter<W> {
     /// Removes from a change what would change nothing.
     fn drop_unchanged(&self, cx: &Context<'_>, change: &mut Change) {
         if let (NewState::Set(new), Some(old), None) = (&change.state, &self.state, self.doubt())
-            && (new, cx.policy.schema) == (&old.data, old.schema)
+            && new == old
         {
             change.state = NewState::Same;
         }
@@ -373,9 +373,9 @@ impl<W> RecordWriter<W> {
     fn keep_in_memory(&mut self, cx: &Context<'_>, state: NewState) -> Result<()> {
         match state {
             NewState::Same => {}
-            NewState::Set(data) => {
-                cx.check_size(&data)?;
-                (self.state, self.is_unsaved) = (Some(cx.policy.state(data)), cx.policy.has_store);
+            NewState::Set(state) => {
+                cx.check_size(&state.data)?;
+                (self.state, self.is_unsaved) = (Some(state), cx.policy.has_store);
             }
             NewState::Deleted => {
                 self.state = None;
@@ -447,13 +447,7 @@ impl<W> RecordWriter<W> {
     fn send(&mut self, cx: &Context<'_>, need: Need, task: Option<&Task>) -> Action<W> {
         let is_background = task.is_none();
         let mut sent = Sent { need, is_background, tag: None, state: self.state.clone(), deletes: false };
-        let mut draft = Draft {
-            tags: None,
-            state: StateChange::Keep,
-            reminders: Vec::new(),
-            amends: None,
-            is_background,
-        };
+        let mut draft = Draft { tags: None, state: StateChange::Keep, reminders: Vec::new(), amends: None };
         let mut writes_state = need == Need::Flush;
         match (need, task) {
             (Need::Read, _) => {
@@ -465,7 +459,7 @@ impl<W> RecordWriter<W> {
                 draft.reminders.clone_from(&change.reminders);
                 sent.deletes = matches!(change.state, NewState::Deleted);
                 sent.state = match &change.state {
-                    NewState::Set(data) => Some(cx.policy.state(data.clone())),
+                    NewState::Set(state) => Some(state.clone()),
                     NewState::Deleted => None,
                     // Silos of format 1 delete reminders only together with a record.
                     NewState::Same => {

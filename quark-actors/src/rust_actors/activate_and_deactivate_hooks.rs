@@ -9,12 +9,12 @@ use quark_core::Result;
 use serde_json::Value;
 
 use super::actor_trait::Actor;
-use super::method_errors::{MethodError, panicked, with_timeout};
+use super::method_errors::{MethodError, panicked, until_cancelled};
 use super::turn::Turn;
 use super::unknown_fields::UnknownFields;
 use super::{Live, RustJob, Shared};
+use crate::actor::EndReason;
 use crate::host::{Failure, TurnChanges};
-use crate::lifecycle::EndReason;
 
 pub(super) async fn activate<A: Actor>(shared: &Shared<A>, mut job: RustJob<A>) -> Option<RustJob<A>> {
     let actor = match std::panic::catch_unwind(AssertUnwindSafe(|| (shared.new)(job.actor_id()))) {
@@ -29,7 +29,7 @@ pub(super) async fn activate<A: Actor>(shared: &Shared<A>, mut job: RustJob<A>) 
     let (mut turn, scope) = (shared.turn(&job, state, unknown, before)?, job.take_scope()?);
     turn.saves.is_unsure = is_fresh;
     let start = async { actor.on_activate(&mut turn).await.map_err(MethodError::Refused) };
-    let ended = with_timeout(shared.start_timeout, pin!(scope.wrap(start))).await;
+    let ended = until_cancelled(&mut job, pin!(scope.wrap(start))).await;
     let changed = match ended.map_err(MethodError::into_inner).and_then(|()| changed_state(&turn)) {
         Ok(changed) => changed,
         Err(error) => return job.failed(drop, Failure::new(error, true)),
@@ -57,7 +57,7 @@ pub(super) async fn deactivate<A: Actor>(
         live.actor.on_deactivate(&mut turn, reason).await;
         Ok(())
     };
-    let ended = with_timeout(shared.start_timeout, pin!(scope.wrap(end))).await;
+    let ended = until_cancelled(&mut job, pin!(scope.wrap(end))).await;
     match ended.map_err(MethodError::into_inner).and_then(|()| changed_state(&turn)) {
         Ok(changed) => job.ended(changed, turn.changes),
         Err(error) => {
@@ -67,12 +67,14 @@ pub(super) async fn deactivate<A: Actor>(
     }
 }
 
-fn changed_state<S: Default + serde::Serialize + serde::de::DeserializeOwned>(turn: &Turn<S>) -> Result<Option<Bytes>> {
+fn changed_state<S: Default + serde::Serialize + serde::de::DeserializeOwned>(
+    turn: &Turn<S>,
+) -> Result<Option<Bytes>> {
     Ok(turn.saves.changed(turn.unknown_fields.encode(&turn.state)?))
 }
 
 /// Reads the stored state. Returns it with its unknown fields, and as this program encodes it.
-fn load<A: Actor>(
+pub(super) fn load<A: Actor>(
     shared: &Shared<A>,
     job: &RustJob<A>,
     actor: &A,

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use super::interleaved_methods::Beside;
 use super::method_errors::MethodError;
 use super::turn::Turn;
-use crate::lifecycle::EndReason;
+use crate::actor::EndReason;
 
 /// An actor type. Implemented by the attribute [`actor`](crate::actor).
 pub trait Actor: Send + Sync + 'static {

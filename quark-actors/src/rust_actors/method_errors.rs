@@ -2,10 +2,11 @@
 
 use std::panic::AssertUnwindSafe;
 use std::task::Poll;
-use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use quark_core::{Error, ErrorKind, Result};
+
+use crate::host::{Host, Job};
 
 /// The reason why a method gave no reply.
 #[derive(Debug)]
@@ -31,24 +32,29 @@ impl From<Error> for MethodError {
     }
 }
 
-/// Runs a method for at most `limit`. A panic is a failure.
-pub(super) async fn with_timeout<T>(
-    limit: Duration,
+/// Runs a method until the silo cancels its job. A panic is a failure.
+pub(super) async fn until_cancelled<H: Host, T>(
+    job: &mut Job<H>,
     method: impl Future<Output = Result<T, MethodError>> + Unpin,
 ) -> Result<T, MethodError> {
     let mut method = AssertUnwindSafe(method).catch_unwind();
-    // Most methods never wait, and need no timer.
+    // Most methods never wait, and need no way to be cancelled.
     let ended = match std::future::poll_fn(|cx| Poll::Ready(method.poll_unpin(cx))).await {
-        Poll::Ready(ended) => Ok(ended),
-        Poll::Pending => tokio::time::timeout(limit, method).await,
-    };
-    match ended {
-        Ok(ended) => ended.unwrap_or_else(|panic| Err(panicked(&*panic))),
-        Err(_) => {
-            let message = format!("the actor took longer than {limit:?}");
-            Err(MethodError::Failed(Error::new(ErrorKind::HandlerFailed, message)))
+        Poll::Ready(ended) => ended,
+        Poll::Pending => {
+            let (cancel, cancelled) = tokio::sync::oneshot::channel();
+            job.on_cancel(move || cancel.send(()).unwrap_or(()));
+            tokio::select! {
+                biased;
+                ended = method => ended,
+                Ok(()) = cancelled => {
+                    let message = "the method was cancelled, because its silo stops or it took too long";
+                    return Err(MethodError::Failed(Error::new(ErrorKind::HandlerFailed, message)));
+                }
+            }
         }
-    }
+    };
+    ended.unwrap_or_else(|panic| Err(panicked(&*panic)))
 }
 
 pub(super) fn panicked(panic: &(dyn std::any::Any + Send)) -> MethodError {
@@ -63,10 +69,7 @@ pub(super) fn panicked(panic: &(dyn std::any::Any + Send)) -> MethodError {
 pub(super) fn caller_error(error: MethodError, not_stored: Option<&Error>) -> Error {
     match error {
         MethodError::Rejected(error) => error,
-        MethodError::Refused(error) | MethodError::Failed(error) => match error.kind() {
-            ErrorKind::HandlerFailed => error,
-            _ if not_stored == Some(&error) => error,
-            _ => Error::new(ErrorKind::HandlerFailed, error.to_string()),
-        },
+        MethodError::Refused(error) | MethodError::Failed(error) if not_stored == Some(&error) => error,
+        MethodError::Refused(error) | MethodError::Failed(error) => error.uncaught(),
     }
 }

@@ -1,7 +1,6 @@
 //! The turn of an actor written in Rust, as its methods see it.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::Arc;
 
 use bytes::Bytes;
 use quark_core::{Caller, Delivered, Error, ErrorKind, Result, Text};
@@ -9,10 +8,10 @@ use serde::Serialize;
 use tokio::sync::oneshot;
 
 use super::unknown_fields::UnknownFields;
+use crate::directory::Saver;
 use crate::host::{DueCall, Then};
-use crate::reminders::{ReminderOp, Schedule};
-use crate::timers::Timer;
-use crate::turn_changes::TurnChanges;
+use crate::schedule::Schedule;
+use crate::turn_changes::{Timer, TurnChanges};
 
 /// The turn of an actor. It gives access to the state, which is stored when the method returns `Ok` and rolled back when it
 /// fails.
@@ -30,9 +29,7 @@ pub struct Turn<S> {
 
 /// Lets a turn save its state before it ends.
 pub(crate) struct Saves {
-    pub(crate) activation: Arc<dyn SaveState>,
-    /// The generation of the actor's object.
-    pub(crate) generation: u32,
+    pub(crate) saver: Saver,
     /// The encoded state at the turn's start or last save.
     pub(crate) before: Bytes,
     /// The store may have another state than `before`.
@@ -46,21 +43,6 @@ impl Saves {
     pub(crate) fn changed(&self, encoded: Bytes) -> Option<Bytes> {
         (self.is_unsure || encoded != self.before).then_some(encoded)
     }
-}
-
-/// An activation that can store a state during a turn.
-pub(crate) trait SaveState: Send + Sync {
-    fn save(
-        self: Arc<Self>,
-        generation: u32,
-        state: Option<Bytes>,
-        reminders: Vec<ReminderOp>,
-        answer: Box<dyn FnOnce(Result<()>) + Send>,
-    );
-
-    /// # Errors
-    /// `INVALID_ARGUMENT` if the actor cannot have reminders.
-    fn check_reminders(&self) -> Result<()>;
 }
 
 impl<S> Turn<S> {
@@ -87,12 +69,10 @@ impl<S> Turn<S> {
     {
         let state = self.unknown_fields.add_to(crate::encode("the state", &self.state)?)?;
         let (sender, receiver) = oneshot::channel();
-        let answer = Box::new(|saved| drop(sender.send(saved)));
-        let reminders = std::mem::take(&mut self.changes.reminders);
         let changed = self.saves.changed(state.clone());
         // Stays set if this future is dropped.
         let was_unsure = std::mem::replace(&mut self.saves.is_unsure, true);
-        self.saves.activation.clone().save(self.saves.generation, changed, reminders, answer);
+        self.saves.saver.save(changed, &mut self.changes, |saved| drop(sender.send(saved)));
         let gone = || Error::new(ErrorKind::NotRunning, "the silo ended during the save");
         let saved = receiver.await.unwrap_or_else(|_| Err(gone()));
         match &saved {
@@ -131,7 +111,7 @@ impl<S> Turn<S> {
     /// # Errors
     /// `INVALID_ARGUMENT` without a store, for an unknown or interleaved method, and for an interval shorter than 1 s.
     pub fn remind(&mut self, method: &str, schedule: impl Into<Schedule>) -> Result<()> {
-        self.saves.activation.check_reminders()?;
+        self.saves.saver.check_reminders()?;
         self.check_turn(method)?;
         self.changes.remind(method, schedule)
     }

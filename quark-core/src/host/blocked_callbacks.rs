@@ -7,12 +7,13 @@ use super::runtime::request_io_thread;
 use crate::types::error::{Error, ErrorKind, Result};
 use crate::wakeups;
 
-/// Number of blocked threads at which a pool refuses further blocking calls. Stops handlers that call themselves
+/// Default number of blocked threads at which a pool refuses further blocking calls. Stops handlers that call themselves
 /// endlessly.
 pub(super) const MAX_BLOCKED: usize = 256;
 
 pub(super) trait BlockingPool {
-    fn blocked(&self) -> usize;
+    /// Returns the limit of blocked threads, if it is reached.
+    fn exhausted_limit(&self) -> Option<usize>;
     fn enter_blocking(&self);
     fn leave_blocking(&self);
 }
@@ -44,16 +45,16 @@ pub(super) fn run_blocking<R>(wait: impl FnOnce() -> R) -> R {
     result
 }
 
-/// Checks that this thread may block. A worker may not if [`MAX_BLOCKED`] threads of its pool are blocked already.
+/// Checks that this thread may block. A worker may not if too many threads of its pool are blocked already.
 ///
 /// # Errors
 /// `REENTRANT`.
 pub(super) fn check_depth() -> Result<()> {
-    if current_pool().is_some_and(|pool| pool.blocked() >= MAX_BLOCKED) {
+    if let Some(limit) = current_pool().and_then(|pool| pool.exhausted_limit()) {
         return Err(Error::new(
             ErrorKind::Reentrant,
             format!(
-                "{MAX_BLOCKED} callbacks block already: a handler calls itself without end, or so many wait at once; \
+                "{limit} callbacks block already: a handler calls itself without end, or so many wait at once; \
                  asynchronous functions do not block"
             ),
         ));

@@ -6,13 +6,14 @@
 //! reply. Short callbacks stay on one thread; see [`lead_worker`](super::lead_worker).
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, Weak};
 use std::task::Context;
 use std::time::{Duration, Instant};
 
 use futures_util::task::AtomicWaker;
 
-use super::blocked_callbacks::{BlockingPool, POOL};
+use super::blocked_callbacks::{BlockingPool, MAX_BLOCKED, POOL};
 use super::callback_batches::{Grouping, LONGEST_BATCH};
 use super::drive_backoff::{DriveBackoff, MAX_WORKER_ABSENCE};
 use super::lead_worker::{Lead, SHORT_PER_BATCH};
@@ -65,6 +66,7 @@ struct WorkerPool<T> {
     /// Wakes the worker that drives the runtime, if one does.
     driver_waker: AtomicWaker,
     threads: usize,
+    max_blocked: AtomicUsize,
 }
 
 struct PoolState<T> {
@@ -76,6 +78,8 @@ struct PoolState<T> {
     /// Number of threads, idle ones included, except those blocked in a call.
     active: usize,
     blocked: usize,
+    /// Callbacks that nobody waits for any more. Their threads do not count towards the limit.
+    stuck: isize,
     /// A wake-up is on its way.
     wakeup_pending: bool,
     /// An idle worker of this pool drives the runtime.
@@ -98,6 +102,7 @@ impl<T> PoolState<T> {
             idle: 0,
             active: 0,
             blocked: 0,
+            stuck: 0,
             wakeup_pending: false,
             has_driver: false,
             drive_backoff: DriveBackoff::default(),
@@ -172,6 +177,7 @@ impl<T: Send + 'static> Workers<T> {
             items_available: Condvar::new(),
             driver_waker: AtomicWaker::new(),
             threads: threads.max(1),
+            max_blocked: AtomicUsize::new(MAX_BLOCKED),
         }))
     }
 
@@ -181,6 +187,20 @@ impl<T: Send + 'static> Workers<T> {
     pub fn refusing(self, refuse: fn(T, Error)) -> Self {
         let _ = self.0.refuse.set(refuse);
         self
+    }
+
+    /// Sets the number of callbacks that may block in calls at once, instead of 256.
+    #[must_use]
+    pub fn blocking_up_to(self, callbacks: usize) -> Self {
+        self.0.max_blocked.store(callbacks, Ordering::Relaxed);
+        self
+    }
+
+    /// Changes the number of running callbacks that were given up. Up to 256 of their threads are replaced.
+    pub fn add_stuck(&self, change: isize) {
+        let mut state = self.0.lock();
+        state.stuck += change;
+        self.0.ensure_worker(state);
     }
 
     /// Starts the first thread now, which guarantees that later items will be handled.
@@ -233,6 +253,11 @@ impl<T: Send + 'static> WorkerPool<T> {
         state
     }
 
+    /// Returns the number of threads that may be active.
+    fn limit(&self, state: &PoolState<T>) -> usize {
+        self.threads + state.stuck.max(0).cast_unsigned().min(MAX_BLOCKED)
+    }
+
     /// Wakes or starts a worker if there are items.
     fn ensure_worker(&self, mut state: MutexGuard<'_, PoolState<T>>) {
         self.watch_lead(&mut state);
@@ -246,7 +271,7 @@ impl<T: Send + 'static> WorkerPool<T> {
                     wakeups::wake(this);
                 }
             }
-        } else if state.active < self.threads {
+        } else if state.active < self.limit(&state) {
             state.active += 1;
             drop(state);
             self.add_thread();
@@ -336,7 +361,7 @@ impl<T: Send + 'static> WorkerPool<T> {
     fn next(&self, items: &mut Vec<T>) -> bool {
         let mut state = self.lock();
         // After a blocking call there may be one thread too many.
-        if state.active <= self.threads {
+        if state.active <= self.limit(&state) {
             self.grouping.take(&mut state.queue, items);
         }
         !items.is_empty()
@@ -346,7 +371,7 @@ impl<T: Send + 'static> WorkerPool<T> {
     fn wait_for_items(&self, between: &mut BetweenDrives) -> bool {
         let mut state = self.lock();
         loop {
-            if state.active > self.threads || (state.closed && state.queue.is_empty()) {
+            if state.active > self.limit(&state) || (state.closed && state.queue.is_empty()) {
                 state.active -= 1;
                 return false;
             }
@@ -356,7 +381,7 @@ impl<T: Send + 'static> WorkerPool<T> {
                     self.watch_lead(&mut state);
                 }
                 let others = state.queue.len() > 1 && state.needs_worker();
-                let one_more = others && state.idle == 0 && state.active < self.threads;
+                let one_more = others && state.idle == 0 && state.active < self.limit(&state);
                 if others && state.idle > 0 {
                     self.items_available.notify_one();
                 }
@@ -417,7 +442,7 @@ impl<T: Send + 'static> WorkerPool<T> {
     fn has_work(&self, cx: &Context<'_>) -> bool {
         self.driver_waker.register(cx.waker());
         let mut state = self.lock();
-        let has_work = state.needs_worker() || state.closed || state.active > self.threads;
+        let has_work = state.needs_worker() || state.closed || state.active > self.limit(&state);
         if has_work {
             // Reset before another thread can start to drive.
             state.has_driver = false;
@@ -453,8 +478,8 @@ impl<T: Send + 'static> Wake for LeadCheck<T> {
 }
 
 impl<T: Send + 'static> BlockingPool for WorkerPool<T> {
-    fn blocked(&self) -> usize {
-        self.lock().blocked
+    fn exhausted_limit(&self) -> Option<usize> {
+        Some(self.max_blocked.load(Ordering::Relaxed)).filter(|limit| self.lock().blocked >= *limit)
     }
 
     fn enter_blocking(&self) {

@@ -19,6 +19,7 @@ mod runtime_driver;
 pub use crate::process::signal_masks::SignalMask;
 pub use crate::process::threads::{set_stack_size, start as start_thread};
 pub use crate::requests::call_chain::Turn;
+pub use crate::requests::early_answer::EarlyAnswer;
 pub use crate::requests::per_actor_order::Starters;
 pub use callback_batches::Grouping;
 pub use callback_workers::{WorkerHooks, Workers};
@@ -28,8 +29,8 @@ pub use log_queue::{
     LogReceiver, LogRecord, LogSink, LogValue, set_log_level, set_log_receiver, set_log_sink,
 };
 pub use request_operations::{
-    can_forward, end_turn, forward, queued, redirect, refuse, refuse_in_place, report_unawaited, set_turn,
-    start_in_place, unless_abandoned, waited,
+    can_forward, end_turn, forward, interrupt_parts, parts_of, parts_progress, queued, redirect, refuse,
+    refuse_in_place, report_unawaited, set_turn, share_answer, start_in_place, unless_abandoned, waited,
 };
 pub use request_scope::{RequestScope, inheriting};
 pub use runtime::{
@@ -51,4 +52,10 @@ pub async fn refresh_view(caller: &crate::Caller) {
 /// Sets or clears an actor type's problem. The problem is reported in the silo's health.
 pub fn set_actor_problem(caller: &crate::Caller, actor_type: &str, reason: Option<String>) {
     caller.0.membership().set_actor_problem(actor_type, reason);
+}
+
+/// Returns the silo's one value of a type, which all its handlers share. The first use creates it.
+#[must_use]
+pub fn silo_data<T: Default + Send + Sync + 'static>(caller: &crate::Caller) -> std::sync::Arc<T> {
+    caller.0.host_data()
 }

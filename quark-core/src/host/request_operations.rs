@@ -83,3 +83,26 @@ pub fn unless_abandoned(mut request: crate::Request) -> Option<crate::Request> {
 pub fn start_in_place(request: &mut crate::Request, now: std::time::Instant) -> bool {
     request.start(now.into())
 }
+
+/// Returns a second way to answer a request whose handler may get stuck; `None` if no answer is awaited.
+#[must_use]
+pub fn share_answer(request: &mut crate::Request) -> Option<super::EarlyAnswer> {
+    request.share_answer()
+}
+
+/// Same as [`Request::parts`](crate::Request::parts), without the cost of an error.
+#[must_use]
+pub fn parts_of(request: &crate::Request) -> Option<crate::PartSender> {
+    request.part_sender()
+}
+
+/// Returns the number of parts sent so far, and whether the sender waits for its caller; `None` once the answer has ended.
+#[must_use]
+pub fn parts_progress(parts: &crate::PartSender) -> Option<(u64, bool)> {
+    parts.0.progress()
+}
+
+/// Ends an answer with an error after the parts that were sent. To its handler, the caller has stopped reading.
+pub fn interrupt_parts(parts: &crate::PartSender, error: crate::Error) {
+    parts.0.fail(error);
+}

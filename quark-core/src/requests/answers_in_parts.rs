@@ -306,11 +306,31 @@ impl AnswerInParts {
     /// Ends the answer with an error after the parts that were sent, because the silo stops.
     fn interrupt(&self) {
         let message = format!("silo {} stopped before the answer had ended", self.table.silo);
+        self.fail(Error::new(ErrorKind::ConnectionLost, message));
+    }
+
+    /// Returns the number of parts so far, and whether the handler waits for the caller; `None` once the answer has ended.
+    pub(crate) fn progress(&self) -> Option<(u64, bool)> {
+        let state = self.lock();
+        (!state.is_closed && !state.parts.has_ended())
+            .then(|| (state.parts.count(), !state.parts.has_capacity()))
+    }
+
+    /// Ends the answer with an error after the parts that were sent, and tells the handler that nobody reads any more.
+    pub(crate) fn fail(&self, error: Error) {
         let mut state = self.lock();
         state.is_closed = true;
-        state.parts.end(Err(Error::new(ErrorKind::ConnectionLost, message)));
-        self.answer_poll(state);
+        let then = std::mem::take(&mut state.on_closed);
+        if let Some(mut first) = state.first.take() {
+            drop(state);
+            first.set_result(Err(error));
+            self.route.answer(first);
+        } else {
+            state.parts.end(Err(error));
+            self.answer_poll(state);
+        }
         self.changed.send_replace(());
+        then.into_iter().for_each(|then| then());
     }
 
     /// Closes the stream because the caller has stopped reading.

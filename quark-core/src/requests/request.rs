@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use crate::requests::admission::Admission;
 use crate::requests::answers_in_parts::{PartSender, PartsTable};
 use crate::requests::call_chain::{MethodRun, Turn};
+use crate::requests::early_answer::EarlyAnswer;
 use crate::requests::responder::{FailureReporter, ReplyRoute, Responder, dropped_error};
 use crate::types::argument_checks::MAX_TIMEOUT;
 use crate::types::envelope::{Envelope, Text};
@@ -118,7 +119,21 @@ impl Request {
                 format!("{name} answers in parts: the caller has to read them one by one"),
             )
         };
-        self.0.reply_route.sink.clone().in_parts().map(PartSender).ok_or_else(message)
+        self.part_sender().ok_or_else(message)
+    }
+
+    pub(crate) fn part_sender(&self) -> Option<PartSender> {
+        self.0.reply_route.sink.clone().in_parts().map(PartSender)
+    }
+
+    /// Returns a second way to answer, unless no answer is awaited.
+    pub(crate) fn share_answer(&mut self) -> Option<EarlyAnswer> {
+        if self.0.responder_taken {
+            return None;
+        }
+        let (answer, route) = EarlyAnswer::new(self.0.reply_route.clone(), self.response_head());
+        self.0.reply_route = route;
+        Some(answer)
     }
 
     /// Returns the silo that forwarded the request, if any.

@@ -56,6 +56,8 @@ pub(crate) struct Router {
     actors: Box<[String]>,
     watches: OwnershipWatches,
     one_way_forwards: Arc<OneWayForwards>,
+    /// What the handlers of this silo share, one value of each type.
+    host_data: std::sync::Mutex<Vec<Arc<dyn std::any::Any + Send + Sync>>>,
 }
 
 /// The destination of a call.
@@ -83,6 +85,7 @@ impl Router {
         let routes = ArcSwap::from_pointee(Routes::new(membership.view(), engine.local()));
         Arc::new_cyclic(|this: &Weak<Self>| Self {
             this: this.clone(),
+            host_data: std::sync::Mutex::default(),
             one_way_forwards: OneWayForwards::new(engine.clone(), this.clone()),
             engine,
             membership,
@@ -94,6 +97,15 @@ impl Router {
             declared_types: declared_types.map(Vec::into_boxed_slice),
             actors: actors.into(),
             watches: OwnershipWatches::default(),
+        })
+    }
+
+    pub(crate) fn host_data<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
+        let mut all = self.host_data.lock().expect("no panic while locked");
+        all.iter().find_map(|data| data.clone().downcast().ok()).unwrap_or_else(|| {
+            let new = Arc::<T>::default();
+            all.push(new.clone());
+            new
         })
     }
 

@@ -228,6 +228,33 @@ impl Error {
         &self.0.data
     }
 
+    /// Returns the error for the caller of a method that did not catch this one. Any code but `HANDLER_FAILED` would mislead
+    /// that caller about its own request, so it becomes the [`inner`](Self::inner) error.
+    #[must_use]
+    pub fn uncaught(self) -> Self {
+        if self.kind() == ErrorKind::HandlerFailed {
+            return self;
+        }
+        let (code, message, delivered) = (self.kind().number(), self.message(), self.delivered().as_str());
+        let data =
+            serde_json::json!({ "cause": { "code": code, "message": message, "delivered": delivered } });
+        Self::new(ErrorKind::HandlerFailed, self.to_string()).with_data(data.to_string())
+    }
+
+    /// Returns the error of the call that made an actor's method fail, also through further actors.
+    #[must_use]
+    pub fn inner(&self) -> Option<Self> {
+        let data: serde_json::Value = serde_json::from_slice(self.data()).ok()?;
+        let cause = data.get("cause")?;
+        let kind = ErrorKind::from_number(cause["code"].as_i64()?.try_into().ok()?)?;
+        let delivered =
+            [Delivered::No, Delivered::Yes].into_iter().find(|known| cause["delivered"] == known.as_str());
+        Some(
+            Self::new(kind, cause["message"].as_str()?)
+                .with_delivered(delivered.unwrap_or(Delivered::Unknown)),
+        )
+    }
+
     /// Returns the kind.
     #[must_use]
     pub fn kind(&self) -> ErrorKind {

@@ -1,10 +1,11 @@
 """Passes exceptions from actor methods to callers. Refusals (``ActorError``) keep their class and fields."""
 
+import contextlib
 import weakref
 from typing import TYPE_CHECKING, Any, Dict, List, MutableMapping, Optional, Tuple, Type, get_type_hints
 
 from . import _handlers, _logging
-from ._errors import HandlerFailedError, InvalidArgumentError, QuarkError
+from ._errors import HandlerFailedError, InvalidArgumentError, QuarkError, error_from_code
 
 if TYPE_CHECKING:
     from ._values.converter import Converter
@@ -121,7 +122,7 @@ def is_own(error: QuarkError) -> bool:
 def failure(error: BaseException) -> Tuple[str, Optional[bytes], bool]:
     """Returns the message and data of an exception for callers, and whether it is a refusal."""
     if not isinstance(error, ActorError):
-        return _handlers._describe(error), None, False
+        return _handlers._describe(error), _cause_data(error), False
     sent: Optional[Tuple[str, bytes]] = vars(error).get("_quark_sent")
     if sent is not None:  # Passed on unchanged, even if this program does not have its class.
         return sent[0], sent[1], True
@@ -132,6 +133,16 @@ def failure(error: BaseException) -> Tuple[str, Optional[bytes], bool]:
     content = {"type": kind.__name__, "class": _full_name(kind), "text": message.partition(": ")[2]}
     fields = {name: _encoded(kind, name, value) for name, value in vars(error).items() if not name.startswith("_")}
     return message, msgspec.json.encode({**content, "fields": fields}), True
+
+
+def _cause_data(error: BaseException) -> Optional[bytes]:
+    """Returns the data that tells callers about the error of a nested call, in the form of all languages."""
+    inner = error.inner if isinstance(error, HandlerFailedError) else error
+    if not isinstance(inner, QuarkError):
+        return None
+    import json
+
+    return json.dumps({"cause": {"code": inner.code, "message": inner.message, "delivered": inner.delivered}}).encode()
 
 
 def _converter(kind: Type[ActorError], name: str) -> "Converter":
@@ -181,7 +192,11 @@ def received(message: str, data: bytes, *, delivered: str = "yes", retryable: bo
         sent = msgspec.json.decode(data)
         name, text, fields = str(sent["type"]), str(sent["text"]), dict(sent["fields"])
     except Exception:
-        return HandlerFailedError(message, delivered=delivered, retryable=retryable)
+        failed = HandlerFailedError(message, delivered=delivered, retryable=retryable)
+        with contextlib.suppress(Exception):
+            cause = msgspec.json.decode(data)["cause"]
+            failed.inner = failed.__cause__ = error_from_code(cause["code"], cause["message"], cause["delivered"], False)
+        return failed
     raised = _classes.get(str(sent.get("class"))) or _classes.get(name, ActorError)
     attributes = {"message": message, "delivered": delivered, "retryable": retryable, "view_version": None}
     attributes.update(name=name, data=fields, _quark_sent=(message, data))

@@ -1,12 +1,11 @@
 """Interleaved methods: their copy of the state, and the turns that they take to change it."""
 
 import contextvars
-import threading
-from typing import TYPE_CHECKING, Any, Callable, Optional, Tuple, TypeVar
+from typing import TYPE_CHECKING, Any, Callable, Optional, TypeVar
 
 from . import _handlers
 from ._actor_errors import own
-from ._errors import NotRunningError, QuarkError
+from ._errors import ActivationFailedError, NotRunningError, QuarkError
 from ._process import has_running_loop
 
 if TYPE_CHECKING:
@@ -36,7 +35,7 @@ def interleaved(method: Function) -> Function:
 class View:
     """The state as an interleaved method sees it: a copy, as last stored."""
 
-    __slots__ = ("job", "actor", "_seen", "_copy", "_turns", "_after_turns")
+    __slots__ = ("job", "actor", "_seen", "_copy", "_encoded", "_turns", "_after_turns")
 
     def __init__(self, job: "Job", actor: Any) -> None:
         self.job, self.actor = job, actor
@@ -45,12 +44,27 @@ class View:
         self._after_turns: Optional[Callable[[], object]] = None
         self._seen: Any = NO_TURN  # Differs from any state.
         self._copy: Any = None
+        #: The bytes of the copy as it was made.
+        self._encoded: Optional[bytes] = None
 
     def state(self) -> Any:
         stored = self.job.state
         if stored != self._seen:
-            self._seen, self._copy = stored, self.actor._quark_runner.state.load(stored, self.actor.upgrade)[0]
+            self.check_unchanged()
+            self._copy, self._encoded, _ = self.actor._quark_runner.state.load(stored, self.actor.upgrade)
+            self._seen = stored
         return self._copy
+
+    def check_unchanged(self) -> None:
+        """Reports a change of the copy, which is about to be dropped."""
+        if self._encoded is not None:
+            runner = self.actor._quark_runner
+            try:
+                is_unchanged = runner.state.changed(self._copy, self._encoded) is None
+            except Exception:
+                is_unchanged = False
+            if not is_unchanged:
+                runner.report_lost_change(self.job)
 
     def outside_turn(self, then: Callable[[], object]) -> None:
         """Calls a function once the method neither has a turn nor waits for one."""
@@ -66,15 +80,11 @@ class View:
         if not self._turns and self._after_turns is not None:
             asyncio.get_running_loop().call_soon(self._after_turns)
 
-    def show(self, stored: Optional[bytes]) -> None:
-        """Sets the copy to the actor's final state, which the job cannot provide once the actor is gone."""
-        self._seen, self._copy = self.job.state, self.actor._quark_runner.state.read(stored)[0]
-
 
 class Turn:
     """A turn that an interleaved method takes. Returned by :meth:`Actor.turn`."""
 
-    __slots__ = ("_actor", "_view", "_wake", "_job", "_proceed", "_is_abandoned", "_limit", "_last", "task")
+    __slots__ = ("_actor", "_view", "_wake", "_job", "_proceed", "_is_abandoned", "task")
 
     def __init__(self, actor: Any) -> None:
         view = running.get()
@@ -82,9 +92,6 @@ class Turn:
             raise RuntimeError(f"{actor!r}: turn() is for interleaved methods; the others are turns")
         self._actor, self._view, self._is_abandoned = actor, view, False
         self._job: Any = None
-        self._limit: Any = None
-        #: Holds the final state if the actor ends with this turn; otherwise empty.
-        self._last: Tuple[Optional[bytes], ...] = ()
         #: The task that waits for the turn; None if a thread does.
         self.task: "Optional[asyncio.Task[Any]]" = None
 
@@ -106,11 +113,11 @@ class Turn:
     def __enter__(self) -> None:
         if has_running_loop():
             raise RuntimeError("`with self.turn()` would block the event loop; use `async with`")
-        given = threading.Event()
-        self._wake: Callable[[], object] = given.set
-        self._view.job.ask_turn(self)
-        given.wait()
+        self._view.job.await_turn(self, self._set_wake)
         self._begin()
+
+    def _set_wake(self, wake: Callable[[], object]) -> None:
+        self._wake = wake
 
     def __exit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
         finish = self._end(error)
@@ -119,7 +126,6 @@ class Turn:
                 finish(None)
             except QuarkError as problem:
                 raise own(problem)
-            self._show_end()
 
     async def __aenter__(self) -> None:
         self._view.count_turn(1)
@@ -133,7 +139,7 @@ class Turn:
         import asyncio
 
         loop = asyncio.get_running_loop()
-        self.task = task = asyncio.current_task()
+        self.task = asyncio.current_task()
         given = loop.create_future()
         self._wake = lambda: None if given.done() else given.set_result(None)
         self._view.job.ask_turn(self)
@@ -145,13 +151,8 @@ class Turn:
                 self._proceed(self._job.finish())
             raise
         self._begin()
-        timeout = self._actor._quark_runner.turn_timeout
-        if task is not None:
-            self._limit = loop.call_later(timeout, task.cancel, f"turn() took longer than turn_timeout={timeout}")
 
     async def __aexit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
-        if self._limit is not None:
-            self._limit.cancel()
         try:
             await self._store(self._end(error))
         finally:
@@ -166,12 +167,21 @@ class Turn:
                 await stored  # If this is cancelled, the state is still stored, and the actor continues.
             except QuarkError as problem:
                 raise own(problem)
-            self._show_end()
 
     def _begin(self) -> None:
         job, actor = self._job, self._actor
-        if job.reason is not None:
-            raise NotRunningError(f"{actor!r} gives no turn: {job.reason}")
+        try:
+            job.check_granted()
+        except (ActivationFailedError, NotRunningError) as error:
+            raise NotRunningError(f"{actor!r} gives no turn: {error.message}") from None
+        except QuarkError as error:
+            raise own(error)
+        if job.is_loan:
+            try:
+                actor._quark_runner.load(job, actor)
+            except Exception as error:
+                self._proceed(job.fail(_handlers._describe(error), None, False, True))
+                raise
         actor._quark_turn = job
         running.set(job)
         _handlers.current.set(job.scope(self._view.job.request))
@@ -192,13 +202,7 @@ class Turn:
         except Exception as problem:  # The state cannot be encoded.
             self._undo(job, actor, problem)
             raise
-        if end is not None:
-            self._last = (None if end == "delete" else actor._quark_stored,)
         return lambda bridge: job.finish_turn(bridge, state, end)
-
-    def _show_end(self) -> None:
-        if self._last:
-            self._view.show(*self._last)
 
     def _undo(self, job: "Job", actor: Any, error: BaseException) -> None:
         """Ends a failed turn as a refusal, because the method may catch the error."""

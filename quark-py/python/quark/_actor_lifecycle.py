@@ -11,19 +11,15 @@ from . import _handlers, _logging, _parts, _quark
 from ._actor_errors import ArgumentsError, failure, is_own, own
 from ._actor_encoding import Method, State, shortened, turn_method
 from ._actor_interleaving import NO_TURN, Turn, View, running
-from ._actors import in_seconds
 from ._errors import InvalidArgumentError, QuarkError
 from ._handlers import current
 from ._process import Done, has_running_loop
 
 if TYPE_CHECKING:
     import asyncio
-    from concurrent.futures import Executor
 
 #: An actor yields the event loop after this many consecutive steps or seconds. On threads, only the seconds count.
 _MAX_STEPS, _MAX_SECONDS = 64, 0.005
-#: The size of each of a silo's two thread pools: one for `def` turns, one for interleaved `def` methods.
-_MAX_THREADS = 32
 
 
 class Job(Protocol):
@@ -44,6 +40,8 @@ class Job(Protocol):
     ticket: Optional[Turn]
     #: The method to call because its timer is due, if that is the step.
     timer: Optional[str]
+    #: True for the turn of an interleaved method whose object has ended. It begins with `state`.
+    is_loan: bool
 
     def finish(
         self, object: Any = None, reply: Any = None, state: Optional[bytes] = None, end: Optional[str] = None
@@ -63,6 +61,13 @@ class Job(Protocol):
     ) -> "Optional[Job]": ...
     def reject(self, message: str) -> "Optional[Job]": ...
     def ask_turn(self, ticket: Turn) -> None: ...
+    def await_turn(self, ticket: Turn, prepare: Callable[[Callable[[], object]], object]) -> None:
+        """Asks for a turn, and blocks until the function that `prepare` gets is called."""
+    def check_granted(self) -> None:
+        """Raises the error with which the turn was denied, if it was."""
+    def on_thread(self, function: Callable[[], object]) -> None:
+        """Calls a function on a thread of the class. It must call `set_running` first."""
+    def set_running(self) -> None: ...
     def set_timer(self, method: str, every: float, keep_alive: bool) -> None: ...
     def cancel_timer(self, method: str) -> None: ...
     def remind(
@@ -103,14 +108,14 @@ class Runner:
         state: State,
         handler_context: _handlers.HandlerContext,
         silo: Callable[[], Any],
-        executor: "Callable[[bool], Executor]",
         has_loop: bool,
     ) -> None:
         kind: Any = create.func
         self._has_loop = has_loop
         self._kind, self.actor_type = kind, kind.type_name
-        self.turn_timeout, self.start_timeout = in_seconds(kind.turn_timeout), in_seconds(kind.start_timeout)
-        self.state, self.silo, self.executor = state, silo, executor
+        self.state, self.silo = state, silo
+        #: The interleaved methods that were reported for a change outside of a turn.
+        self._careless: Set[str] = set()
         self._create, self._methods, self._handler_context = create, methods, handler_context
         self._on_activate, self._on_deactivate = hooks
 
@@ -151,7 +156,7 @@ class Runner:
             values, names = self._create.args, self._create.keywords
             actor = self._kind.__new__(self._kind, *values, **names)
             actor.id, actor._quark_runner, actor._quark_turn, actor._quark_end = job.actor_id, self, job, None
-            self._load(job, actor)
+            self.load(job, actor)
             actor.__init__(*values, **names)  # May use id, silo and state.
             if self._has_fresh_default(job, actor):
                 actor._quark_stored = None  # Any state differs from this, so the end of the activation stores it.
@@ -161,7 +166,7 @@ class Runner:
         if job.timer is not None:
             return actor, Hook(turn_method(self._kind, job.timer).function), (), {}
         if job.reason == "failed":  # Discards the changes of the failed turn.
-            self._load(job, actor)
+            self.load(job, actor)
         return actor, self._on_deactivate, (job.reason,), {}
 
     def check_timer(self, name: str) -> None:
@@ -185,9 +190,19 @@ class Runner:
         except ArgumentsError as error:  # Converted, or the running method's own arguments would be blamed.
             raise InvalidArgumentError(f"method={name!r}: {error.message}") from None
 
-    def _load(self, job: Job, actor: Any) -> None:
+    def load(self, job: Job, actor: Any) -> None:
         loaded = self.state.load(job.state, actor.upgrade)
         actor._quark_state, actor._quark_stored, actor._quark_unknown = loaded
+
+    def report_lost_change(self, job: Job) -> None:
+        """Logs, once for each method, that it has changed its copy of the state."""
+        name = job.request.method_name if job.request else ""
+        if name not in self._careless:
+            import logging
+
+            self._careless.add(name)
+            text = "%s.%s has changed self.state outside of a turn, so the change is not stored; use `with self.turn()`"
+            logging.getLogger("quark.handler").warning(text, self.actor_type, name)
 
     def _has_fresh_default(self, job: Job, actor: Any) -> bool:
         """Returns whether another activation would read a different state, because a default is a token or a time."""
@@ -200,6 +215,7 @@ class Runner:
         """Ends a step that succeeded."""
         reply = method.reply(result)
         if method.is_interleaved:
+            running.get().check_unchanged()
             following = job.finish(None, reply)
         elif method is self._on_activate:
             following = job.finish(actor, None, *self.leave_turn(actor))
@@ -301,19 +317,22 @@ class Runner:
             ticket = job.ticket
             if ticket is not None:
                 job = ticket.give(job, self._proceed)
-            elif job.interleaved:  # Uses another pool: it may wait for a turn, which needs a thread of this one.
-                self.executor(True).submit(self._run_beside, job)
-                return
+            elif job.interleaved:
+                return job.on_thread(functools.partial(self._run_beside, job))
             else:
                 job = self.new_context().run(self._run, job)
 
     def _run_beside(self, job: Job) -> None:
-        self.run_on_thread(self.new_context().run(self._run, job))
+        self._proceed(self.new_context().run(self._run, job))
 
     def _proceed(self, job: Optional[Job]) -> None:
         """Continues with the next job on another thread."""
         if job is not None:
-            self.executor(False).submit(self.run_on_thread, job)
+            job.on_thread(functools.partial(self._resume, job))
+
+    def _resume(self, job: Job) -> None:
+        job.set_running()
+        self.run_on_thread(job)
 
     def _run(self, job: Job) -> Optional[Job]:
         actor = method = None
@@ -326,11 +345,23 @@ class Runner:
             return self.fail(job, actor, method, error)
 
 
-def new_thread_pool(is_interleaved: bool) -> "Executor":
-    """Creates a thread pool for `def` methods. Interleaved methods need their own, because they may wait for turns."""
-    from concurrent.futures import ThreadPoolExecutor
+def _call_on_thread(job: Job, work: Callable[[], Any]) -> "asyncio.Future[Any]":
+    """Runs a `def` method for a task of the event loop."""
+    import asyncio
+    from concurrent.futures import Future
 
-    return ThreadPoolExecutor(_MAX_THREADS, "quark-interleaved" if is_interleaved else "quark-turn")
+    result: "Future[Any]" = Future()
+
+    def run() -> None:
+        job.set_running()
+        if result.set_running_or_notify_cancel():
+            try:
+                result.set_result(work())
+            except BaseException as error:
+                result.set_exception(error)
+
+    job.on_thread(run)
+    return asyncio.wrap_future(result)
 
 
 def call(job: Job, method: Union[Method, Hook], actor: Any, values: Sequence[Any], names: Mapping[str, Any]) -> Any:
@@ -358,17 +389,14 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
     from ._async_handlers import _mark_exception_retrieved, has_standard_tasks, schedule, start_eagerly
 
     tasks: "Set[asyncio.Task[Any]]" = set()  # Waiting tasks, to which the loop has only weak references.
-    #: The timeouts of hooks and turns in seconds, each with its cancellation message.
-    hook_limit, turn_limit = (
-        (getattr(runner, name), f"it took longer than {name}={getattr(runner, name)}")
-        for name in ("start_timeout", "turn_timeout")
-    )
     cancelled = "its silo stops, or it took too long"
 
-    async def run(job: Job, bridge: _quark.Bridge, loop: asyncio.AbstractEventLoop) -> Optional[Job]:
+    async def run(job: Job, bridge: _quark.Bridge, loop: asyncio.AbstractEventLoop, task: Any = None) -> Optional[Job]:
         actor = method = None
         try:
             actor, method, values, names = runner.begin(job)
+            if task is not None and method.is_async:
+                job.on_cancel(bridge, functools.partial(task.cancel, cancelled))
             result = None
             if method.has_parts and method.is_async and job.request is not None:
                 parts, outside_turn = method.function(actor, *values, **names), running.get().outside_turn
@@ -378,7 +406,7 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
             else:
                 in_context = contextvars.copy_context().run
                 work = functools.partial(in_context, call, job, method, actor, values, names)
-                result = await loop.run_in_executor(runner.executor(method.is_interleaved), work)
+                result = await _call_on_thread(job, work)
             return runner.end(job, actor, method, result)
         except ArgumentsError as error:
             return runner.reject(job, error)
@@ -396,21 +424,15 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
             raise  # Ends the loop.
 
     async def run_later(job: Job, bridge: _quark.Bridge, loop: asyncio.AbstractEventLoop) -> Optional[Job]:
-        keep(asyncio.current_task(loop), job, bridge, loop)
-        return await run(job, bridge, loop)
+        task = asyncio.current_task(loop)
+        keep(task, bridge)
+        return await run(job, bridge, loop, task)
 
-    def keep(task: Any, job: Job, bridge: _quark.Bridge, loop: asyncio.AbstractEventLoop) -> None:
-        """Keeps a waiting task alive, applies its timeout, and starts the next job when the task ends."""
-        limit: Optional[asyncio.TimerHandle] = None
-        if not job.interleaved:
-            seconds, too_long = turn_limit if job.request or job.timer else hook_limit
-            limit = loop.call_later(seconds, task.cancel, too_long)
-            job.on_cancel(bridge, functools.partial(task.cancel, cancelled))
+    def keep(task: Any, bridge: _quark.Bridge) -> None:
+        """Keeps a waiting task alive, and starts the next job when the task ends."""
 
         def ended(task: "asyncio.Task[Optional[Job]]") -> None:
             tasks.discard(task)
-            if limit is not None:
-                limit.cancel()
             following = None if task.cancelled() or task.exception() else task.result()
             if following is not None:
                 start(following, bridge, True)
@@ -436,7 +458,8 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
                 coroutine: Any = run(job, bridge, loop)
                 task: Any = start_eagerly(loop, coroutine, runner.new_context())
                 if not task.done():
-                    return keep(task, job, bridge, loop)
+                    job.on_cancel(bridge, functools.partial(task.cancel, cancelled))
+                    return keep(task, bridge)
                 following = task.result()
             else:
                 coroutine = run_later(job, bridge, loop)

@@ -3,24 +3,23 @@
 import functools
 import inspect
 import weakref
-from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Optional, Tuple, Type
+from typing import Any, Callable, Dict, Iterable, List, Optional, Tuple, Type
 
 from . import _handlers
 from ._actor_encoding import Method, State, methods_of
 from ._actor_functions import functions_of, member_of
-from ._actor_lifecycle import Hook, Runner, new_thread_pool, run_on_loop
+from ._actor_lifecycle import Hook, Runner, run_on_loop
 from ._actors import Actor, hidden_by_actor
 from ._proxies import is_async
 from ._values.converter import warn
-
-if TYPE_CHECKING:
-    from concurrent.futures import Executor
 
 #: Type name, function that runs jobs, whether it also takes the bridge of its event loop, and options.
 NativeActor = Tuple[str, Callable[..., None], bool, Dict[str, Any]]
 
 #: The class attributes that the silo applies.
-_SETTINGS = ("idle", "mailbox", "on_failure", "turn_timeout", "start_timeout", "encoding", "schema", "save_every")
+_SETTINGS = (
+    "idle", "mailbox", "on_failure", "turn_timeout", "start_timeout", "silence_timeout", "encoding", "schema", "save_every"
+)
 
 
 def native_actors(
@@ -33,7 +32,6 @@ def native_actors(
         return []
     if isinstance(actors, (type, functools.partial)) or not isinstance(actors, Iterable):
         raise TypeError(f"actors={actors!r}: must be a list of classes, as in [Cart]")
-    executor = functools.lru_cache(maxsize=None)(new_thread_pool)  # Each pool is created on first use.
     silo_reference = weakref.ref(silo)  # The silo owns what is created here. A reference back would keep it alive.
     kinds: Dict[str, Type[Actor[Any]]] = {}
     found = []
@@ -46,7 +44,7 @@ def native_actors(
             names = f"{kinds[kind.type_name].__qualname__} and {kind.__qualname__}"
             raise TypeError(f"actors: {names} have the same type_name {kind.type_name!r}")
         kinds[kind.type_name] = kind
-        found.append(_native_actor(create, handler_context, silo_reference, executor))
+        found.append(_native_actor(create, handler_context, silo_reference))
     return found
 
 
@@ -54,7 +52,6 @@ def _native_actor(
     create: "functools.partial[Any]",
     handler_context: _handlers.HandlerContext,
     silo: Callable[[], Any],
-    executor: "Callable[[bool], Executor]",
 ) -> NativeActor:
     """Returns an actor class in the form that the native module expects."""
     kind: Any = create.func
@@ -82,7 +79,7 @@ def _native_actor(
         for function in given_hooks
     ]
     state = State(kind)
-    runner = Runner(create, methods, (hooks[0], hooks[1]), state, handler_context, silo, executor, coroutine is not None)
+    runner = Runner(create, methods, (hooks[0], hooks[1]), state, handler_context, silo, coroutine is not None)
     options = {name: getattr(kind, name) for name in _SETTINGS}
     options["default_state"] = state.default
     options["interleaved"] = [method.name for method in methods.values() if method.is_interleaved]

@@ -96,6 +96,8 @@ class Actor(Generic[StateT]):
     turn_timeout: ClassVar[Seconds] = 300.0
     #: Seconds after which an activation or deactivation is cancelled.
     start_timeout: ClassVar[Seconds] = 30.0
+    #: Seconds without a part after which an answer fails if its object has ended, because it may be waiting for that object.
+    silence_timeout: ClassVar[Seconds] = 10.0
     #: A value whose content would be lost is always refused. One that would come back in another form, such as a tuple
     #: as a list, causes one warning in the log for each field. If this is True, such warnings are errors.
     exact_values: ClassVar[bool] = False
@@ -123,7 +125,7 @@ class Actor(Generic[StateT]):
         return None
 
     def on_activate(self) -> Optional[Awaitable[None]]:
-        """Called before the first method. May be ``async def``."""
+        """Called before the first method. May be ``async def``. What it changes is stored when it returns."""
         following: Callable[[], Optional[Awaitable[None]]] = getattr(super(), "on_activate", lambda: None)
         return following()
 
@@ -305,6 +307,7 @@ _ATTRIBUTES: Dict[str, Tuple[Callable[[Any], bool], str]] = {
     "save_every": (lambda value: value is None or _is_time(value), "None or a positive number of seconds"),
     "turn_timeout": (_is_time, "a positive number of seconds"),
     "start_timeout": (_is_time, "a positive number of seconds"),
+    "silence_timeout": (_is_time, "a positive number of seconds"),
     "exact_values": (lambda value: isinstance(value, bool), "True or False"),
     "on_activate": (callable, "a method"),
     "on_deactivate": (callable, "a method"),

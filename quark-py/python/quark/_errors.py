@@ -123,6 +123,9 @@ class HandlerFailedError(QuarkError):
     Exceptions of Python handlers arrive as ``Type: text``. Handlers in other languages may use the same form.
     """
 
+    #: The error of the call that made an actor's method fail, also through further actors; else None.
+    inner: "QuarkError | None" = None
+
     @property
     def exception_type(self) -> "str | None":
         """The class name of the exception raised by the handler; None if the message does not have that form."""

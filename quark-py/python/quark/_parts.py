@@ -18,9 +18,17 @@ class AsyncParts(Generic[T]):
 
     def __init__(self, call: Callable[[], Parts], decode: Callable[[bytes], T]) -> None:
         self._call, self._decode = call, decode
+        self._own: Optional[AsyncIterator[T]] = None
 
     def __aiter__(self) -> "AsyncIterator[T]":
-        return _AsyncIterator(self._call(), self._decode)
+        own, self._own = self._own, None
+        return own or _AsyncIterator(self._call(), self._decode)
+
+    def __anext__(self) -> Awaitable[T]:
+        """Returns the next part of one call, which the first use makes. A loop goes on with that call."""
+        if self._own is None:
+            self._own = self.__aiter__()
+        return self._own.__anext__()
 
     def __await__(self) -> Any:
         raise TypeError("the answer comes in parts: use `async for part in …` instead of `await`")
@@ -65,9 +73,16 @@ class BlockingParts(Generic[T]):
 
     def __init__(self, call: Callable[[], Parts], decode: Callable[[bytes], T]) -> None:
         self._call, self._decode = call, decode
+        self._own: Optional[Iterator[T]] = None
 
     def __iter__(self) -> Iterator[T]:
-        return _BlockingIterator(self._call(), self._decode)
+        own, self._own = self._own, None
+        return own or _BlockingIterator(self._call(), self._decode)
+
+    def __next__(self) -> T:
+        if self._own is None:
+            self._own = iter(self)
+        return next(self._own)
 
 
 class _BlockingIterator(Iterator[T]):

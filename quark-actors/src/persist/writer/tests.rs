@@ -17,7 +17,7 @@ struct Bench {
 }
 
 fn set(state: &'static str) -> Change {
-    Change { state: NewState::Set(state.into()), reminders: Vec::new() }
+    Change { state: NewState::Set(StoredState { data: state.into(), schema: 1 }), reminders: Vec::new() }
 }
 
 fn context(policy: &Policy) -> Context<'_> {
@@ -162,8 +162,9 @@ fn a_save_without_a_change_waits_for_the_deferred_write() {
 #[test]
 fn equal_bytes_are_a_change_only_with_another_schema() {
     for (schema, writes) in [(1, 0), (2, 1)] {
-        let mut bench = Bench::open(None, schema);
-        assert_eq!(bench.task("turn", Task::EndTurn(set("0"))).answer_all().written.len(), writes);
+        let state = NewState::Set(StoredState { data: "0".into(), schema });
+        let task = Task::EndTurn(Change { state, reminders: Vec::new() });
+        assert_eq!(Bench::open(None, schema).task("turn", task).answer_all().written.len(), writes);
     }
 }
 

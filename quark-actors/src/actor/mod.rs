@@ -1,0 +1,1035 @@
+//! One actor as a state machine: an event goes in, [actions](Action) come out. No I/O, clocks or locks.
+//!
+//! These rules hold for every host language.
+//!
+//! 1. **Steps.** One step runs at a time: a start, a turn or an end. Its host reports a success or a failure; the actor decides
+//!    what is stored, who is answered, and whether the object ends. Reports of a step that was given up change nothing.
+//! 2. **Time.** A step that outlasts its timeout has failed. It is cancelled if its host can do that; otherwise, or if it does not
+//!    end then, it is given up together with its object.
+//! 3. **Failures** concern their own caller alone, unless `on_failure` says otherwise. An object whose state differs from the
+//!    stored one ends. Its timers stay, and start the next one.
+//! 4. **Turns belong to the actor.** An interleaved method whose object has ended gets its turns as *loans*: it is given the stored
+//!    state, and the present object ends if that comes back changed. After a deletion it gets none.
+//! 5. **Chains.** A request that would wait for a step which waits for it is refused. A step waits for nothing once its host has
+//!    reported.
+
+mod events;
+mod lifecycle;
+mod restart_backoff;
+mod step;
+mod survivors;
+mod timers;
+
+use std::time::Duration;
+
+use quark_core::host::{self, RequestScope, Turn};
+use quark_core::{Error, ErrorKind, Request, Result, Text};
+use serde::Serialize;
+
+pub use self::events::Failure;
+pub(crate) use self::events::{
+    Action, Actions, Answer, Cancel, Claim, Context, Duty, Entry, Luggage, RareAction, Report, Right, Step,
+    Success, Ticket,
+};
+pub use self::lifecycle::EndReason;
+use self::lifecycle::{ActorLifecycle, LifecycleStep, Phase, TurnEnd};
+use self::step::{RunningStep, Verdict};
+pub(crate) use self::survivors::Origin;
+use self::survivors::Survivors;
+use self::timers::Timers;
+use crate::options::OnFailure;
+use crate::persist::{self, Change, Finding, NewState, RecordWriter, StoredState, Task};
+use crate::schedule::{ReminderOp, RunningReminder};
+use crate::storage::Reminder;
+use crate::storage::commit::{Found, Outcome};
+use crate::turn_changes::{Then, Timer, TurnChanges};
+
+/// The prefix of Quark's own methods.
+pub(crate) const SYSTEM: &str = "quark.";
+/// The shortest time between two idle checks of a busy actor. Without it, an idle timeout of zero would loop for ever.
+const MIN_RECHECK: Duration = Duration::from_millis(1);
+
+/// `O` is the host's object, `T` an interleaved method that waits for a turn.
+pub(crate) struct Actor<O, T> {
+    lifecycle: ActorLifecycle<Entry<T>>,
+    /// The payload bytes of the queued requests.
+    waiting_bytes: usize,
+    writer: RecordWriter<Waiting<O>>,
+    object: Option<O>,
+    /// The number of the step that has started the object.
+    origin: u64,
+    /// The running step, or the last one.
+    step: RunningStep,
+    kind: TurnKind,
+    activated_at: Duration,
+    /// The time at which the last call ended.
+    last_used: Duration,
+    idle_check: Duration,
+    /// The deactivation or deletion that the start has asked for. It follows the first successful turn.
+    after_first_turn: Option<Then>,
+    awaits_right: bool,
+    /// The clock has caused work that is not done yet.
+    is_woken: bool,
+    extras: Option<Box<Extras>>,
+}
+
+/// What most actors lack.
+#[derive(Default)]
+struct Extras {
+    timers: Timers,
+    survivors: Survivors,
+    writer_due: Option<Duration>,
+}
+
+/// What the running turn is for.
+#[derive(Default)]
+enum TurnKind {
+    #[default]
+    Call,
+    Tick,
+    Loan,
+    Reminder(Box<RunningReminder>),
+}
+
+/// What goes on when the writer has done a task. All but the last two belong to the step with this number.
+enum Waiting<O> {
+    Opened(u64, Box<RequestScope>),
+    Started(u64, O, Box<TurnChanges>),
+    Saved(u64, Answer),
+    TurnEnded(u64, Answer, Option<Then>, Vec<(Text, Option<Timer>)>),
+    Settled(u64, EndReason),
+    Closed { number: u64, has_changes: bool, deletes: bool },
+    Amended(Answer),
+    Nothing,
+}
+
+/// The state of a running step, for the watchdog.
+pub(crate) struct Inspection {
+    pub(crate) number: u64,
+    pub(crate) took: Duration,
+    /// A request or a move waits for the step.
+    pub(crate) is_awaited: bool,
+    /// The time until the actor must be inspected again.
+    pub(crate) slack: Duration,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Description {
+    /// `starting`, `idle`, `in a turn` or `ending`.
+    phase: &'static str,
+    /// The time since activation, in seconds.
+    age: f64,
+    /// The duration of the running step, in seconds; `None` while idle.
+    turn: Option<f64>,
+    /// The time since the last call, in seconds; `None` unless idle.
+    idle: Option<f64>,
+    /// The number of queued requests.
+    waiting: usize,
+    /// The encoded size of its state, in bytes; `None` if it has none.
+    state: Option<usize>,
+}
+
+impl<O, T> Default for Actor<O, T> {
+    fn default() -> Self {
+        Self {
+            lifecycle: ActorLifecycle::default(),
+            waiting_bytes: 0,
+            writer: RecordWriter::default(),
+            object: None,
+            origin: 0,
+            step: RunningStep::default(),
+            kind: TurnKind::Call,
+            activated_at: Duration::ZERO,
+            last_used: Duration::ZERO,
+            idle_check: Duration::ZERO,
+            after_first_turn: None,
+            awaits_right: false,
+            is_woken: false,
+            extras: None,
+        }
+    }
+}
+
+impl<O: Clone, T> Actor<O, T> {
+    // ---- The mailbox ---------------------------------------------------------------------------------------------
+
+    /// Adds a request to the mailbox, or refuses it.
+    pub(crate) fn accept(&mut self, cx: &mut Context<'_, O, T>, request: Request) {
+        let is_interleaved = cx.options.interleaved.iter().any(|name| name == request.method_name());
+        let (bytes, waiting) = (request.payload().len(), self.lifecycle.waiting());
+        let is_full = waiting >= cx.options.mailbox
+            || (waiting > 0 && self.waiting_bytes + bytes > cx.options.mailbox_bytes);
+        let runs_at_once = is_interleaved && self.is_serving();
+        let chain = if runs_at_once { "" } else { &request.envelope().chain };
+        let problem = self.admit(cx, chain).err().or_else(|| {
+            let message = || format!("{waiting} requests wait for {} already", cx.record.name());
+            is_full.then(|| Error::new(ErrorKind::Overloaded, message()))
+        });
+        if let Some(error) = problem {
+            return cx.refuse(vec![Entry::Request(request)], |_| error);
+        }
+        self.waiting_bytes += bytes;
+        if is_interleaved {
+            self.lifecycle.push_interleaved(Entry::Request(request));
+        } else {
+            self.lifecycle.push(Entry::Request(request));
+        }
+    }
+
+    /// Adds an interleaved method's request for a turn to the mailbox, or refuses it.
+    pub(crate) fn ask_turn(&mut self, cx: &mut Context<'_, O, T>, ticket: Box<Ticket<T>>) {
+        match self.check_life(cx, ticket.claim.origin).and_then(|()| self.admit(cx, &ticket.chain)) {
+            Err(error) => cx.refuse(vec![Entry::Ticket(ticket)], |_| error),
+            Ok(()) if self.lifecycle.leaves() => cx.give_back(vec![Entry::Ticket(ticket)]),
+            Ok(()) => self.lifecycle.push(Entry::Ticket(ticket)),
+        }
+    }
+
+    /// # Errors
+    /// `ACTIVATION_FAILED` during a pause; `REENTRANT` if a step of this actor is in the chain.
+    fn admit(&self, cx: &Context<'_, O, T>, chain: &str) -> Result<()> {
+        if self.lifecycle.is_paused(cx.now) {
+            return Err(pause_error(cx));
+        }
+        if chain.is_empty() {
+            return Ok(());
+        }
+        let own = self.turn(cx);
+        let is_this = |turn: &Turn| turn.actor_type == own.actor_type && turn.actor_id == own.actor_id;
+        if self.step.is_with_host() {
+            let turns: Vec<_> = Turn::parse_chain(chain).skip_while(|turn| *turn != own).collect();
+            if !turns.is_empty() {
+                return Err(cycle(turns.iter().chain([&own])));
+            }
+        }
+        let is_held_elsewhere = || Turn::parse_chain(chain).any(|turn| is_this(&turn) && turn.number != 0);
+        if self.lifecycle.phase() == Phase::Absent && is_held_elsewhere() && (cx.right)() == Right::Missing {
+            return Err(
+                cx.error(ErrorKind::Reentrant, "moves here when its turn ends, which waits for this call")
+            );
+        }
+        Ok(())
+    }
+
+    /// # Errors
+    /// `ACTIVATION_FAILED` if the actor is known to have deleted itself since the object with this number began.
+    pub(crate) fn check_life(&self, cx: &Context<'_, O, T>, origin: u64) -> Result<()> {
+        let is_deleted = self.survivors().is_some_and(|survivors| survivors.is_deleted(origin))
+            || origin == self.origin && self.lifecycle.is_deleted();
+        if is_deleted { Err(deleted_error(cx)) } else { Ok(()) }
+    }
+
+    /// Removes the entries that match, including interleaved requests that have not begun.
+    pub(crate) fn withdraw(&mut self, matches: impl Fn(&Entry<T>) -> bool) -> Vec<Entry<T>> {
+        let removed = self.lifecycle.remove_any(matches);
+        self.unqueued(removed)
+    }
+
+    /// Accounts for entries that have left the mailbox without running.
+    fn unqueued(&mut self, entries: Vec<Entry<T>>) -> Vec<Entry<T>> {
+        for entry in &entries {
+            match entry {
+                Entry::Request(request) => self.waiting_bytes -= request.payload().len(),
+                Entry::Tick(method) => drop(self.extras().timers.unqueue(method)),
+                Entry::Ticket(_) => {}
+            }
+        }
+        entries
+    }
+
+    // ---- Beginning steps -----------------------------------------------------------------------------------------
+
+    /// Does all that the last event has made possible. Must follow each event.
+    pub(crate) fn advance(&mut self, cx: &mut Context<'_, O, T>) {
+        loop {
+            self.drive_writer(cx);
+            let has_timers = self.timers().is_some_and(|timers| !timers.is_empty());
+            let restarts = has_timers && !self.lifecycle.is_paused(cx.now);
+            let mut right = Right::Missing;
+            let may_start = || {
+                right = (cx.right)();
+                right != Right::Missing
+            };
+            match self.lifecycle.next(restarts, may_start) {
+                None => break,
+                Some(LifecycleStep::Start) => self.begin_start(cx, right),
+                Some(LifecycleStep::Turn(entry)) => self.begin_turn(cx, entry),
+                Some(LifecycleStep::End(reason)) => self.begin_end(cx, reason),
+                Some(LifecycleStep::Interleaved(Entry::Request(mut request))) => {
+                    host::set_turn(&mut request, 0);
+                    self.waiting_bytes -= request.payload().len();
+                    self.run(cx, self.origin, Duty::Interleaved(request));
+                }
+                Some(LifecycleStep::Interleaved(_)) => {}
+            }
+        }
+        let is_held_back = self.lifecycle.phase() == Phase::Absent && self.lifecycle.waiting() > 0;
+        if is_held_back {
+            cx.ask(RareAction::AwaitRight);
+        }
+        self.awaits_right &= is_held_back;
+        self.is_woken = self.is_woken && self.has_clock_work();
+        let is_unused = |extras: &mut Box<Extras>| {
+            extras.timers.is_empty() && extras.survivors.is_empty() && extras.writer_due.is_none()
+        };
+        self.extras.take_if(is_unused);
+    }
+
+    /// Returns true for the first call while entries wait for the right to start the actor.
+    pub(crate) fn begins_to_await_right(&mut self) -> bool {
+        !std::mem::replace(&mut self.awaits_right, true)
+    }
+
+    fn new_step(&mut self, cx: &Context<'_, O, T>) -> u64 {
+        (self.step, self.kind) = (RunningStep::begin(cx.elapsed), TurnKind::Call);
+        self.step.number()
+    }
+
+    fn run(&mut self, cx: &mut Context<'_, O, T>, number: u64, mut duty: Duty<T>) {
+        match &mut duty {
+            Duty::Interleaved(_) => {}
+            Duty::Turn(request) if cx.answers_early => {
+                self.step.hand_to_host(cx.elapsed, host::share_answer(request))
+            }
+            _ => self.step.hand_to_host(cx.elapsed, None),
+        }
+        let (object, state) = (self.object.clone(), self.writer.state().cloned());
+        cx.actions.push(Action::Run(Step { number, duty, object, state }));
+    }
+
+    fn begin_start(&mut self, cx: &mut Context<'_, O, T>, right: Right) {
+        self.origin = self.new_step(cx);
+        let first = self.lifecycle.queue().find_map(|entry| match entry {
+            Entry::Request(request) => Some(request),
+            Entry::Ticket(_) | Entry::Tick(_) => None,
+        });
+        let scope = Box::new(RequestScope::of_hook(first, self.turn(cx)));
+        let task = Task::Open { is_contested: right == Right::Contested };
+        self.write(cx, task, Waiting::Opened(self.origin, scope));
+    }
+
+    fn begin_turn(&mut self, cx: &mut Context<'_, O, T>, entry: Entry<T>) {
+        let number = self.new_step(cx);
+        match entry {
+            Entry::Request(mut request) => {
+                self.waiting_bytes -= request.payload().len();
+                host::set_turn(&mut request, number);
+                self.run(cx, number, Duty::Turn(request));
+            }
+            Entry::Ticket(ticket) => {
+                let is_loan = ticket.claim.origin != self.origin;
+                match if is_loan { self.lend(cx, number, ticket.claim) } else { Ok(()) } {
+                    Ok(()) => self.run(cx, number, Duty::Granted { ticket, is_loan }),
+                    Err(error) => {
+                        cx.refuse(vec![Entry::Ticket(ticket)], |_| error);
+                        self.turn_over(cx, TurnEnd::Refused { changed: false }, None);
+                    }
+                }
+            }
+            Entry::Tick(method) => {
+                self.kind = TurnKind::Tick;
+                if self.extras().timers.unqueue(&method) {
+                    self.run(cx, number, Duty::Tick(method));
+                } else {
+                    self.turn_over(cx, TurnEnd::Refused { changed: false }, None);
+                }
+            }
+        }
+    }
+
+    /// Makes the running turn a loan.
+    ///
+    /// # Errors
+    /// `ACTIVATION_FAILED` if the borrower belongs to an earlier life of the actor.
+    pub(crate) fn lend(&mut self, cx: &Context<'_, O, T>, number: u64, claim: Claim) -> Result<()> {
+        self.check_life(cx, claim.origin)?;
+        // An owner that has taken over after a crash knows nothing of earlier objects.
+        if claim.has_state && self.writer.state().is_none() {
+            return Err(deleted_error(cx));
+        }
+        if self.step.number() == number {
+            self.kind = TurnKind::Loan;
+        }
+        self.extras().survivors.remember(Origin { number: claim.origin, is_deleted: false }, cx.now);
+        Ok(())
+    }
+
+    /// Makes the running turn the call of a reminder, which is then rescheduled or deleted with its commit.
+    pub(crate) fn call_reminder(&mut self, number: u64, reminder: RunningReminder) {
+        if self.is_with_host(number) {
+            self.kind = TurnKind::Reminder(Box::new(reminder));
+        }
+    }
+
+    fn begin_end(&mut self, cx: &mut Context<'_, O, T>, reason: EndReason) {
+        let number = self.new_step(cx);
+        cx.report(Report::Ended(reason));
+        if reason != EndReason::Failed || self.lifecycle.leaves() {
+            self.cancel_timers();
+        }
+        self.orphan_methods(cx, reason == EndReason::Deleted);
+        self.write(cx, Task::Settle, Waiting::Settled(number, reason));
+    }
+
+    /// Lets the running interleaved methods go on without their object.
+    fn orphan_methods(&mut self, cx: &mut Context<'_, O, T>, is_deleted: bool) {
+        let (methods, state) = (self.lifecycle.take_interleaved(), self.writer.state().cloned());
+        if let Some(extras) = &mut self.extras {
+            extras.survivors.show_all(state.as_ref());
+        }
+        if methods > 0 {
+            let origin = Origin { number: self.origin, is_deleted };
+            self.extras().survivors.add(origin, methods, state);
+            cx.ask(RareAction::Orphaned(origin.number));
+        }
+    }
+
+    // ---- Reports of hosts ----------------------------------------------------------------------------------------
+
+    /// Sets the function that cancels a step. It is called at once if the step has failed already.
+    pub(crate) fn set_cancel(&mut self, cx: &mut Context<'_, O, T>, number: u64, cancel: Cancel) {
+        let due = if self.step.number() == number { self.step.set_cancel(cancel) } else { Some(cancel) };
+        due.into_iter().for_each(|cancel| cx.ask(RareAction::Cancel(cancel)));
+    }
+
+    /// Stores the changes of a step that goes on.
+    pub(crate) fn save(&mut self, cx: &mut Context<'_, O, T>, number: u64, saved: Success, answer: Answer) {
+        if let Err(error) = self.check_in_time(cx, number) {
+            return cx.actions.push(Action::Answer(answer, Err(error)));
+        }
+        let change = self.change(saved.state, None, saved.changes.into_parts().2);
+        if let TurnKind::Reminder(reminder) = &mut self.kind {
+            reminder.see(&change.reminders);
+        }
+        self.write(cx, Task::Save(change), Waiting::Saved(number, answer));
+    }
+
+    /// Replaces a reminder before its call. Answers false if its time has changed meanwhile.
+    pub(crate) fn amend(
+        &mut self,
+        cx: &mut Context<'_, O, T>,
+        number: u64,
+        reminder: Reminder,
+        answer: Answer,
+    ) {
+        if self.is_with_host(number) {
+            self.write(cx, Task::Amend(Box::new(reminder)), Waiting::Amended(answer));
+        } else {
+            cx.actions.push(Action::Answer(answer, Ok(false)));
+        }
+    }
+
+    pub(crate) fn started(
+        &mut self,
+        cx: &mut Context<'_, O, T>,
+        number: u64,
+        object: O,
+        mut success: Success,
+    ) {
+        if let Err(error) = self.check_in_time(cx, number) {
+            cx.ask(RareAction::Drop(object));
+            return drop(self.failed(cx, number, Failure::new(error, true)));
+        }
+        self.step.take_back();
+        let change = self.change(success.state, None, success.changes.take_reminders());
+        self.write(cx, Task::Save(change), Waiting::Started(number, object, Box::new(success.changes)));
+    }
+
+    /// Ends a turn or an end that has succeeded. `answer` gets the result of the commit.
+    pub(crate) fn done(&mut self, cx: &mut Context<'_, O, T>, number: u64, success: Success, answer: Answer) {
+        let Success { state, mut changes } = success;
+        if let Err(error) = self.check_in_time(cx, number) {
+            let at = cx.actions.len();
+            let error = self.failed(cx, number, Failure::new(error, state.is_some()));
+            return cx.actions.insert(at, Action::Answer(answer, Err(error)));
+        }
+        self.step.take_back();
+        if self.lifecycle.phase() == Phase::Ending {
+            let (then, _, reminders) = changes.into_parts();
+            let change = self.change(state, then, reminders);
+            return self.close(cx, change);
+        }
+        if let Some(then) = self.after_first_turn.take() {
+            changes.end(then);
+        }
+        let (then, timers, mut reminders) = changes.into_parts();
+        if let TurnKind::Reminder(reminder) = &mut self.kind {
+            reminder.finish(&mut reminders);
+        }
+        let change = self.change(state, then, reminders);
+        self.write(cx, Task::EndTurn(change), Waiting::TurnEnded(number, answer, then, timers));
+    }
+
+    /// Ends a step that has not succeeded. Returns the error for its caller.
+    pub(crate) fn failed(&mut self, cx: &mut Context<'_, O, T>, number: u64, mut failure: Failure) -> Error {
+        if let Err(error) = self.check_in_time(cx, number) {
+            if !self.is_with_host(number) {
+                cx.ask(RareAction::Stuck(-1));
+                return error;
+            }
+            if !self.step.was_interrupted() {
+                cx.report(Report::TimedOut(error.clone()));
+            }
+            (failure.error, failure.is_refusal) = (error, false);
+        }
+        self.step.take_back();
+        // A loan runs on another object.
+        let changed = failure.changed && !matches!(self.kind, TurnKind::Loan);
+        match self.lifecycle.phase() {
+            Phase::Starting => self.start_failed(cx, &failure.error),
+            Phase::Ending => self.close(cx, Change::default()),
+            _ if failure.is_refusal => self.turn_over(cx, TurnEnd::Refused { changed }, None),
+            _ => {
+                cx.ask(RareAction::Failed(failure.error.clone()));
+                self.turn_over(cx, TurnEnd::Failed { changed }, Some(&failure.error));
+            }
+        }
+        failure.error
+    }
+
+    /// Ends a turn in which nothing has run.
+    pub(crate) fn skip(&mut self, cx: &mut Context<'_, O, T>, number: u64) {
+        if self.is_with_host(number) {
+            self.step.take_back();
+            self.turn_over(cx, TurnEnd::Refused { changed: false }, None);
+        } else {
+            cx.ask(RareAction::Stuck(-1));
+        }
+    }
+
+    pub(crate) fn interleaved_ended(&mut self, cx: &Context<'_, O, T>, origin: u64) {
+        if origin == self.origin && self.is_serving() {
+            self.lifecycle.interleaved_ended();
+            self.last_used = cx.now;
+        } else {
+            self.extras().survivors.method_ended(origin);
+        }
+    }
+
+    /// # Errors
+    /// `HANDLER_FAILED` if the step was given up, or has outlasted its timeout.
+    fn check_in_time(&self, cx: &Context<'_, O, T>, number: u64) -> Result<()> {
+        if !self.is_with_host(number) {
+            return Err(
+                cx.error(ErrorKind::HandlerFailed, "took too long and was given up; nothing is stored")
+            );
+        }
+        let is_late = self.step.is_late(cx.elapsed, self.step_limit(cx).1);
+        if is_late { Err(self.timeout_error(cx)) } else { Ok(()) }
+    }
+
+    fn change(
+        &mut self,
+        state: Option<StoredState>,
+        then: Option<Then>,
+        reminders: Vec<ReminderOp>,
+    ) -> Change {
+        if matches!(self.kind, TurnKind::Loan) && state.is_some() {
+            // The object's fields were made from the state before the loan.
+            self.lifecycle.end(EndReason::Failed);
+        }
+        Change { state: if then == Some(Then::Delete) { NewState::Deleted } else { state.into() }, reminders }
+    }
+
+    // ---- Ending steps --------------------------------------------------------------------------------------------
+
+    fn write(&mut self, cx: &mut Context<'_, O, T>, mut task: Task, waiting: Waiting<O>) {
+        match self.writer.at_once(&cx.record, &mut task) {
+            Some(result) => self.written(cx, waiting, result),
+            None => self.writer.push(task, waiting),
+        }
+    }
+
+    fn close(&mut self, cx: &mut Context<'_, O, T>, change: Change) {
+        let (has_changes, deletes) = (!change.is_empty(), matches!(change.state, NewState::Deleted));
+        self.write(
+            cx,
+            Task::Close(change),
+            Waiting::Closed { number: self.step.number(), has_changes, deletes },
+        );
+    }
+
+    fn drive_writer(&mut self, cx: &mut Context<'_, O, T>) {
+        while let Some(action) = self.writer.next(&cx.record) {
+            match action {
+                persist::Action::Read => cx.ask(RareAction::Read),
+                persist::Action::Commit(draft) => cx.ask(RareAction::Commit(draft)),
+                persist::Action::Answer(waiting, result) => self.written(cx, waiting, result),
+                persist::Action::WakeAfter(delay) => self.extras().writer_due = Some(cx.now + delay),
+                persist::Action::ReportLoss(error) => cx.report(Report::ChangesLost(error)),
+            }
+        }
+    }
+
+    pub(crate) fn read_ended(&mut self, cx: &Context<'_, O, T>, found: Result<Found>) {
+        self.writer.read_ended(&cx.record, found);
+    }
+
+    pub(crate) fn commit_ended(&mut self, cx: &mut Context<'_, O, T>, outcome: Result<Outcome>) {
+        match self.writer.commit_ended(&cx.record, outcome) {
+            Some(Finding::SetBack) => cx.report(Report::SetBack),
+            Some(Finding::Conflict { winner, ends_object }) => {
+                if ends_object {
+                    self.lifecycle.end(EndReason::Failed);
+                }
+                winner.into_iter().for_each(|winner| cx.ask(RareAction::Concede(winner)));
+            }
+            None => {}
+        }
+    }
+
+    /// Goes on after a task of the writer.
+    fn written(&mut self, cx: &mut Context<'_, O, T>, waiting: Waiting<O>, result: Result<bool>) {
+        let current = self.step.number();
+        match waiting {
+            Waiting::Opened(number, scope) if number == current => match result {
+                Ok(_) => self.run(cx, number, Duty::Start(scope)),
+                Err(error) => self.start_failed(cx, &error),
+            },
+            Waiting::Started(number, object, changes) if number == current => {
+                self.go_live(cx, object, *changes, result.err());
+            }
+            Waiting::Started(_, object, _) => cx.ask(RareAction::Drop(object)),
+            Waiting::Saved(number, answer) => {
+                // Another silo may have stored a newer state.
+                if result.is_err() && cx.record.policy.has_store && number == current {
+                    self.lifecycle.end(EndReason::Failed);
+                }
+                cx.actions.push(Action::Answer(answer, result));
+            }
+            Waiting::TurnEnded(number, answer, then, timers) => {
+                let error = result.as_ref().err().cloned();
+                cx.actions.push(Action::Answer(answer, result));
+                match error {
+                    _ if number != current => {}
+                    // The object has changes that were not stored.
+                    Some(error) => self.turn_over(cx, TurnEnd::Failed { changed: true }, Some(&error)),
+                    None => self.turn_stored(cx, then, timers),
+                }
+            }
+            Waiting::Settled(number, reason) if number == current => self.run(cx, number, Duty::End(reason)),
+            Waiting::Closed { number, has_changes, deletes } => {
+                match result {
+                    Err(error) if has_changes => cx.report(Report::LastChangeNotStored(error)),
+                    Ok(_) if deletes => self.extras().survivors.delete(),
+                    _ => {}
+                }
+                if number == current {
+                    self.drop_object(cx);
+                }
+            }
+            Waiting::Amended(answer) => cx.actions.push(Action::Answer(answer, result)),
+            Waiting::Opened(..) | Waiting::Settled(..) | Waiting::Nothing => {}
+        }
+    }
+
+    /// Lets a new object take calls, unless its changes could not be stored.
+    fn go_live(&mut self, cx: &mut Context<'_, O, T>, object: O, changes: TurnChanges, error: Option<Error>) {
+        let (then, timers, _) = changes.into_parts();
+        (self.object, self.after_first_turn, self.activated_at) = (Some(object), then, cx.elapsed);
+        self.lifecycle.started();
+        if !timers.is_empty() {
+            self.extras().timers.change_at_start(timers, cx.now);
+        }
+        // A restart for the timers does not count as use.
+        if self.lifecycle.has_waiting(|entry| !entry.is_tick()) {
+            self.last_used = cx.now;
+        }
+        self.idle_check = self.last_used + cx.options.idle;
+        if error.is_some() {
+            // The object has begun its life, so it gets its end.
+            self.lifecycle.end(EndReason::Failed);
+        }
+        // After a conflict, the requests wait for the next object, or go to the silo that has won.
+        let error = error.filter(|error| error.kind() != ErrorKind::Conflict);
+        if let Some(error) = &error {
+            self.lifecycle.pause_after_failed_start(cx.now, error.kind() == ErrorKind::StorageUnavailable);
+            let waiting = self.withdraw(|_| true);
+            cx.refuse(waiting, |cx| start_error(cx, error));
+        }
+        cx.report(Report::Started(self.step.took(cx.elapsed), error));
+    }
+
+    fn start_failed(&mut self, cx: &mut Context<'_, O, T>, error: &Error) {
+        cx.report(Report::Started(self.step.took(cx.elapsed), Some(error.clone())));
+        let waiting = self.lifecycle.start_failed(cx.now, error.kind() == ErrorKind::StorageUnavailable);
+        let waiting = self.unqueued(waiting);
+        cx.refuse(waiting, |cx| start_error(cx, error));
+        self.write(cx, Task::Close(Change::default()), Waiting::Nothing);
+    }
+
+    fn turn_stored(
+        &mut self,
+        cx: &mut Context<'_, O, T>,
+        then: Option<Then>,
+        timers: Vec<(Text, Option<Timer>)>,
+    ) {
+        if !timers.is_empty() {
+            self.extras().timers.change(timers, cx.now);
+        }
+        match then {
+            Some(Then::Deactivate) => self.end(EndReason::Idle),
+            Some(Then::Delete) => {
+                self.end(EndReason::Deleted);
+                self.extras().survivors.delete();
+                let tickets = self.withdraw(|entry| matches!(entry, Entry::Ticket(_)));
+                cx.refuse(tickets, deleted_error);
+            }
+            None => {}
+        }
+        self.turn_over(cx, TurnEnd::Done, None);
+    }
+
+    fn turn_over(&mut self, cx: &mut Context<'_, O, T>, how: TurnEnd, error: Option<&Error>) {
+        if !matches!(self.kind, TurnKind::Tick) {
+            self.last_used = cx.now;
+        }
+        if let TurnKind::Reminder(reminder) = std::mem::take(&mut self.kind)
+            && let Some(cleared) = reminder.acquitted().filter(|_| how != TurnEnd::Done)
+        {
+            self.write(cx, Task::Amend(Box::new(cleared)), Waiting::Nothing);
+        }
+        let refused = self.lifecycle.turn_ended(how, cx.options.on_failure, cx.now);
+        if let Some(error) = error {
+            let refused = self.unqueued(refused);
+            let problem = format!("failed before: {}", error.message());
+            cx.refuse(refused, |cx| cx.error(ErrorKind::ActivationFailed, &problem));
+            if cx.options.on_failure == OnFailure::Stop {
+                self.cancel_timers();
+            }
+        }
+    }
+
+    /// Ends the object after its turn, for a reason that also ends the timers.
+    fn end(&mut self, reason: EndReason) {
+        self.lifecycle.end(reason);
+        self.cancel_timers();
+    }
+
+    fn cancel_timers(&mut self) {
+        if self.timers().is_some_and(|timers| !timers.is_empty()) {
+            self.withdraw(Entry::is_tick);
+            self.extras().timers = Timers::default();
+        }
+    }
+
+    fn drop_object(&mut self, cx: &mut Context<'_, O, T>) {
+        self.object.take().into_iter().for_each(|object| cx.ask(RareAction::Drop(object)));
+        if self.lifecycle.ended() {
+            self.cancel_timers();
+            let waiting = self.withdraw(|_| true);
+            cx.give_back(waiting);
+        } else if self.lifecycle.is_paused(cx.now) {
+            let waiting = self.withdraw(|_| true);
+            cx.refuse(waiting, pause_error);
+        }
+    }
+
+    // ---- Time ----------------------------------------------------------------------------------------------------
+
+    /// Returns the time on the type's clock at which [`wake`](Self::wake) is due.
+    pub(crate) fn next_wake(&self, now: Duration) -> Option<Duration> {
+        let has_timers = self.timers().is_some_and(|timers| !timers.is_empty());
+        let idle = (self.is_serving() || has_timers).then_some(self.idle_check);
+        let failures = self.lifecycle.failures_expire_at().filter(|at| *at > now);
+        let extras = self.extras.as_deref().map(|extras| {
+            [extras.timers.next_due(), extras.survivors.next_expiry(), extras.writer_due]
+                .into_iter()
+                .flatten()
+                .min()
+        });
+        [idle, failures, extras.flatten()].into_iter().flatten().min()
+    }
+
+    /// Does what is due: ticks, writes that were put off, and the end of an idle actor.
+    pub(crate) fn wake(&mut self, cx: &Context<'_, O, T>) {
+        let now = cx.now;
+        let takes_ticks = match self.lifecycle.phase() {
+            Phase::Absent => !self.lifecycle.is_paused(now) && (cx.right)() != Right::Missing,
+            _ => true,
+        };
+        if let Some(extras) = &mut self.extras {
+            extras.survivors.expire(now);
+            if extras.writer_due.take_if(|due| *due <= now).is_some() {
+                self.writer.wake();
+            }
+            for method in extras.timers.tick(now, takes_ticks) {
+                self.lifecycle.push(Entry::Tick(method));
+            }
+        }
+        if self.idle_check <= now {
+            let due = self.last_used + cx.options.idle;
+            let is_unused = !self.timers().is_some_and(Timers::keep_alive) && !self.has_callers_here();
+            if due <= now && is_unused {
+                self.end(EndReason::Idle);
+            }
+            self.idle_check = due.max(now + (cx.options.idle / 16).max(MIN_RECHECK));
+        }
+        self.is_woken = true;
+    }
+
+    /// Returns true if a call waits or runs.
+    fn has_callers_here(&self) -> bool {
+        let has_turn = self.lifecycle.phase() == Phase::Turn && !matches!(self.kind, TurnKind::Tick);
+        has_turn || self.lifecycle.has_interleaved() || self.lifecycle.has_waiting(|entry| !entry.is_tick())
+    }
+
+    fn has_clock_work(&self) -> bool {
+        let is_in_step = match self.lifecycle.phase() {
+            Phase::Starting | Phase::Ending => true,
+            Phase::Turn => matches!(self.kind, TurnKind::Tick),
+            Phase::Absent | Phase::Idle => false,
+        };
+        is_in_step || self.timers().is_some_and(Timers::has_queued_tick) || self.writer.is_writing_by_itself()
+    }
+
+    fn step_limit(&self, cx: &Context<'_, O, T>) -> (&'static str, Duration) {
+        match self.lifecycle.phase() {
+            Phase::Turn => ("turn_timeout", cx.options.turn_timeout),
+            _ => ("start_timeout", cx.options.start_timeout),
+        }
+    }
+
+    fn timeout_error(&self, cx: &Context<'_, O, T>) -> Error {
+        let (name, limit) = self.step_limit(cx);
+        cx.error(ErrorKind::HandlerFailed, &format!("took longer than {name}={}", limit.as_secs_f64()))
+    }
+
+    /// Enforces the timeout of the running step, if there is one. `begun` is the last step that a host has begun to run.
+    pub(crate) fn inspect(&mut self, cx: &mut Context<'_, O, T>, begun: u64) -> Option<Inspection> {
+        if !self.is_in_step() {
+            return None;
+        }
+        let (number, took, mut slack) = (self.step.number(), self.step.took(cx.elapsed), Duration::ZERO);
+        match self.step.check(cx.elapsed, self.step_limit(cx).1, begun == number) {
+            Verdict::Wait(time) => slack = time,
+            Verdict::Interrupt => {
+                let error = self.timeout_error(cx);
+                cx.report(Report::TimedOut(error.clone()));
+                self.interrupt(cx, error);
+            }
+            Verdict::GiveUp => self.give_up(cx, self.timeout_error(cx)),
+        }
+        Some(Inspection { number, took, is_awaited: self.is_awaited(), slack })
+    }
+
+    /// Ends the running step, because the silo's time for its stop is over.
+    pub(crate) fn cut_off(&mut self, cx: &mut Context<'_, O, T>) {
+        if self.step.is_with_host() {
+            let problem = "took too long for the stop of its silo, and was given up; nothing is stored";
+            self.interrupt(cx, cx.error(ErrorKind::HandlerFailed, problem));
+        }
+    }
+
+    fn interrupt(&mut self, cx: &mut Context<'_, O, T>, error: Error) {
+        match self.step.take_cancel() {
+            Some(cancel) => cx.ask(RareAction::Cancel(cancel)),
+            None => self.give_up(cx, error),
+        }
+    }
+
+    /// Goes on without a step that still runs, and without its object, which it may still change.
+    fn give_up(&mut self, cx: &mut Context<'_, O, T>, error: Error) {
+        if let Some(answer) = self.step.give_up() {
+            cx.ask(RareAction::AnswerEarly(answer, error.clone()));
+        }
+        cx.ask(RareAction::Stuck(1));
+        match self.lifecycle.phase() {
+            Phase::Starting => return self.start_failed(cx, &error),
+            Phase::Turn if matches!(self.kind, TurnKind::Loan) => {
+                return self.turn_over(cx, TurnEnd::Failed { changed: false }, Some(&error));
+            }
+            Phase::Turn => {
+                cx.ask(RareAction::Failed(error.clone()));
+                self.turn_over(cx, TurnEnd::Failed { changed: true }, Some(&error));
+                cx.report(Report::Ended(EndReason::Failed));
+                self.orphan_methods(cx, false);
+            }
+            _ => {}
+        }
+        self.drop_object(cx);
+        self.write(cx, Task::Close(Change::default()), Waiting::Nothing);
+    }
+
+    // ---- Moves ---------------------------------------------------------------------------------------------------
+
+    /// Ends the object after its turn, because the actor's owner has changed or its silo stops. What waits goes back at once.
+    /// Returns true if there is something to hand over.
+    pub(crate) fn leave(&mut self, cx: &mut Context<'_, O, T>, reason: EndReason) -> bool {
+        let has_object = self.lifecycle.phase() != Phase::Absent;
+        let has_something = has_object || !self.has_no_luggage();
+        self.end(reason);
+        let waiting = self.withdraw(|_| true);
+        cx.give_back(waiting);
+        if self.writer.leave() && !has_object {
+            self.write(cx, Task::Close(Change::default()), Waiting::Nothing);
+        }
+        has_something
+    }
+
+    /// Ends the wait for the right to start the actor. Without the right, it belongs elsewhere.
+    pub(crate) fn resume(&mut self, cx: &mut Context<'_, O, T>, has_right: bool) {
+        self.awaits_right = false;
+        if !has_right && self.lifecycle.phase() == Phase::Absent {
+            let waiting = self.withdraw(|_| true);
+            cx.give_back(waiting);
+        }
+    }
+
+    /// Returns what the next owner gets; `None` while the actor has an object, or something to write.
+    pub(crate) fn luggage(&self) -> Option<Luggage> {
+        let state = self.writer.luggage().filter(|_| self.lifecycle.phase() == Phase::Absent)?;
+        let survivors = self.survivors().into_iter().flat_map(Survivors::owned).collect();
+        Some(Luggage { state, survivors })
+    }
+
+    /// Takes the luggage from the last owner. A state that is here already stays, unless the luggage `replaces` it.
+    pub(crate) fn adopt(&mut self, cx: &Context<'_, O, T>, luggage: Luggage, replaces: bool) {
+        if self.lifecycle.phase() == Phase::Absent && (replaces || self.writer.is_empty()) {
+            self.writer.adopt(&cx.record, luggage.state);
+        }
+        luggage.survivors.into_iter().for_each(|origin| self.extras().survivors.remember(origin, cx.now));
+    }
+
+    /// Forgets the luggage, which the next owner has confirmed.
+    pub(crate) fn forget(&mut self, cx: &Context<'_, O, T>) {
+        if self.lifecycle.phase() == Phase::Absent {
+            self.writer.adopt(&cx.record, None);
+            self.extras().survivors.disown();
+        }
+    }
+
+    fn has_no_luggage(&self) -> bool {
+        self.writer.is_empty() && self.survivors().is_none_or(|survivors| survivors.owned().next().is_none())
+    }
+
+    // ---- Queries -------------------------------------------------------------------------------------------------
+
+    /// Returns the state as last stored.
+    pub(crate) fn state(&self) -> Option<StoredState> {
+        self.writer.state().cloned()
+    }
+
+    /// Returns the newest state that this silo knows for the interleaved methods of an object.
+    pub(crate) fn state_for(&self, origin: u64) -> Option<StoredState> {
+        let survivors =
+            self.survivors().filter(|survivors| !self.is_serving() || survivors.is_deleted(origin));
+        survivors.and_then(|survivors| survivors.state(origin)).unwrap_or_else(|| self.state())
+    }
+
+    /// Shows the state after a loan to the methods of an object that has ended.
+    pub(crate) fn show(&mut self, origin: u64, state: Option<StoredState>) {
+        self.extras().survivors.show(origin, state);
+    }
+
+    /// Returns true if the object with this number takes calls.
+    pub(crate) fn serves(&self, origin: u64) -> bool {
+        self.origin == origin && self.is_serving()
+    }
+
+    /// Returns true if the actor has an object, or still writes for one.
+    pub(crate) fn is_live(&self) -> bool {
+        self.lifecycle.phase() != Phase::Absent || self.writer.has_tasks()
+    }
+
+    pub(crate) fn is_in_step(&self) -> bool {
+        !matches!(self.lifecycle.phase(), Phase::Absent | Phase::Idle)
+    }
+
+    /// Returns true if a request or a move waits for the running step.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.lifecycle.waiting() > 0 || self.lifecycle.leaves()
+    }
+
+    /// Returns true if a call waits or runs, also one whose object has ended.
+    pub(crate) fn has_callers(&self) -> bool {
+        self.has_callers_here() || self.survivors().is_some_and(Survivors::have_methods)
+    }
+
+    /// Returns true while work that the clock has caused is under way.
+    pub(crate) fn is_woken(&self) -> bool {
+        self.is_woken
+    }
+
+    /// Returns true if the actor can be dropped without losing anything.
+    pub(crate) fn is_removable(&self, now: Duration) -> bool {
+        let has_timers = self.timers().is_some_and(|timers| !timers.is_empty());
+        self.lifecycle.is_over()
+            && self.has_no_luggage()
+            && !has_timers
+            && !self.lifecycle.failed_recently(now)
+    }
+
+    /// Iterates over the entries that wait for a turn.
+    pub(crate) fn queue(&self) -> impl Iterator<Item = &Entry<T>> {
+        self.lifecycle.queue()
+    }
+
+    pub(crate) fn waiting(&self) -> usize {
+        self.lifecycle.waiting()
+    }
+
+    pub(crate) fn is_with_host(&self, number: u64) -> bool {
+        self.step.number() == number && self.step.is_with_host()
+    }
+
+    /// Describes the actor for inspection tools; `None` if it has no object.
+    pub(crate) fn describe(&self, cx: &Context<'_, O, T>) -> Option<Description> {
+        let (phase, began) = match self.lifecycle.phase() {
+            Phase::Absent => return None,
+            Phase::Starting => ("starting", cx.elapsed - self.step.took(cx.elapsed)),
+            Phase::Idle => ("idle", self.activated_at),
+            Phase::Turn => ("in a turn", self.activated_at),
+            Phase::Ending => ("ending", self.activated_at),
+        };
+        Some(Description {
+            phase,
+            age: cx.elapsed.saturating_sub(began).as_secs_f64(),
+            turn: self.is_in_step().then(|| self.step.took(cx.elapsed).as_secs_f64()),
+            idle: (!self.is_in_step()).then(|| cx.now.saturating_sub(self.last_used).as_secs_f64()),
+            waiting: self.lifecycle.waiting(),
+            state: self.writer.state().map(|stored| stored.data.len()),
+        })
+    }
+
+    fn is_serving(&self) -> bool {
+        matches!(self.lifecycle.phase(), Phase::Idle | Phase::Turn)
+    }
+
+    /// Returns the running step as an entry of a call chain.
+    fn turn(&self, cx: &Context<'_, O, T>) -> Turn {
+        let (actor_type, actor_id) = (cx.record.policy.actor_type.clone(), cx.record.actor_id.into());
+        Turn { actor_type, actor_id, number: self.step.number() }
+    }
+
+    fn timers(&self) -> Option<&Timers> {
+        self.extras.as_ref().map(|extras| &extras.timers)
+    }
+
+    fn survivors(&self) -> Option<&Survivors> {
+        self.extras.as_ref().map(|extras| &extras.survivors)
+    }
+
+    fn extras(&mut self) -> &mut Extras {
+        self.extras.get_or_insert_default()
+    }
+}
+
+/// The error for a request that would wait for itself.
+pub(crate) fn cycle<'a>(turns: impl IntoIterator<Item = &'a Turn>) -> Error {
+    let names: Vec<_> =
+        turns.into_iter().map(|turn| format!("{}/{}", turn.actor_type, turn.actor_id)).collect();
+    Error::new(ErrorKind::Reentrant, format!("the actors wait for each other: {}", names.join(" -> ")))
+}
+
+fn pause_error<O, T>(cx: &Context<'_, O, T>) -> Error {
+    cx.error(ErrorKind::ActivationFailed, "failed and pauses before it starts again")
+}
+
+fn start_error<O, T>(cx: &Context<'_, O, T>, reason: &Error) -> Error {
+    cx.error(ErrorKind::ActivationFailed, &format!("could not start: {}", reason.message()))
+}
+
+fn deleted_error<O, T>(cx: &Context<'_, O, T>) -> Error {
+    cx.error(ErrorKind::ActivationFailed, "has ended since this method began, and its state is gone")
+}

@@ -1,0 +1,17 @@
+//! Delivers reminders: stored calls, which outlive the object of their actor.
+//!
+//! A reminder is stored atomically with the turn that sets it. The silo that owns `quark.reminders/<partition>` polls that
+//! partition and notifies the actors of due reminders ([`reader`]). The actor's silo then loads the reminder ([`due`]), runs its
+//! method as a turn, and reschedules or deletes it in the same commit as the state.
+
+mod due;
+mod notice;
+mod reader;
+mod retries;
+mod suspects;
+
+pub use self::due::DueCall;
+pub(crate) use self::due::look_up;
+pub(crate) use self::notice::REMIND;
+pub(crate) use self::reader::{add_to, notify};
+pub(crate) use self::suspects::Suspects;

@@ -1,0 +1,42 @@
+//! Reminders that may be what kills their silo.
+//!
+//! A crash takes all running reminders with it. So a reminder that was running in two crashes runs alone among such suspects, and
+//! only then do further crashes count against it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quark_core::{Error, ErrorKind, Result};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// The number of crashes from which a reminder is a suspect.
+const SUSPECT_FROM: u32 = 2;
+/// Each further crash lets the other suspects go first for this long.
+const HEAD_START: Duration = Duration::from_millis(200);
+/// How long a suspect holds the turn of its actor while it waits.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The right of one suspect of a silo to run.
+pub(crate) struct Suspects(Arc<Semaphore>);
+
+impl Default for Suspects {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(1)))
+    }
+}
+
+impl Suspects {
+    /// Waits until a reminder with this number of crashes may run. A suspect gets a permit, to keep until its turn has ended.
+    ///
+    /// # Errors
+    /// `OVERLOADED` if other suspects take long.
+    pub(super) async fn admit(&self, crashes: u32) -> Result<Option<OwnedSemaphorePermit>> {
+        let Some(further) = crashes.checked_sub(SUSPECT_FROM) else { return Ok(None) };
+        tokio::time::sleep(HEAD_START * further.min(10)).await;
+        let permit = tokio::time::timeout(PATIENCE, self.0.clone().acquire_owned()).await;
+        let busy = |_| {
+            Error::new(ErrorKind::Overloaded, "the reminder waits for others that were running in crashes")
+        };
+        permit.map(Result::ok).map_err(busy)
+    }
+}

@@ -1,0 +1,522 @@
+//! The interface between a directory and the language that runs its actors.
+//!
+//! A job is one step in the life of one actor. It carries the state as last stored; its host reports a success or a failure.
+//! Completing it returns the actor's next job, if any, so that a host can run several without switching threads.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use quark_core::host::{self, RequestScope};
+use quark_core::{Error, ErrorKind, Request, Result, Text};
+use tokio::sync::oneshot;
+
+use super::loans::Loan;
+use super::slot::{Object, Slot};
+use super::visit::{Asked, Visit, Wish};
+use crate::actor::{Answer, Duty, EndReason, Failure, Step, Success};
+use crate::delivery::{self, DueCall};
+use crate::persist::StoredState;
+use crate::turn_changes::{Then, TurnChanges};
+
+/// Runs the actors of one type.
+pub trait Host: Sized + Send + Sync + 'static {
+    /// A live actor.
+    type Object: Send + Sync + 'static;
+    /// Identifies an interleaved method that waits for a turn.
+    type Ticket: Send + 'static;
+
+    /// The host can run a turn that is a [loan](Job::is_loan). Otherwise interleaved methods get no turns once their object has
+    /// ended.
+    const TAKES_LOANS: bool = false;
+    /// The host sets a [way to cancel](Job::on_cancel) each turn that waits. Otherwise the silo prepares to answer in the
+    /// place of a turn that takes too long.
+    const CANCELS_TURNS: bool = false;
+
+    /// Runs a job, now or later, on any thread. Must not block.
+    fn run(&self, job: Job<Self>);
+
+    /// Denies the turn that an interleaved method requested with this ticket.
+    fn refuse(&self, ticket: Self::Ticket, error: Error);
+
+    /// Changes the number of jobs that were given up and still run. A host with a limited number of threads replaces theirs.
+    fn add_stuck(&self, _change: isize) {}
+}
+
+/// The work of a job.
+pub enum Work<H: Host> {
+    /// Create the object from the stored state, then call [`Job::started`].
+    Start,
+    /// Handle a request as a turn.
+    Turn(Request),
+    /// Handle a request concurrently with turns.
+    Interleaved(Request),
+    /// The turn for which an interleaved method waited.
+    Granted(H::Ticket),
+    /// Run a timer's method as a turn, without arguments or a reply.
+    Timer(Text),
+    /// Deactivate the object.
+    End(EndReason),
+}
+
+/// One step in the life of an actor. Dropping an unfinished job fails it.
+pub struct Job<H: Host> {
+    slot: Arc<Slot<H>>,
+    number: u64,
+    object: Option<Object<H>>,
+    state: Option<StoredState>,
+    has_saved: AtomicBool,
+    work: Option<Work<H>>,
+    scope: Option<RequestScope>,
+    due_call: Option<Box<DueCall>>,
+    role: Role<H>,
+}
+
+enum Role<H: Host> {
+    /// A start, an end, or the turn of a call.
+    Step,
+    /// The turn of a timer or a reminder, with its method. No caller sees its failure.
+    Unawaited(Text),
+    Interleaved(Arc<Visit<H>>),
+    /// The turn of an interleaved method on the actor's object.
+    Granted(Wish<H>),
+    /// The turn of an interleaved method whose object has ended, given by this silo or by another.
+    Loan(Wish<H>, Option<Arc<Loan<H>>>),
+    Over,
+}
+
+impl<H: Host> Job<H> {
+    pub(super) fn new(slot: Arc<Slot<H>>, step: Step<Object<H>, Asked<H>>) -> Self {
+        let Step { number, duty, mut object, state } = step;
+        let hook = || Some(RequestScope::of_hook(None, slot.turn(number)));
+        let (work, role, scope) = match duty {
+            Duty::Start(scope) => (Work::Start, Role::Step, Some(*scope)),
+            Duty::End(reason) => (Work::End(reason), Role::Step, hook()),
+            Duty::Turn(request) => (Work::Turn(request), Role::Step, None),
+            Duty::Tick(method) => (Work::Timer(method.clone()), Role::Unawaited(method), hook()),
+            Duty::Interleaved(request) => {
+                let visit = Visit::begin(&slot, number, object.as_ref(), &request);
+                (Work::Interleaved(request), Role::Interleaved(visit), None)
+            }
+            Duty::Granted { ticket, is_loan } => {
+                let (ticket, own, wish) = ticket.method.into_parts();
+                object = Some(own);
+                if is_loan {
+                    wish.visit().show(state.clone());
+                }
+                (
+                    Work::Granted(ticket),
+                    if is_loan { Role::Loan(wish, None) } else { Role::Granted(wish) },
+                    hook(),
+                )
+            }
+        };
+        let has_saved = AtomicBool::new(false);
+        Self { slot, number, object, state, has_saved, work: Some(work), scope, due_call: None, role }
+    }
+
+    /// Creates the job of a turn that another silo has given.
+    pub(super) fn borrowed(asked: Asked<H>, loan: Arc<Loan<H>>, state: Option<StoredState>) -> Self {
+        let (ticket, object, wish) = asked.into_parts();
+        let (slot, number) = (wish.visit().slot().clone(), loan.step());
+        wish.visit().show(state.clone());
+        Self {
+            scope: Some(RequestScope::of_hook(None, slot.turn(number))),
+            slot,
+            number,
+            object: Some(object),
+            state,
+            has_saved: AtomicBool::new(false),
+            work: Some(Work::Granted(ticket)),
+            due_call: None,
+            role: Role::Loan(wish, Some(loan)),
+        }
+    }
+
+    pub(super) fn slot(&self) -> &Arc<Slot<H>> {
+        &self.slot
+    }
+
+    pub(super) fn number(&self) -> u64 {
+        self.number
+    }
+
+    pub(super) fn is_interleaved(&self) -> bool {
+        matches!(self.role, Role::Interleaved(_))
+    }
+
+    /// Turns the notice of a reminder into the call of its method, and runs that, if the reminder is still due.
+    pub(super) async fn call_reminder(mut self) {
+        let Some(Work::Turn(mut request)) = self.work.take() else { return };
+        let (slot, number) = (self.slot.clone(), self.number);
+        let (directory, options) = (slot.directory(), &slot.directory().options);
+        let amend = |reminder| {
+            let (sender, receiver) = oneshot::channel();
+            slot.tell(|actor, cx| {
+                actor.amend(cx, number, reminder, Box::new(|amended| drop(sender.send(amended))))
+            });
+            async { receiver.await.unwrap_or(Ok(false)) }
+        };
+        let store = options.store.as_ref().and_then(|store| store.reminders());
+        let suspects = directory.caller().map(host::silo_data::<delivery::Suspects>).unwrap_or_default();
+        let notice = request.payload().clone();
+        match delivery::look_up(store, &options.clock, &suspects, slot.key(), notice, amend).await {
+            Ok(Some(due)) => {
+                directory.metrics.reminded(due.late);
+                let (method, arguments, encoding) = due.running.call();
+                host::redirect(&mut request, method.clone(), arguments, encoding);
+                slot.tell(|actor, _| actor.call_reminder(number, due.running));
+                (self.work, self.role) = (Some(Work::Turn(request)), Role::Unawaited(method));
+                self.due_call = Some(Box::new(due.call));
+                return self.run();
+            }
+            Ok(None) => drop(request.reply(Bytes::new())),
+            Err(error) => request.refuse(error),
+        }
+        self.role = Role::Over;
+        slot.tell(|actor, cx| actor.skip(cx, number));
+    }
+
+    /// Returns the host of the actor's type.
+    #[must_use]
+    pub fn host(&self) -> &H {
+        &self.slot.directory().host
+    }
+
+    /// Returns the encoded default state, for an actor that has stored nothing yet.
+    #[must_use]
+    pub fn default_state(&self) -> &Bytes {
+        &self.slot.directory().options.default_state
+    }
+
+    /// Returns the actor's id.
+    #[must_use]
+    pub fn actor_id(&self) -> &Text {
+        self.slot.id()
+    }
+
+    /// Returns the live actor; `None` before its activation. For the turn of an interleaved method, that method's own.
+    #[must_use]
+    pub fn object(&self) -> Option<&Arc<H::Object>> {
+        self.object.as_ref()
+    }
+
+    /// Returns the reminder that triggered this job, if any. A reminder's method name may begin with `_`.
+    #[must_use]
+    pub fn due_call(&self) -> Option<&DueCall> {
+        self.due_call.as_deref()
+    }
+
+    /// Checks that the actor can have reminders.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` if there is no store, or it does not support reminders.
+    pub fn check_reminders(&self) -> Result<()> {
+        self.slot.directory().check_reminders()
+    }
+
+    /// Returns the state as last stored; `None` if there is none. For an interleaved method, it follows the actor's turns.
+    #[must_use]
+    pub fn state(&self) -> Option<StoredState> {
+        match &self.role {
+            Role::Interleaved(visit) => visit.state(),
+            Role::Loan(wish, Some(_)) => wish.visit().state(),
+            _ if self.has_saved.load(Ordering::Relaxed) => self.slot.read(|actor| actor.state()),
+            _ => self.state.clone(),
+        }
+    }
+
+    /// Returns true if the job's object has ended: interleaved methods may outlive it.
+    #[must_use]
+    pub fn is_orphaned(&self) -> bool {
+        match &self.role {
+            Role::Interleaved(visit) => visit.is_orphaned(),
+            Role::Loan(..) => true,
+            _ => !self.slot.read(|actor| actor.is_with_host(self.number)),
+        }
+    }
+
+    /// Returns true for the turn of an interleaved method whose object has ended. The turn must begin with
+    /// [`state`](Self::state), not with the state that the object has.
+    #[must_use]
+    pub fn is_loan(&self) -> bool {
+        matches!(self.role, Role::Loan(..))
+    }
+
+    /// Returns the request of a method call; `None` for other jobs and once the work is taken.
+    #[must_use]
+    pub fn request(&self) -> Option<&Request> {
+        match self.work.as_ref()? {
+            Work::Turn(request) | Work::Interleaved(request) => Some(request),
+            _ => None,
+        }
+    }
+
+    /// Takes the work; `None` the second time. The host must not answer the request: completing the job does. The job's timeout
+    /// counts from here.
+    pub fn take_work(&mut self) -> Option<Work<H>> {
+        self.set_running(true);
+        self.work.take()
+    }
+
+    /// Stops or starts the clock of the job's timeout, for a host that takes the work before it has a thread for it.
+    pub fn set_running(&self, is_running: bool) {
+        if !matches!(self.role, Role::Interleaved(_) | Role::Loan(_, Some(_))) {
+            self.slot.set_begun(if is_running { self.number } else { 0 });
+        }
+    }
+
+    /// Takes the context for calls made by an activation, a deactivation, a timer tick, or an interleaved method during its
+    /// turn.
+    pub fn take_scope(&mut self) -> Option<RequestScope> {
+        self.scope.take()
+    }
+
+    /// Sets the function that cancels the running step when it takes too long. A step without one is given up together with its
+    /// object.
+    pub fn on_cancel(&self, cancel: impl FnOnce() + Send + 'static) {
+        match &self.role {
+            Role::Interleaved(_) => {}
+            Role::Loan(_, Some(loan)) => loan.set_cancel(Box::new(cancel)),
+            _ => self.slot.tell(|actor, cx| actor.set_cancel(cx, self.number, Box::new(cancel))),
+        }
+    }
+
+    /// Stores the state and reminder changes mid-turn. If the turn fails later, the actor rolls back to this state.
+    /// `answer` runs when the result is known, on any thread.
+    pub fn save(
+        &self,
+        state: Bytes,
+        changes: &mut TurnChanges,
+        answer: impl FnOnce(Result<()>) + Send + 'static,
+    ) {
+        self.save_changes(Some(state), changes, answer);
+    }
+
+    /// Same as [`save`](Self::save), with `None` for a state that has not changed since the turn began or last saved.
+    pub fn save_changes(
+        &self,
+        state: Option<Bytes>,
+        changes: &mut TurnChanges,
+        answer: impl FnOnce(Result<()>) + Send + 'static,
+    ) {
+        debug_assert!(!self.is_interleaved());
+        self.has_saved.store(true, Ordering::Relaxed);
+        self.saver().save(state, changes, answer);
+    }
+
+    /// Returns a handle that saves for this job, and does not name the host's type.
+    pub(crate) fn saver(&self) -> Saver {
+        let target: Arc<dyn SaveTarget> = match &self.role {
+            Role::Loan(_, Some(loan)) => loan.clone(),
+            _ => self.slot.clone(),
+        };
+        Saver { target, number: self.number }
+    }
+
+    /// Submits the job to the host, for callers that cannot run it themselves.
+    pub fn run(self) {
+        let slot = self.slot.clone();
+        slot.directory().host.run(self);
+    }
+
+    /// Completes an activation with the new object. Its reminders are stored before the first method runs.
+    pub fn started(self, object: H::Object, changes: TurnChanges) -> Option<Self> {
+        self.started_with(object, None, changes)
+    }
+
+    /// Same as [`started`](Self::started), and stores `state`: one that the activation has changed, or that another activation
+    /// would not read alike, because it has a default that is not constant.
+    pub fn started_with(
+        mut self,
+        object: H::Object,
+        state: Option<Bytes>,
+        changes: TurnChanges,
+    ) -> Option<Self> {
+        self.role = Role::Over;
+        let (object, success) = (Arc::new(object), self.slot.directory().success(state, changes));
+        self.slot.apply(|actor, cx| actor.started(cx, self.number, object, success)).1.finish(&self.slot)
+    }
+
+    /// Completes a method. `answer` runs on any thread once the save has ended, and sends the reply or the save's error.
+    /// `state` is the encoded state after a turn; `None` keeps the stored one.
+    pub fn done(
+        self,
+        answer: impl FnOnce(Result<()>) + Send + 'static,
+        state: Option<Bytes>,
+        changes: TurnChanges,
+    ) -> Option<Self> {
+        let success = self.slot.directory().success(state, changes);
+        self.succeed(answer, success)
+    }
+
+    pub(super) fn succeed(
+        mut self,
+        answer: impl FnOnce(Result<()>) + Send + 'static,
+        success: Success,
+    ) -> Option<Self> {
+        let answer = move |stored: Result<bool>| answer(stored.map(drop));
+        self.object = None;
+        let answer: Answer = match std::mem::replace(&mut self.role, Role::Over) {
+            Role::Step | Role::Over => Box::new(answer),
+            Role::Interleaved(visit) => {
+                answer(Ok(true));
+                return self.end_visit(&visit);
+            }
+            Role::Unawaited(method) => {
+                let slot = self.slot.clone();
+                Box::new(move |stored| {
+                    if let Err(error) = &stored {
+                        slot.directory().report_unawaited(slot.id(), &method, error);
+                    }
+                    answer(stored);
+                })
+            }
+            Role::Granted(wish) => Box::new(move |stored| {
+                drop(wish);
+                answer(stored);
+            }),
+            Role::Loan(wish, loan) => {
+                let is_deleted = success.changes.then() == Some(Then::Delete);
+                let shown = if is_deleted { Some(None) } else { success.state.clone().map(Some) };
+                let answer = Box::new(move |stored: Result<bool>| {
+                    shown.filter(|_| stored.is_ok()).into_iter().for_each(|state| wish.visit().show(state));
+                    answer(stored);
+                });
+                match loan {
+                    Some(loan) => {
+                        loan.done(success, answer);
+                        return None;
+                    }
+                    None => answer,
+                }
+            }
+        };
+        self.slot.apply(|actor, cx| actor.done(cx, self.number, success, answer)).1.finish(&self.slot)
+    }
+
+    /// Fails the activation, method or deactivation. `answer` passes the error to a method's caller.
+    pub fn failed(mut self, answer: impl FnOnce(Error), failure: Failure) -> Option<Self> {
+        self.fail(answer, failure)
+    }
+
+    /// Completes a deactivation. `state` is the final encoded state; `None` keeps the stored one.
+    /// Of `changes`, reminders and a deletion apply.
+    pub fn ended(self, state: Option<Bytes>, changes: TurnChanges) -> Option<Self> {
+        self.done(drop, state, changes)
+    }
+
+    /// Returns the handle with which an interleaved method asks for turns.
+    #[must_use]
+    pub fn turns(&self) -> Turns<H> {
+        let visit = if let Role::Interleaved(visit) = &self.role { Some(visit.clone()) } else { None };
+        Turns { slot: self.slot.clone(), visit }
+    }
+
+    fn fail(&mut self, answer: impl FnOnce(Error), failure: Failure) -> Option<Self> {
+        self.object = None;
+        let role = std::mem::replace(&mut self.role, Role::Over);
+        match &role {
+            Role::Interleaved(visit) => {
+                answer(failure.error);
+                return self.end_visit(visit);
+            }
+            Role::Loan(_, Some(loan)) => {
+                answer(loan.failed(failure));
+                return None;
+            }
+            _ => {}
+        }
+        let (error, aftermath) = self.slot.apply(|actor, cx| actor.failed(cx, self.number, failure));
+        if let Role::Unawaited(method) = &role {
+            self.slot.directory().report_unawaited(self.slot.id(), method, &error);
+        }
+        answer(error);
+        aftermath.finish(&self.slot)
+    }
+
+    fn end_visit(&self, visit: &Arc<Visit<H>>) -> Option<Self> {
+        self.slot.directory().visits.remove(visit);
+        self.slot.apply(|actor, cx| actor.interleaved_ended(cx, visit.origin())).1.finish(&self.slot)
+    }
+}
+
+impl<H: Host> Drop for Job<H> {
+    fn drop(&mut self) {
+        if !matches!(self.role, Role::Over) {
+            let error =
+                Error::new(ErrorKind::HandlerFailed, "the actor's program dropped the work unfinished");
+            self.fail(drop, Failure::new(error, true)).into_iter().for_each(Self::run);
+        }
+    }
+}
+
+/// Lets an interleaved method request turns.
+pub struct Turns<H: Host> {
+    slot: Arc<Slot<H>>,
+    visit: Option<Arc<Visit<H>>>,
+}
+
+impl<H: Host> Turns<H> {
+    /// Requests a turn, which the host receives as a job with this ticket.
+    pub fn ask(&self, ticket: H::Ticket) {
+        match &self.visit {
+            Some(visit) => visit.ask(ticket),
+            None => {
+                let error =
+                    Error::new(ErrorKind::InvalidArgument, "only interleaved methods can ask for turns");
+                self.slot.directory().host.refuse(ticket, error);
+            }
+        }
+    }
+}
+
+/// Stores the changes of one running step.
+pub(crate) struct Saver {
+    target: Arc<dyn SaveTarget>,
+    number: u64,
+}
+
+impl Saver {
+    /// See [`Job::save_changes`].
+    pub(crate) fn save(
+        &self,
+        state: Option<Bytes>,
+        changes: &mut TurnChanges,
+        answer: impl FnOnce(Result<()>) + Send + 'static,
+    ) {
+        let reminders = TurnChanges::of_reminders(changes.take_reminders());
+        self.target.clone().save(self.number, state, reminders, Box::new(|saved| answer(saved.map(drop))));
+    }
+
+    /// See [`Job::check_reminders`].
+    pub(crate) fn check_reminders(&self) -> Result<()> {
+        self.target.check_reminders()
+    }
+}
+
+trait SaveTarget: Send + Sync {
+    fn save(self: Arc<Self>, number: u64, state: Option<Bytes>, changes: TurnChanges, answer: Answer);
+    fn check_reminders(&self) -> Result<()>;
+}
+
+impl<H: Host> SaveTarget for Slot<H> {
+    fn save(self: Arc<Self>, number: u64, state: Option<Bytes>, changes: TurnChanges, answer: Answer) {
+        let success = self.directory().success(state, changes);
+        self.tell(|actor, cx| actor.save(cx, number, success, answer));
+    }
+
+    fn check_reminders(&self) -> Result<()> {
+        self.directory().check_reminders()
+    }
+}
+
+impl<H: Host> SaveTarget for Loan<H> {
+    fn save(self: Arc<Self>, _number: u64, state: Option<Bytes>, changes: TurnChanges, answer: Answer) {
+        Self::save(&self, self.directory().success(state, changes), answer);
+    }
+
+    fn check_reminders(&self) -> Result<()> {
+        self.directory().check_reminders()
+    }
+}

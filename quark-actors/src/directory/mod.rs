@@ -1,0 +1,472 @@
+//! The actors of one type in one silo: finds the actor of each request, and gives the actors what surrounds them.
+
+mod concessions;
+mod deadlines;
+mod job;
+mod loans;
+mod metrics;
+mod slot;
+mod table;
+mod visit;
+mod watchdog;
+
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quark_core::metrics::MetricSet;
+use quark_core::{
+    BoxFuture, Caller, Error, ErrorKind, Handler, HashRanges, Request, Result, SiloBuilder, Text, host,
+};
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use self::concessions::Concessions;
+use self::deadlines::Deadlines;
+pub(crate) use self::job::Saver;
+pub use self::job::{Host, Job, Turns, Work};
+use self::loans::Borrowings;
+use self::metrics::TypeMetrics;
+use self::slot::{ActorOf, Cx, Slot};
+use self::table::Table;
+use self::visit::{Asked, Visits};
+use self::watchdog::Watchdog;
+use crate::actor::{EndReason, Entry, Luggage, Right, SYSTEM, Success, Ticket};
+use crate::delivery::{self, REMIND};
+use crate::handover::{self, Handover, Residents, RingKey};
+use crate::options::Options;
+use crate::persist::{Policy, Signature, StoreLink};
+use crate::storage::health::StoreHealth;
+use crate::storage::measured::MeasuredStore;
+use crate::storage::{Committer, Store};
+use crate::turn_changes::TurnChanges;
+
+/// Asks for the type's methods and their signatures, as a JSON list of pairs.
+const METHODS: &str = "quark.methods";
+/// Grace period after the stop deadline, for cancelled turns to end and their actors to be handed over.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
+
+/// The stages of a directory, in their order.
+const SERVING: u8 = 0;
+/// The last silo takes no new requests, but finishes those that it has.
+const DRAINING: u8 = 1;
+const LEAVING: u8 = 2;
+const DROPPED: u8 = 3;
+
+/// Runs the actors of one type in one silo: activates them, runs their turns one at a time, and deactivates them.
+pub struct ActorType<H: Host>(Arc<Directory<H>>);
+
+pub(crate) struct Directory<H: Host> {
+    this: Weak<Self>,
+    options: Options,
+    policy: Policy,
+    host: H,
+    link: Option<StoreLink>,
+    caller: OnceLock<Caller>,
+    /// The silo's runtime, because turns may end on other threads.
+    runtime: OnceLock<Handle>,
+    /// The time from which the type's times count, on the system's clock.
+    epoch: Instant,
+    stage: AtomicU8,
+    /// The number of actors that have an object, or still write for one.
+    live_count: AtomicUsize,
+    table: Table<H>,
+    deadlines: Deadlines<Slot<H>>,
+    watchdog: Watchdog<H>,
+    visits: Visits<H>,
+    borrowings: Borrowings<H>,
+    handover: Arc<Handover>,
+    concessions: Concessions,
+    store_health: Arc<StoreHealth>,
+    metrics: TypeMetrics,
+}
+
+impl<H: Host> ActorType<H> {
+    /// Creates a type without actors.
+    pub fn new(name: impl Into<Text>, mut options: Options, host: H) -> Self {
+        options.clamp_durations();
+        let (name, epoch) = (name.into(), Instant::now());
+        let (metrics, store_health) = (TypeMetrics::default(), Arc::<StoreHealth>::default());
+        let committer =
+            options.store.as_ref().map(|store| Committer::new(store, metrics.store(), store_health.clone()));
+        options.store = options.store.map(|store| -> Arc<dyn Store> {
+            Arc::new(MeasuredStore::new(store, metrics.store(), store_health.clone()))
+        });
+        let policy = Policy {
+            actor_type: name.clone(),
+            encoding: options.encoding.clone(),
+            schema: options.schema,
+            default_state: options.default_state.clone(),
+            max_state: options
+                .max_state
+                .min(committer.as_ref().and_then(Committer::max_state).unwrap_or(usize::MAX)),
+            has_store: options.store.is_some(),
+            has_reminders: options.store.as_ref().is_some_and(|store| store.reminders().is_some()),
+            save_every: options.save_every.filter(|_| options.store.is_some()),
+            signature: Signature::random(),
+        };
+        let link = committer.zip(options.store.clone()).map(|(committer, store)| {
+            StoreLink::new(committer, store, options.clock.clone(), options.encoding.clone())
+        });
+        Self(Arc::new_cyclic(|this: &Weak<Directory<H>>| Directory {
+            this: this.clone(),
+            deadlines: Deadlines::new(&options.clock, epoch),
+            options,
+            policy,
+            host,
+            link,
+            caller: OnceLock::new(),
+            runtime: OnceLock::new(),
+            epoch,
+            stage: AtomicU8::new(SERVING),
+            live_count: AtomicUsize::new(0),
+            table: Table::new(),
+            watchdog: Watchdog::new(),
+            visits: Visits::new(),
+            borrowings: Borrowings::new(),
+            handover: Handover::new(name, this.clone()),
+            concessions: Concessions::default(),
+            store_health,
+            metrics,
+        }))
+    }
+
+    /// Adds the type to a silo.
+    pub fn join(self, silo: SiloBuilder) -> SiloBuilder {
+        let this = self.0.clone();
+        let silo = silo.actors(this.name().to_string(), Arc::new(self));
+        let silo = match this.options.store.clone() {
+            Some(store) => delivery::add_to(silo, &store, &this.options.clock)
+                .storage_id_with_retries(move || store.id()),
+            None => silo,
+        };
+        silo.before_requests(move |caller| this.begin(caller))
+    }
+}
+
+impl<H: Host> Directory<H> {
+    fn begin(&self, caller: &Caller) {
+        let _ = self.caller.set(caller.clone());
+        tokio::spawn(wake_actors(self.this.clone()));
+        tokio::spawn(watch_steps(self.this.clone()));
+        self.handover.start(caller);
+    }
+
+    // ---- Requests ------------------------------------------------------------------------------------------------
+
+    fn handle(&self, request: Request) {
+        let method = request.method_name();
+        if method.starts_with(SYSTEM) && method != REMIND && method != loans::LEND {
+            return self.answer_system(request);
+        }
+        let (given, own) = (&request.envelope().encoding, &self.options.encoding);
+        if !given.is_empty() && given != own {
+            let error = Error::invalid("encoding", &**given, &format!("{} takes {own}", self.name()));
+            return request.refuse(error);
+        }
+        let (id, claim) =
+            (request.envelope().actor_id.clone(), (method == loans::LEND).then(|| loans::claim_of(&request)));
+        self.deliver(&id, |actor, cx| {
+            match claim.map_or(Ok(()), |claim| actor.check_life(cx, claim.origin)) {
+                // Read with the table locked, so that a stop finds every actor that has accepted a request.
+                _ if self.stage() != SERVING => cx.give_back(vec![Entry::Request(request)]),
+                Err(error) => cx.refuse(vec![Entry::Request(request)], |_| error),
+                Ok(()) => actor.accept(cx, host::queued(request)),
+            }
+        });
+    }
+
+    fn ask_turn(&self, id: &Text, ticket: Box<Ticket<Asked<H>>>) {
+        if self.is_dropped() {
+            return ticket.method.refuse(slot::silo_ended());
+        }
+        self.deliver(id, |actor, cx| match self.stage() {
+            SERVING | DRAINING => actor.ask_turn(cx, ticket),
+            _ => cx.give_back(vec![Entry::Ticket(ticket)]),
+        });
+    }
+
+    /// Gives an event to the actor with this id, which is added if necessary.
+    fn deliver(&self, id: &Text, event: impl FnOnce(&mut ActorOf<H>, &mut Cx<'_, H>)) {
+        let new = || Slot::new(self.this.upgrade().expect("it is borrowed"), id.clone());
+        let (slot, ((), aftermath)) = self.table.with(id, new, |slot| slot.apply(event));
+        aftermath.finish(&slot).into_iter().for_each(Job::run);
+    }
+
+    /// Answers an internal request without activating an actor.
+    fn answer_system(&self, mut request: Request) {
+        let reply: Bytes = match request.method_name() {
+            loans::RUN => return self.borrowings.run(request),
+            loans::SAVE => return loans::save(self, request),
+            watchdog::WAITS => {
+                watchdog::answer(self.find(request.actor_id()).as_deref(), request.payload()).into()
+            }
+            METHODS => serde_json::to_vec(&self.options.methods).unwrap_or_default().into(),
+            handover::TAKE | handover::CLAIM => match self.handover.answer(&request) {
+                Some(answer) => answer,
+                None => {
+                    let problem = "the message about moves cannot be read, or is for another incarnation";
+                    return request.refuse(Error::new(ErrorKind::Protocol, problem));
+                }
+            },
+            other => {
+                let error = Error::invalid("method", other, "is reserved and unknown to this version");
+                return request.refuse(error);
+            }
+        };
+        let _ = request.reply(reply);
+    }
+
+    // ---- The stop ------------------------------------------------------------------------------------------------
+
+    /// Ends all actors and hands them over. Turns that still run at the deadline are cut off.
+    async fn leave(&self, deadline: Instant) {
+        self.stage.fetch_max(DRAINING, Ordering::AcqRel);
+        self.handover.leave(deadline).await;
+        // With nobody to take them, actors stay for their calls. A fifth of the time is left for their last writes.
+        let last_calls = deadline - deadline.saturating_duration_since(Instant::now()) / 5;
+        let mut kept = self.table.all(|_| true);
+        until(last_calls, || {
+            for slot in kept.extract_if(.., |slot| !slot.read(ActorOf::<H>::has_callers)) {
+                slot.tell(|actor, cx| actor.leave(cx, EndReason::Stopped));
+            }
+            kept.is_empty() || self.handover.has_peers()
+        })
+        .await;
+        self.stage.fetch_max(LEAVING, Ordering::AcqRel);
+        self.end_all_within(&HashRanges::all(), EndReason::Stopped);
+        let has_left = || self.live_count.load(Ordering::Acquire) == 0 && self.handover.is_done();
+        if until(deadline, has_left).await {
+            // Interleaved methods go on, and the new owners call this silo for their turns.
+            until(deadline, || self.visits.is_empty()).await;
+        } else {
+            self.table.all(|_| true).iter().for_each(|slot| slot.tell(|actor, cx| actor.cut_off(cx)));
+            until(Instant::now() + SHUTDOWN_GRACE, has_left).await;
+        }
+    }
+
+    // ---- For its actors ------------------------------------------------------------------------------------------
+
+    /// Returns the time on the type's clock, and that on the system's, which tests cannot move.
+    fn times(&self) -> (Duration, Duration) {
+        let elapsed = self.epoch.elapsed();
+        (elapsed + self.options.clock.ahead(), elapsed)
+    }
+
+    fn right(&self, ring_key: &RingKey) -> Right {
+        if self.winner_of(&ring_key.1).is_some() || self.is_dropped() {
+            Right::Missing
+        } else {
+            self.handover.right(ring_key)
+        }
+    }
+
+    fn winner_of(&self, id: &str) -> Option<Text> {
+        self.concessions.winner(id)
+    }
+
+    fn concede(&self, id: Text, winner: Text) {
+        if let Some(expiry) = self.caller().and_then(|caller| self.concessions.concede(caller, id, winner)) {
+            self.spawn(expiry);
+        }
+    }
+
+    fn count_live(&self, is_live: bool) {
+        if is_live {
+            self.live_count.fetch_add(1, Ordering::AcqRel);
+        } else {
+            self.live_count.fetch_sub(1, Ordering::AcqRel);
+        }
+    }
+
+    /// Hands over or forgets an actor that has no object.
+    fn actor_gone(&self, slot: &Arc<Slot<H>>) {
+        self.handover.actor_ended(slot.ring_key());
+        let (now, _) = self.times();
+        self.table.remove_if(slot, || slot.read(|actor| actor.is_removable(now)));
+    }
+
+    /// Gives a state the type's schema.
+    fn success(&self, state: Option<Bytes>, changes: TurnChanges) -> Success {
+        Success { state: state.map(|data| self.policy.state(data)), changes }
+    }
+
+    fn check_reminders(&self) -> Result<()> {
+        let problem = match &self.options.store {
+            None => "reminders need a store: give the silo storage=, such as sqlite:PATH or redis://HOST",
+            Some(_) if !self.policy.has_reminders => "this store keeps no reminders",
+            Some(_) => return Ok(()),
+        };
+        Err(Error::new(ErrorKind::InvalidArgument, format!("storage: {problem}")))
+    }
+
+    /// Logs and counts the failure of a turn that has no caller.
+    fn report_unawaited(&self, id: &str, method: &str, error: &Error) {
+        if let Some(caller) = self.caller() {
+            host::report_unawaited(caller, self.name(), id, method, error);
+        }
+    }
+
+    /// Tells the supervising actor, if there is one, that a turn of this actor failed.
+    fn notify_supervisor(&self, id: &str, error: &Error) {
+        let Some(find) = &self.options.supervisor else { return };
+        let supervisor = std::panic::catch_unwind(AssertUnwindSafe(|| find(id))).unwrap_or_else(|_| {
+            tracing::error!(target: quark_core::HANDLER, actor_type = %self.name(), "the supervisor function panicked");
+            None
+        });
+        let (Some(supervisor), Some(caller)) = (supervisor, self.caller()) else { return };
+        let arguments = serde_json::json!([format!("{}/{id}", self.name()), error.message()]);
+        let notification = caller.notify(supervisor, "on_child_failure", arguments.to_string());
+        self.spawn(async move {
+            if let Err(error) = notification.await {
+                tracing::warn!(target: quark_core::HANDLER, %error, "a supervisor was not told of a failure");
+            }
+        });
+    }
+
+    /// Spawns a task on the silo's runtime, from any thread.
+    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        if let Some(runtime) = self.runtime.get() {
+            runtime.spawn(work);
+        }
+    }
+
+    /// Returns the way to the store, as long as the silo exists.
+    fn link(&self) -> Option<&StoreLink> {
+        self.link.as_ref().filter(|_| !self.is_dropped())
+    }
+
+    fn find(&self, id: &str) -> Option<Arc<Slot<H>>> {
+        self.table.find(id)
+    }
+
+    fn stage(&self) -> u8 {
+        self.stage.load(Ordering::Acquire)
+    }
+
+    fn is_dropped(&self) -> bool {
+        self.stage() == DROPPED
+    }
+
+    fn name(&self) -> &Text {
+        &self.policy.actor_type
+    }
+
+    fn caller(&self) -> Option<&Caller> {
+        self.caller.get()
+    }
+}
+
+impl<H: Host> Residents for Directory<H> {
+    fn end_all_within(&self, ranges: &HashRanges, reason: EndReason) -> Vec<RingKey> {
+        let there = self.table.all(|slot| ranges.contains(slot.ring_key().0));
+        let leaving = there.into_iter().filter(|slot| slot.tell(|actor, cx| actor.leave(cx, reason)));
+        leaving.map(|slot| slot.ring_key().clone()).collect()
+    }
+
+    fn luggage(&self, ring_key: &RingKey) -> Option<Luggage> {
+        self.find(&ring_key.1).map_or(Some(Luggage::default()), |slot| slot.read(ActorOf::<H>::luggage))
+    }
+
+    fn adopt(&self, ring_key: &RingKey, luggage: Luggage, replaces: bool) {
+        if luggage != Luggage::default() || self.find(&ring_key.1).is_some() {
+            self.deliver(&ring_key.1, |actor, cx| actor.adopt(cx, luggage, replaces));
+        }
+    }
+
+    fn forget(&self, ring_key: &RingKey) {
+        self.find(&ring_key.1).into_iter().for_each(|slot| slot.tell(|actor, cx| actor.forget(cx)));
+    }
+
+    fn resume(&self, ring_key: &RingKey, belongs_elsewhere: &dyn Fn() -> bool) -> bool {
+        let has_right = self.right(ring_key) != Right::Missing;
+        if !has_right && !belongs_elsewhere() {
+            return false;
+        }
+        if let Some(slot) = self.find(&ring_key.1) {
+            slot.tell(|actor, cx| actor.resume(cx, has_right));
+        }
+        true
+    }
+}
+
+impl<H: Host> Handler for ActorType<H> {
+    fn handle(&self, request: Request) {
+        self.0.handle(request);
+    }
+
+    fn start(&self, runtime: &Handle) {
+        let _ = self.0.runtime.set(runtime.clone());
+    }
+
+    fn collect_metrics(&self, metrics: &mut MetricSet) {
+        self.0.metrics.collect(self.0.name(), metrics);
+    }
+
+    fn live_actors(&self) -> Option<usize> {
+        Some(self.0.live_count.load(Ordering::Acquire))
+    }
+
+    fn longest_queue(&self) -> Option<(Text, usize)> {
+        self.0.watchdog.longest_queue()
+    }
+
+    fn describe_actor(&self, actor_id: &str) -> Option<String> {
+        serde_json::to_string(&self.0.find(actor_id)?.tell(|actor, cx| actor.describe(cx))?).ok()
+    }
+
+    fn hand_over(&self, deadline: Instant) -> BoxFuture<'static, ()> {
+        let this = self.0.clone();
+        Box::pin(async move { this.leave(deadline).await })
+    }
+}
+
+impl<H: Host> Drop for ActorType<H> {
+    /// Breaks the reference cycles between the actors and their directory when the silo is gone.
+    fn drop(&mut self) {
+        self.0.stage.store(DROPPED, Ordering::Release);
+        self.0.table.take_all().iter().for_each(Slot::shut_down);
+        self.0.deadlines.alarm().end();
+        self.0.watchdog.clear();
+    }
+}
+
+/// Waits for a condition. Returns false at the deadline.
+async fn until(deadline: Instant, mut condition: impl FnMut() -> bool) -> bool {
+    while !condition() {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    true
+}
+
+/// Wakes the actors at their deadlines, until the type is dropped.
+async fn wake_actors<H: Host>(directory: Weak<Directory<H>>) {
+    let Some(alarm) = directory.upgrade().map(|this| this.deadlines.alarm().clone()) else { return };
+    while alarm.wait().await {
+        let Some(this) = directory.upgrade() else { return };
+        let (now, _) = this.times();
+        while let Some((deadline, slot)) = this.deadlines.take_due(now) {
+            slot.upgrade().into_iter().for_each(|slot| slot.wake(deadline));
+        }
+    }
+}
+
+/// Runs the watchdog and updates the silo's health, until the type is dropped.
+async fn watch_steps<H: Host>(directory: Weak<Directory<H>>) {
+    let mut reported = None;
+    loop {
+        tokio::time::sleep(watchdog::CHECK_INTERVAL).await;
+        let Some(this) = directory.upgrade() else { return };
+        let slow_turn = this.watchdog.check();
+        let problem = this.store_health.problem().or(slow_turn);
+        if let Some(caller) = this.caller().filter(|_| problem != reported) {
+            reported.clone_from(&problem);
+            host::set_actor_problem(caller, this.name(), problem);
+        }
+    }
+}

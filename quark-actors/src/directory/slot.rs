@@ -1,0 +1,362 @@
+//! The one place that locks an [`Actor`], and carries out its actions.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use quark_core::host::{self, Turn};
+use quark_core::{Delivered, Error, ErrorKind, Text, hash_actor};
+
+use super::deadlines::Deadline;
+use super::job::{Host, Job};
+use super::visit::Asked;
+use super::watchdog::Watch;
+use super::{Directory, loans};
+use crate::actor::{Action, Actions, Actor, Context, Duty, Entry, RareAction, Report, Right, Step};
+use crate::clock::WorkGuard;
+use crate::delivery::{self, REMIND};
+use crate::handover::RingKey;
+use crate::persist::{self, Draft};
+use crate::storage::ActorKey;
+
+pub(super) type Object<H> = Arc<<H as Host>::Object>;
+pub(super) type ActorOf<H> = Actor<Object<H>, Asked<H>>;
+pub(super) type Cx<'a, H> = Context<'a, Object<H>, Asked<H>>;
+
+/// An actor in its directory.
+pub(crate) struct Slot<H: Host> {
+    directory: Arc<Directory<H>>,
+    ring_key: RingKey,
+    /// The number of the last step that a host has begun to run.
+    begun: AtomicU64,
+    guarded: Mutex<Guarded<H>>,
+}
+
+struct Guarded<H: Host> {
+    actor: ActorOf<H>,
+    /// The actor's entry among the directory's deadlines.
+    deadline: Option<Deadline>,
+    watch: Watch,
+    /// Makes a test clock wait for the work that it has caused.
+    work: Option<WorkGuard>,
+}
+
+/// What is left to do after an event. Its owner must [`finish`](Self::finish) it, with no lock held.
+#[must_use]
+pub(super) struct Aftermath<H: Host> {
+    actions: Actions<Object<H>, Asked<H>>,
+    is_gone: bool,
+    done_work: Option<WorkGuard>,
+}
+
+impl<H: Host> Slot<H> {
+    pub(super) fn new(directory: Arc<Directory<H>>, id: Text) -> Arc<Self> {
+        let guarded = Guarded { actor: Actor::default(), deadline: None, watch: Watch::Off, work: None };
+        let ring_key = (hash_actor(directory.name(), &id), id);
+        Arc::new(Self { directory, ring_key, begun: AtomicU64::new(0), guarded: Mutex::new(guarded) })
+    }
+
+    pub(super) fn id(&self) -> &Text {
+        &self.ring_key.1
+    }
+
+    pub(super) fn ring_key(&self) -> &RingKey {
+        &self.ring_key
+    }
+
+    pub(super) fn key(&self) -> ActorKey {
+        ActorKey::new(self.directory.name().clone(), self.id().clone())
+    }
+
+    pub(super) fn directory(&self) -> &Arc<Directory<H>> {
+        &self.directory
+    }
+
+    /// Returns a step as an entry of a call chain.
+    pub(super) fn turn(&self, number: u64) -> Turn {
+        Turn { actor_type: self.directory.name().clone(), actor_id: self.id().clone(), number }
+    }
+
+    /// Records the step that a host has begun to run.
+    pub(super) fn set_begun(&self, number: u64) {
+        self.begun.store(number, Ordering::Relaxed);
+    }
+
+    pub(super) fn begun(&self) -> u64 {
+        self.begun.load(Ordering::Relaxed)
+    }
+
+    // ---- Events --------------------------------------------------------------------------------------------------
+
+    pub(super) fn read<R>(&self, query: impl FnOnce(&ActorOf<H>) -> R) -> R {
+        query(&self.guarded.lock().expect("no panic while an actor is locked").actor)
+    }
+
+    /// Gives the actor an event, and hands all jobs that follow to the host.
+    pub(super) fn tell<R>(self: &Arc<Self>, event: impl FnOnce(&mut ActorOf<H>, &mut Cx<'_, H>) -> R) -> R {
+        let (result, aftermath) = self.apply(event);
+        aftermath.finish(self).into_iter().for_each(Job::run);
+        result
+    }
+
+    /// Gives the actor an event.
+    pub(super) fn apply<R>(
+        self: &Arc<Self>,
+        event: impl FnOnce(&mut ActorOf<H>, &mut Cx<'_, H>) -> R,
+    ) -> (R, Aftermath<H>) {
+        self.apply_guarded(|guarded, cx| event(&mut guarded.actor, cx))
+    }
+
+    /// Wakes the actor for an entry that was taken from the directory's deadlines.
+    pub(super) fn wake(self: &Arc<Self>, deadline: Deadline) {
+        let ((), aftermath) = self.apply_guarded(|guarded, cx| {
+            guarded.deadline.take_if(|own| *own == deadline);
+            guarded.actor.wake(cx);
+        });
+        aftermath.finish(self).into_iter().for_each(Job::run);
+    }
+
+    /// Gives the actor an event of the watchdog, which has taken it from the list `from`. The event returns the list on which the
+    /// actor belongs now. It does not happen if the actor has changed lists meanwhile.
+    pub(super) fn watch(
+        self: &Arc<Self>,
+        from: Watch,
+        event: impl FnOnce(&mut ActorOf<H>, &mut Cx<'_, H>) -> Watch,
+    ) {
+        let ((), aftermath) = self.apply_guarded(|guarded, cx| {
+            if guarded.watch == from {
+                guarded.watch = event(&mut guarded.actor, cx);
+                self.directory.watchdog.add(guarded.watch, self);
+            }
+        });
+        aftermath.finish(self).into_iter().for_each(Job::run);
+    }
+
+    fn apply_guarded<R>(
+        self: &Arc<Self>,
+        event: impl FnOnce(&mut Guarded<H>, &mut Cx<'_, H>) -> R,
+    ) -> (R, Aftermath<H>) {
+        let directory = &*self.directory;
+        let (now, elapsed) = directory.times();
+        let record = persist::Context {
+            policy: &directory.policy,
+            actor_id: self.id(),
+            max_payload: directory.caller().map_or(usize::MAX, quark_core::Caller::max_payload),
+        };
+        let right = || -> Right { directory.right(&self.ring_key) };
+        let (options, actions) = (&directory.options, Actions::new());
+        let mut cx = Context {
+            options,
+            record,
+            now,
+            elapsed,
+            right: &right,
+            answers_early: !H::CANCELS_TURNS,
+            actions,
+        };
+        let mut guarded = self.guarded.lock().expect("no panic while an actor is locked");
+        let was_live = guarded.actor.is_live();
+        let result = event(&mut guarded, &mut cx);
+        let Guarded { actor, deadline, watch, work } = &mut *guarded;
+        actor.advance(&mut cx);
+        let is_live = actor.is_live();
+        if is_live != was_live {
+            directory.count_live(is_live);
+        }
+        // A deadline that comes too early does no harm, so calls that put off the idle timeout leave it alone.
+        match actor.next_wake(now) {
+            Some(due) if deadline.is_some_and(|deadline| deadline.due() <= due) => {}
+            None if is_live => {}
+            due => directory.deadlines.replace(deadline, due, self),
+        }
+        let is_listed = directory.is_dropped()
+            || *watch == Watch::Often
+            || *watch == Watch::Seldom && !actor.is_awaited() && !cx.has_step();
+        if actor.is_in_step() && !is_listed {
+            *watch = Watch::Often;
+            directory.watchdog.add(Watch::Often, self);
+        }
+        let done_work = work.take_if(|_| !actor.is_woken());
+        if actor.is_woken() && work.is_none() {
+            *work = Some(directory.deadlines.work());
+        }
+        drop(guarded);
+        (result, Aftermath { actions: cx.actions, is_gone: !is_live, done_work })
+    }
+
+    /// Takes all entries of the mailbox, because the silo is gone.
+    pub(super) fn shut_down(self: &Arc<Self>) {
+        let waiting =
+            self.guarded.lock().expect("no panic while an actor is locked").actor.withdraw(|_| true);
+        self.refuse(waiting, &silo_ended());
+    }
+
+    // ---- Actions -------------------------------------------------------------------------------------------------
+
+    /// Begins a step. Returns its job, unless something else comes first.
+    fn begin(
+        self: &Arc<Self>,
+        mut step: Step<Object<H>, Asked<H>>,
+        rest: &mut Vec<Aftermath<H>>,
+    ) -> Option<Job<H>> {
+        let number = step.number;
+        match &mut step.duty {
+            Duty::Turn(request) | Duty::Interleaved(request) => {
+                if !host::start_in_place(request, tokio::time::Instant::now().into_std()) {
+                    let is_turn = matches!(step.duty, Duty::Turn(_));
+                    let skip = |actor: &mut ActorOf<H>, cx: &mut Cx<'_, H>| match is_turn {
+                        true => actor.skip(cx, number),
+                        false => actor.interleaved_ended(cx, number),
+                    };
+                    rest.push(self.apply(skip).1);
+                    return None;
+                }
+            }
+            Duty::Granted { is_loan: true, .. } if !H::TAKES_LOANS => {
+                let Duty::Granted { ticket, .. } = step.duty else { return None };
+                self.refuse(vec![Entry::Ticket(ticket)], &loans::gone_error(self));
+                rest.push(self.apply(|actor, cx| actor.skip(cx, number)).1);
+                return None;
+            }
+            _ => {}
+        }
+        let job = Job::new(self.clone(), step);
+        match job.request().map(quark_core::Request::method_name) {
+            Some(REMIND) => self.directory.spawn(job.call_reminder()),
+            Some(loans::LEND) => self.directory.spawn(loans::lend(job)),
+            _ => return Some(job),
+        }
+        None
+    }
+
+    fn perform(self: &Arc<Self>, action: RareAction<Object<H>, Asked<H>>) {
+        let directory = &self.directory;
+        match action {
+            RareAction::Read => directory.spawn(self.clone().read_record()),
+            RareAction::Commit(draft) => directory.spawn(self.clone().commit(draft)),
+            RareAction::Refuse(entries, error) => self.refuse(entries, &error),
+            RareAction::GiveBack(entries) => entries.into_iter().for_each(|entry| match entry {
+                Entry::Request(request) => request.give_back(),
+                Entry::Ticket(ticket) => loans::borrow(*ticket),
+                Entry::Tick(_) => {}
+            }),
+            RareAction::AwaitRight => self.await_right(),
+            RareAction::Cancel(cancel) => cancel(),
+            RareAction::AnswerEarly(answer, error) => answer.fail(error),
+            RareAction::Drop(object) => drop(object),
+            RareAction::Concede(winner) => directory.concede(self.id().clone(), winner),
+            RareAction::Orphaned(origin) => directory.visits.orphaned(origin),
+            RareAction::Stuck(change) => directory.host.add_stuck(change),
+            RareAction::Failed(error) => directory.notify_supervisor(self.id(), &error),
+            RareAction::Report(report) => self.report(report),
+        }
+    }
+
+    pub(super) fn refuse(&self, entries: Vec<Entry<Asked<H>>>, error: &Error) {
+        for entry in entries {
+            match entry {
+                Entry::Request(request) => request.refuse(error.clone()),
+                Entry::Ticket(ticket) => ticket.method.refuse(error.clone()),
+                Entry::Tick(_) => {}
+            }
+        }
+    }
+
+    /// Lists the actor as waiting for its right. If it has lost a conflict, its requests go to the silo that has won.
+    fn await_right(self: &Arc<Self>) {
+        let winner = self.directory.winner_of(self.id());
+        let can_forward = |entry: &Entry<Asked<H>>| {
+            winner.is_some() && matches!(entry, Entry::Request(request) if host::can_forward(request))
+        };
+        let mut guarded = self.guarded.lock().expect("no panic while an actor is locked");
+        let (is_new, forwarded) =
+            (guarded.actor.begins_to_await_right(), guarded.actor.withdraw(can_forward));
+        drop(guarded);
+        if is_new {
+            self.directory.handover.await_right(self.ring_key.clone());
+        }
+        for entry in forwarded {
+            if let (Entry::Request(request), Some(winner), Some(caller)) =
+                (entry, &winner, self.directory.caller())
+            {
+                host::forward(caller, request, winner);
+            }
+        }
+    }
+
+    async fn read_record(self: Arc<Self>) {
+        let found = match self.directory.link() {
+            Some(link) => link.read(self.key()).await,
+            None => Err(silo_ended()),
+        };
+        self.tell(|actor, cx| actor.read_ended(cx, found));
+    }
+
+    async fn commit(self: Arc<Self>, draft: Draft) {
+        let Some(caller) = self.directory.caller() else { return };
+        let sent = match self.directory.link() {
+            Some(link) => link.commit(self.key(), caller.id().as_str().into(), draft).await,
+            None => Err(silo_ended()),
+        };
+        if let Ok((_, Some(first_due))) = sent {
+            delivery::notify(caller, &self.directory.options.clock, self.key().partition(), first_due);
+        }
+        self.tell(|actor, cx| actor.commit_ended(cx, sent.map(|(outcome, _)| outcome)));
+    }
+
+    fn report(&self, report: Report) {
+        let (actor_type, actor_id, metrics) = (self.directory.name(), self.id(), &self.directory.metrics);
+        match report {
+            Report::Started(took, error) => {
+                metrics.started(took, error.as_ref().map(Error::kind));
+                if let Some(error) = error {
+                    tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, %error, "an actor did not start");
+                }
+            }
+            Report::Ended(reason) => metrics.ended(reason),
+            Report::TimedOut(error) => {
+                tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, %error, "a turn takes too long and is ended");
+            }
+            Report::LastChangeNotStored(error) => {
+                tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, %error, "an actor's last state is not stored");
+            }
+            Report::ChangesLost(error) => {
+                tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, %error, "the last changes of an actor are lost");
+            }
+            Report::SetBack => self.directory.store_health.report_rollback(),
+        }
+    }
+}
+
+impl<H: Host> Aftermath<H> {
+    /// Carries out the actions. Interleaved jobs go to the host; the job of the next step is returned, so that a host can run
+    /// it without changing threads.
+    pub(super) fn finish(mut self, slot: &Arc<Slot<H>>) -> Option<Job<H>> {
+        // A loop, because a mailbox may hold a thousand requests whose callers have given up.
+        let (mut next, mut rest) = (None, Vec::new());
+        loop {
+            for action in self.actions.drain(..) {
+                match action {
+                    Action::Run(step) => match slot.begin(step, &mut rest) {
+                        Some(job) if job.is_interleaved() => job.run(),
+                        job => next = job.or(next),
+                    },
+                    Action::Answer(answer, result) => answer(result),
+                    Action::Rare(action) => slot.perform(*action),
+                }
+            }
+            if self.is_gone {
+                slot.directory.actor_gone(slot);
+            }
+            drop(self.done_work);
+            match rest.pop() {
+                Some(more) => self = more,
+                None => return next,
+            }
+        }
+    }
+}
+
+/// A silo that was dropped is like a killed one: its remaining turns store nothing.
+pub(super) fn silo_ended() -> Error {
+    Error::new(ErrorKind::NotRunning, "the silo has ended").with_delivered(Delivered::No)
+}

@@ -1,0 +1,203 @@
+//! Running interleaved methods: their requests for turns, and the end of answers that have fallen silent.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+
+use quark_core::host::RequestScope;
+use quark_core::{Error, ErrorKind, PartSender, Request, Text};
+
+use super::job::Host;
+use super::slot::{Object, Slot};
+use crate::actor::{Claim, Ticket};
+use crate::persist::StoredState;
+
+/// The number of looks at an answer within the time for which it may be silent.
+const LOOKS: u32 = 10;
+
+/// One run of an interleaved method.
+pub(super) struct Visit<H: Host> {
+    slot: Arc<Slot<H>>,
+    /// The number of the method's object.
+    origin: u64,
+    object: Weak<H::Object>,
+    /// The turns that wait for the method, also as the context of a call.
+    chain: Option<(Text, RequestScope)>,
+    parts: Option<PartSender>,
+    /// The number of turns that the method waits for or holds.
+    turns: AtomicU32,
+}
+
+impl<H: Host> Visit<H> {
+    pub(super) fn begin(
+        slot: &Arc<Slot<H>>,
+        origin: u64,
+        object: Option<&Object<H>>,
+        request: &Request,
+    ) -> Arc<Self> {
+        let chain = Some(&request.envelope().chain).filter(|chain| !chain.is_empty());
+        let this = Arc::new(Self {
+            slot: slot.clone(),
+            origin,
+            object: object.map_or_else(Weak::new, Arc::downgrade),
+            // No step has the number 0.
+            chain: chain.map(|chain| (chain.clone(), RequestScope::of_hook(Some(request), slot.turn(0)))),
+            parts: quark_core::host::parts_of(request),
+            turns: AtomicU32::new(0),
+        });
+        slot.directory().visits.add(&this);
+        this
+    }
+
+    pub(super) fn slot(&self) -> &Arc<Slot<H>> {
+        &self.slot
+    }
+
+    pub(super) fn origin(&self) -> u64 {
+        self.origin
+    }
+
+    pub(super) fn scope(&self) -> Option<RequestScope> {
+        self.chain.as_ref().map(|(_, scope)| scope.clone())
+    }
+
+    /// Returns the newest state that this silo knows.
+    pub(super) fn state(&self) -> Option<StoredState> {
+        self.slot.read(|actor| actor.state_for(self.origin))
+    }
+
+    /// Shows the method the state of its loan.
+    pub(super) fn show(&self, state: Option<StoredState>) {
+        self.slot.tell(|actor, _| actor.show(self.origin, state));
+    }
+
+    pub(super) fn is_orphaned(&self) -> bool {
+        !self.slot.read(|actor| actor.serves(self.origin))
+    }
+
+    /// Asks for a turn, wherever the actor is now.
+    pub(super) fn ask(self: &Arc<Self>, ticket: H::Ticket) {
+        let directory = self.slot.directory();
+        let object = self.object.upgrade().filter(|_| H::TAKES_LOANS || !self.is_orphaned());
+        let Some(object) = object else {
+            return directory.host.refuse(ticket, super::loans::gone_error(&self.slot));
+        };
+        self.turns.fetch_add(1, Ordering::Relaxed);
+        let claim = Claim { origin: self.origin, has_state: self.state().is_some() };
+        let chain = self.chain.as_ref().map(|(chain, _)| chain.clone()).unwrap_or_default();
+        let method = Asked { ticket, object, wish: Wish(self.clone()) };
+        directory.ask_turn(self.slot.id(), Box::new(Ticket { claim, chain, method }));
+    }
+
+    /// Ends the answer of a method whose object has ended, once it is silent: it may be waiting for that object.
+    async fn end_if_silent(self: Arc<Self>) {
+        let Some(parts) = &self.parts else { return };
+        let limit = self.slot.directory().options.silence_timeout;
+        let (mut last, mut silent_looks) = (None, 0);
+        loop {
+            let Some((sent, is_held_up)) = quark_core::host::parts_progress(parts) else { return };
+            let is_busy = is_held_up || self.turns.load(Ordering::Relaxed) > 0;
+            silent_looks = if last.replace(sent) == Some(sent) && !is_busy { silent_looks + 1 } else { 0 };
+            if silent_looks == LOOKS {
+                break;
+            }
+            tokio::time::sleep(limit / LOOKS).await;
+        }
+        let message = format!(
+            "the object of {}/{} has ended, and its answer has been silent for silence_timeout={}; call again",
+            self.slot.directory().name(),
+            self.slot.id(),
+            limit.as_secs_f64()
+        );
+        quark_core::host::interrupt_parts(parts, Error::new(ErrorKind::ConnectionLost, message));
+    }
+}
+
+/// A method that waits for a turn.
+pub(crate) struct Asked<H: Host> {
+    ticket: H::Ticket,
+    /// The method's own object.
+    object: Object<H>,
+    wish: Wish<H>,
+}
+
+impl<H: Host> Asked<H> {
+    pub(super) fn visit(&self) -> &Arc<Visit<H>> {
+        &self.wish.0
+    }
+
+    pub(super) fn refuse(self, error: Error) {
+        self.wish.0.slot.directory().host.refuse(self.ticket, error);
+    }
+
+    pub(super) fn into_parts(self) -> (H::Ticket, Object<H>, Wish<H>) {
+        (self.ticket, self.object, self.wish)
+    }
+}
+
+/// Exists from a method's request for a turn until that turn is stored.
+pub(super) struct Wish<H: Host>(Arc<Visit<H>>);
+
+impl<H: Host> Wish<H> {
+    pub(super) fn visit(&self) -> &Arc<Visit<H>> {
+        &self.0
+    }
+}
+
+impl<H: Host> Drop for Wish<H> {
+    fn drop(&mut self) {
+        self.0.turns.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// The running interleaved methods of a type.
+pub(super) struct Visits<H: Host> {
+    count: AtomicUsize,
+    /// Those that answer in parts and whose object lives, by that object's number.
+    streams: Mutex<HashMap<u64, Vec<Arc<Visit<H>>>>>,
+}
+
+impl<H: Host> Visits<H> {
+    pub(super) fn new() -> Self {
+        Self { count: AtomicUsize::new(0), streams: Mutex::default() }
+    }
+
+    fn streams(&self) -> MutexGuard<'_, HashMap<u64, Vec<Arc<Visit<H>>>>> {
+        self.streams.lock().expect("no panic while locked")
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.count.load(Ordering::Acquire) == 0
+    }
+
+    fn add(&self, visit: &Arc<Visit<H>>) {
+        self.count.fetch_add(1, Ordering::AcqRel);
+        if visit.parts.is_some() {
+            self.streams().entry(visit.origin).or_default().push(visit.clone());
+            // The object may have ended on another thread, before the method was listed.
+            if visit.is_orphaned() {
+                self.orphaned(visit.origin);
+            }
+        }
+    }
+
+    pub(super) fn remove(&self, visit: &Arc<Visit<H>>) {
+        self.count.fetch_sub(1, Ordering::AcqRel);
+        if visit.parts.is_some() {
+            let mut streams = self.streams();
+            let Some(of_object) = streams.get_mut(&visit.origin) else { return };
+            of_object.retain(|other| !Arc::ptr_eq(other, visit));
+            if of_object.is_empty() {
+                streams.remove(&visit.origin);
+            }
+        }
+    }
+
+    /// Begins to watch the answers of an object that has ended.
+    pub(super) fn orphaned(&self, origin: u64) {
+        let visits = self.streams().remove(&origin).unwrap_or_default();
+        for visit in visits {
+            visit.slot.directory().clone().spawn(visit.end_if_silent());
+        }
+    }
+}
