@@ -18,6 +18,8 @@ use crate::storage::{ActorKey, DueReminder};
 const MAX_CONCURRENT_CALLS: usize = 256;
 /// No more reminders are read while so many actors wait for their call.
 const MAX_WAITING: usize = 100_000;
+/// The method name under which reminders are counted that have not reached their actor. Their own is not known here.
+const UNDELIVERED: &str = "(reminder)";
 /// Call timeout. Longer than usual turns, so that a retry does not overlap the previous attempt.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3600);
 
@@ -130,7 +132,7 @@ impl Deliveries {
                     &self.caller,
                     actor_type,
                     &actor.actor_id,
-                    REMIND,
+                    UNDELIVERED,
                     &Error::new(ErrorKind::NoSilo, problem),
                 );
             }
@@ -161,7 +163,7 @@ impl Deliveries {
                 error.kind(),
                 format!("the reminder {} waits: {}", reminder.name, error.message()),
             );
-            host::report_unawaited(&self.caller, actor_type, actor_id, REMIND, &error);
+            host::report_unawaited(&self.caller, actor_type, actor_id, UNDELIVERED, &error);
         }
         if let Some(of_partition) = self.known.get_mut(&reminder.actor.partition())
             && let Some(known) = of_partition.get_mut(&key(reminder))
