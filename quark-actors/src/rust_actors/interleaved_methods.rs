@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use quark_core::host::RequestScope;
-use quark_core::{Caller, Error, ErrorKind, PartSender, Request, Result, Text};
+use quark_core::{Caller, Delivered, Error, ErrorKind, PartSender, Request, Result, Text};
 use serde::Serialize;
 use tokio::sync::oneshot;
 
@@ -71,14 +71,22 @@ impl<S: Send + 'static> Beside<S> {
     /// Waits for a turn and changes the state in it. Returns what `change` returns, after the new state is stored.
     ///
     /// # Errors
-    /// `ACTIVATION_FAILED` if the turn is denied; the error of the save if the new state cannot be stored.
+    /// `ACTIVATION_FAILED` if the turn is denied; `HANDLER_FAILED` if `change` panics; the error of the save if the new state
+    /// cannot be stored.
     pub async fn in_turn<T: Send + 'static>(
         &self,
         change: impl FnOnce(&mut Turn<S>) -> T + Send + 'static,
     ) -> Result<T> {
         let ((sender, receiver), not_stored) = (oneshot::channel(), self.not_stored.clone());
         self.turns.take(Box::new(move |turn| {
-            let changed = turn.map(change);
+            let changed = match std::panic::catch_unwind(AssertUnwindSafe(|| turn.map(change))) {
+                Ok(changed) => changed,
+                Err(panic) => {
+                    let _ = sender.send(Err(panicked(&*panic).into_inner()));
+                    // The turn must fail, too.
+                    std::panic::resume_unwind(panic)
+                }
+            };
             Box::new(move |stored| {
                 if let Err(error) = &stored {
                     *not_stored.lock().expect("no panic while locked") = Some(error.clone());
@@ -132,7 +140,9 @@ pub(super) async fn run_interleaved<A: Actor>(
     match ended.unwrap_or_else(|panic| Err(panicked(&*panic))) {
         Ok(reply) => job.done(|done| answer(request, done.map(|()| reply)), None, TurnChanges::default()),
         Err(error) => {
+            // The method has run, and its earlier turns may be stored. So a turn that was denied is its own failure.
             let own = not_stored.lock().expect("no panic while locked").take();
+            let own = own.filter(|error| error.delivered() != Delivered::No);
             let error = caller_error(error, own.as_ref());
             job.failed(|error| answer(request, Err(error)), Failure::new(error, false))
         }
