@@ -159,6 +159,49 @@ class Removed(BaseModel):
     kind: Literal["removed"] = "removed"
 
 
+class Entity(BaseModel):
+    id: int
+    token: str = Field("", exclude=True)
+
+    def __eq__(self, other):
+        return self.id == other.id
+
+
+@dataclass
+class Tally:
+    hits: int = field(default=0, init=False, compare=False)
+
+
+class Resetting(BaseModel):
+    tally: Tally
+
+    def model_post_init(self, context):
+        self.tally.hits = 0
+
+
+class Meter:
+    def __init__(self, count=0):
+        self.count = count
+
+
+@dataclass
+class Metered:
+    def __post_init__(self):
+        self.meter = Meter()
+
+
+@dataclass
+class Slotted:
+    __slots__ = ("name", "spare")
+    name: str
+
+
+def changed(value, **attributes):
+    for name, item in attributes.items():
+        object.__setattr__(value, name, item)
+    return value
+
+
 LOGIN = Login(password="a long secret", note="x")
 #: Values of types that earlier releases take, too.
 RELEASED = [
@@ -305,6 +348,8 @@ def test_generated_types_and_values_come_back_the_same(encoding):
         (Dict[str, int], Counter("a"), "the Counter comes back as dict"),
         (List[float], [np.float64(1.5)], "the float64 comes back as float"),
         (dt.datetime, BERLIN, "the datetime comes back with another tzinfo"),
+        (Meeting, Meeting([dt.datetime(2026, 10, 25, 2, 30, fold=1)]), "the datetime comes back without its fold, at .times[0]"),
+        (Metered, changed(Metered(), meter=Meter(4)), "the Meter is not stored, because it is no field, at .meter"),
     ],
 )
 def test_another_form_is_one_warning_or_with_exact_values_an_error(annotation, value, text, caplog):
@@ -316,9 +361,11 @@ def test_another_form_is_one_warning_or_with_exact_values_an_error(annotation, v
         State(holder(annotation, exact_values=True)).changed(value, None)
 
 
-def changed(value, **attributes):
-    vars(value).update(attributes)
-    return value
+def test_fields_that_equality_overlooks_come_back():
+    assert there_and_back(Entity, Entity(id=1, token="t"))[0].token == "t"
+    value = Resetting(tally=Tally())
+    value.tally.hits = 3
+    assert there_and_back(Resetting, value)[0].tally.hits == 3
 
 
 @pytest.mark.parametrize(
@@ -334,13 +381,18 @@ def changed(value, **attributes):
         (Row, {"colour": "red"}, "the key 'colour' would be lost"),
         (Event, {"colour": "red"}, "the key 'colour' would be lost"),
         (Event, changed(Event(), usre="ann"), "the str is not stored, because it is no field, at .usre"),
+        (Tally, changed(Tally(), hist=1), "the int is not stored, because it is no field, at .hist"),
+        (Slotted, changed(Slotted("a"), spare=1), "the int is not stored, because it is no field, at .spare"),
+        (List[dt.date], [BERLIN], "expected date, got datetime, at [0]; convert it, or change the annotation"),
+        (np.ndarray, np.ma.array([1.0, 2.0], mask=[False, True]), "the MaskedArray comes back as ndarray"),
+        (np.ndarray, np.zeros(1, [("a", "i4")]), "a structured ndarray is not supported; use one array"),
         (Event, Price(1), "Event does not have it, at .cents"),
         (typing.Set[int], [1, 1], "the list comes back as set"),
         (Order, changed(Order(cents=1), cents=-1), "cents: Input should be greater than or equal to 0"),
     ],
 )
 def test_a_state_that_would_lose_content_is_refused(annotation, value, text):
-    with pytest.raises(TypeError, match=f"Holder: the state .* cannot be stored: .*{re.escape(text)}"):
+    with pytest.raises(TypeError, match=f"(?s)Holder: the state .* cannot be stored: .*{re.escape(text)}"):
         State(holder(annotation)).changed(value, None)
 
 
@@ -401,6 +453,17 @@ def test_a_refusal_keeps_its_fields_and_its_class_beside_one_of_the_same_name():
     with pytest.raises(Denied) as caught:
         BlockingSilo(Door).actor(Door, "1").open(LOGIN)
     assert (caught.value.login, caught.value.events) == (LOGIN, [Paid("a", 1)]) and not isinstance(caught.value, other)
+
+
+def test_a_field_of_a_refusal_that_its_annotation_cannot_read_causes_a_warning(caplog):
+    class Guard(quark.Actor):
+        def open(self) -> None:
+            raise Denied(LOGIN, [Event(None)])
+
+    with pytest.raises(Denied) as caught:
+        BlockingSilo(Guard).actor(Guard, "1").open()
+    assert caught.value.events == [{"user": None}]
+    assert "Denied.events: it arrives as plain values: expected str, got None, at [0].user" in caplog.text
 
 
 def test_secrets_stay_out_of_messages_and_of_results_without_an_annotation(caplog):

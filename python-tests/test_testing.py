@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -165,3 +166,11 @@ async def test_a_closed_cluster_leaves_nothing_running() -> None:
     await until("the silo ends", lambda: not silo.is_running)
     with pytest.raises(quark.NotRunningError):
         await silo.call("T", "1", "")
+
+
+async def test_a_cluster_takes_a_timedelta_for_seconds() -> None:
+    async with testing.Cluster(patience=timedelta(seconds=2)) as cluster:
+        cluster.delay(timedelta(milliseconds=1), jitter=timedelta(milliseconds=1))
+        before = quark.now()
+        await cluster.advance(timedelta(days=2), hours=3)
+        assert (quark.now() - before) // timedelta(hours=1) == 51

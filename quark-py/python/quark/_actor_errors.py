@@ -84,7 +84,8 @@ def _field_names(kind: Type[ActorError]) -> List[str]:
     bases = (base for base in reversed(kind.__mro__) if issubclass(base, ActorError) and base is not ActorError)
     found: Dict[str, Any] = {}
     for base in bases:
-        found.update(getattr(base, "__annotations__", {}))
+        if "_quark_raised" not in vars(base):  # In Python 3.9, it would inherit the annotations of `HandlerFailedError`.
+            found.update(getattr(base, "__annotations__", {}))
     return [name for name, kind in found.items() if not name.startswith("_") and "ClassVar" not in str(kind)]
 
 
@@ -158,7 +159,7 @@ def _converter(kind: Type[ActorError], name: str) -> "Converter":
             hint = {**get_type_hints(kind.__init__), **get_type_hints(kind)}.get(name, Any)
         except Exception:
             hint = Any
-        converters[name] = Converter(hint, CODECS["json"], Role.RESULT, _Lenient, f"{kind.__name__}.{name}")
+        converters[name] = Converter(hint, CODECS["json"], Role.REFUSAL, _Lenient, f"{kind.__name__}.{name}")
     return converters[name]
 
 

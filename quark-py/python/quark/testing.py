@@ -21,6 +21,7 @@ from . import _package_conflict
 from . import _clock, _process, _quark
 from ._process import Done, has_running_loop
 from ._shared_api import Base, ClientBase, SiloBase
+from ._types import Seconds
 
 if TYPE_CHECKING:
     from ._asyncio_api import Client, Silo
@@ -35,10 +36,10 @@ class Cluster:
     """Silos and clients in this process, and the simulated network between them.
 
     Thread-safe; all methods take effect immediately. Hosts are silos, clients or their ids. Use it with ``with`` or
-    ``async with``, or call :meth:`close`.
+    ``async with``, or call :meth:`close`. Wherever seconds are given, a ``timedelta`` works too.
     """
 
-    def __init__(self, *, patience: float = 1.0) -> None:
+    def __init__(self, *, patience: Seconds = 1.0) -> None:
         """``patience`` is the time in seconds after which a silo gives up on a link whose probes get no answer.
         Calls sent on that link then raise :class:`quark.ConnectionLostError`. On a real network, this time is 8 s.
         """
@@ -87,7 +88,7 @@ class Cluster:
             self._network.heal(_id(other), _id(one))
 
     def delay(
-        self, seconds: float, *, jitter: float = 0.0, one: Optional[Host] = None, other: Optional[Host] = None
+        self, seconds: Seconds, *, jitter: Seconds = 0.0, one: Optional[Host] = None, other: Optional[Host] = None
     ) -> None:
         """Delays each message by ``seconds`` plus a random time of up to ``jitter``.
 
@@ -122,7 +123,7 @@ class Cluster:
         self._network.settle()
 
     def advance(
-        self, seconds: float = 0.0, *, minutes: float = 0.0, hours: float = 0.0, days: float = 0.0
+        self, seconds: Seconds = 0.0, *, minutes: float = 0.0, hours: float = 0.0, days: float = 0.0
     ) -> "Awaitable[None]":
         """Advances the clock of this cluster: ``await cluster.advance(hours=25)``, or without ``await`` in
         programs without an event loop.
@@ -131,7 +132,8 @@ class Cluster:
         :func:`quark.now`. Everything that becomes due runs in order of due time. Returns when all of it has
         finished. Timeouts of calls are not affected.
         """
-        total = timedelta(seconds=seconds, minutes=minutes, hours=hours, days=days).total_seconds()
+        span = seconds if isinstance(seconds, timedelta) else timedelta(seconds=seconds)
+        total = (span + timedelta(minutes=minutes, hours=hours, days=days)).total_seconds()
         if has_running_loop():
             return self._advance_on_loop(total)
         self._network.advance(None, total)

@@ -214,6 +214,8 @@ class _Array(Converted):
 
 
 def _array_members(array: Any) -> Dict[str, Any]:
+    if array.dtype.names:
+        raise Unfit("a structured ndarray is not supported; use one array for each of its fields")
     return {"dtype": str(array.dtype), "shape": list(array.shape), "items": array.ravel().tolist()}
 
 

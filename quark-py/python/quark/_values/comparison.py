@@ -4,6 +4,7 @@ import dataclasses
 import datetime
 import enum
 import functools
+import inspect
 from collections import OrderedDict, defaultdict, deque
 from collections.abc import Mapping
 from typing import Any, Callable, Dict, List, Optional, Tuple
@@ -51,9 +52,10 @@ def differences(sent: Any, got: Any) -> List[Difference]:
         return _of_entries(sent, got) + _of_settings(sent, got)
     if isinstance(sent, _COLLECTIONS):
         return _of_items(sent, got) + _of_settings(sent, got)
-    if hasattr(sent, "dtype") and hasattr(sent, "tolist"):  # The `==` of NumPy compares element by element.
+    if _is_of_numpy(sent):  # The `==` of NumPy compares element by element.
         is_same = (sent.dtype, sent.shape) == (got.dtype, got.shape) and not differences(sent.tolist(), got.tolist())
-        return [] if is_same else _changed(sent)
+        text = f"the {kind.__name__} of {sent.dtype} would come back with other items; use a dtype of numbers, or a list"
+        return [] if is_same else [Difference(text, True)]
     if not _has_equality(sent):
         return _of_fields(sent, got, tuple(getattr(sent, "__dict__", ())))
     if sent != got and not (sent != sent and got != got):
@@ -75,6 +77,20 @@ def _field_names(kind: Any) -> Optional[Tuple[str, ...]]:
 
 
 field_names: Callable[[Any], Optional[Tuple[str, ...]]] = functools.lru_cache(maxsize=1024)(_field_names)
+
+
+def _other_slots(kind: Any) -> Tuple[str, ...]:
+    """Returns the slots of a dataclass that are no fields."""
+    bases = kind.__mro__ if hasattr(kind, "__dataclass_fields__") else ()
+    slots = [name for base in bases for name, item in vars(base).items() if inspect.ismemberdescriptor(item)]
+    return tuple(name for name in slots if name not in (field_names(kind) or ()) and not name.startswith("__"))
+
+
+other_slots: Callable[[Any], Tuple[str, ...]] = functools.lru_cache(maxsize=1024)(_other_slots)
+
+
+def _is_of_numpy(value: Any) -> bool:
+    return hasattr(value, "dtype") and hasattr(value, "tolist")
 
 
 def _has_equality(value: Any) -> bool:
@@ -108,6 +124,8 @@ def _of_types(sent: Any, got: Any) -> List[Difference]:
         inner, is_loss = _of_items(list(sent), got) if is_ordered else [], len(sent) != len(got)
     elif isinstance(sent, (int, float)) and isinstance(got, (int, float)):
         is_loss = sent != got and sent == sent
+    elif _is_of_numpy(sent) and _is_of_numpy(got):  # Such as an array with a mask.
+        is_loss = any(found.is_loss for found in differences(sent.tolist(), got.tolist()))
     is_plain = type(got) in (*_SIMPLE, float, list, dict)
     way_out = f"annotate it as {was}, or convert it yourself" if is_plain else f"convert it to {now} yourself"
     text = f"the {was} comes back as {now}; {way_out}"
@@ -196,7 +214,17 @@ def _add_of_field(found: List[Difference], more: List[Difference], kind: type, n
 
 def _attributes(value: Any) -> Dict[str, Any]:
     extra, private = getattr(value, "__pydantic_extra__", None), getattr(value, "__pydantic_private__", None)
-    return {**getattr(value, "__dict__", {}), **(extra or {}), **(private or {})}
+    slots = {name: getattr(value, name) for name in other_slots(type(value)) if hasattr(value, name)}
+    return {**getattr(value, "__dict__", {}), **slots, **(extra or {}), **(private or {})}
+
+
+def _outline(helper: Any) -> Dict[str, Any]:
+    """Returns the public numbers, texts and sizes of an object. Its depths may be endless, as those of a client are."""
+    return {
+        name: len(item) if type(item) in (*_COLLECTIONS, dict) else item
+        for name, item in getattr(helper, "__dict__", {}).items()
+        if not name.startswith("_") and type(item) in (*_SIMPLE, float, *_COLLECTIONS, dict)
+    }
 
 
 def _of_other_attributes(sent: Any, got: Any, names: Tuple[str, ...]) -> List[Difference]:
@@ -212,7 +240,7 @@ def _of_other_attributes(sent: Any, got: Any, names: Tuple[str, ...]) -> List[Di
             continue
         other = theirs.get(name, _MISSING)
         is_made_again = type(value) is type(other) and not _has_equality(value)  # Such as a lock.
-        more = [] if is_made_again else differences(value, other)
+        more = differences(_outline(value), _outline(other)) if is_made_again else differences(value, other)
         if more and name not in extra:
             text = f"the {type(value).__name__} is not stored, because it is no field; declare it as one"
             more = [Difference(text, other is _MISSING and not name.startswith("_"))]
@@ -228,6 +256,8 @@ def _of_times(sent: Any, got: Any) -> List[Difference]:
         is_same = sent.replace(tzinfo=None) - got.replace(tzinfo=None) == one - other
     if not is_same:
         return _changed(sent)
+    if sent.tzinfo is None and sent.fold != got.fold:
+        return [Difference(f"the {type(sent).__name__} comes back without its fold; use a datetime with a tzinfo", False)]
     if one == other and _zone(sent.tzinfo) == _zone(got.tzinfo):
         return []
     way_out = "a datetime keeps a ZoneInfo in a field of a dataclass or model that allows unknown fields"

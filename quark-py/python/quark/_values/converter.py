@@ -9,7 +9,7 @@ from .catalog import Catalog
 from .codecs import Codec, Decode, RawCodec
 from .comparison import Difference, differences
 from .forms import NOTE_BYTES, Writing, unwrapped
-from .messages import Unfit, problem
+from .messages import Unfit, as_unfit, problem
 from .records import Record
 from .unions import Union
 
@@ -20,6 +20,7 @@ class Role(enum.Enum):
     STATE = "state"
     ARGUMENT = "argument"
     RESULT = "result"
+    REFUSAL = "refusal"
 
 
 def warn(owner: Any, text: str) -> None:
@@ -46,6 +47,7 @@ class Converter:
         #: True if encoded values must not appear in messages.
         self.has_secrets = any(part.is_secret for part in within)
         self._has_models = any(part.is_opaque for part in within)
+        self._trusts_equality = all(part.has_full_equality for part in within)
         #: msgspec's decoder, if it is right for data without notes.
         self.native = codec.decoder(annotation) if is_raw else form.native
         self.read: Decode = self.native if self.native and is_raw else self._reader()
@@ -101,7 +103,7 @@ class Converter:
         """Tests what the code of its classes does to a value that has the right types."""
         if self._has_models:  # Their encoding may leave fields out.
             got = self.read(data)
-            return bool(got == value) and self._fits(got)
+            return bool(got == value) and self._fits(got) if self._trusts_equality else not differences(value, got)
         return data == before or self._codec.encode(self.read(data)) == data
 
     def _best_attempt(self, value: Any) -> Tuple[bytes, List[Difference]]:
@@ -110,7 +112,7 @@ class Converter:
         unreadable: Optional[bytes] = None
         failure: Optional[Exception] = None
         for is_careful in (False, True):
-            writing, data = Writing(is_careful, self._role is Role.RESULT), None
+            writing, data = Writing(is_careful, self._role in (Role.RESULT, Role.REFUSAL)), None
             try:
                 data = self._codec.encode(self._form.dump(value, writing))
                 if writing.is_sure and not writing.needs_care:
@@ -128,10 +130,25 @@ class Converter:
                 break
         if best is not None and (failure is None or not _has_loss(best[1])):
             return best
-        if best is None and unreadable is not None and self._role is not Role.STATE:
-            return unreadable, []  # The receiver, whose annotation may differ, accepts or refuses it.
         assert failure is not None
-        raise failure
+        if best is not None or unreadable is None:
+            raise failure
+        if self._role in (Role.ARGUMENT, Role.RESULT):
+            return unreadable, []  # The receiver, whose annotation may differ, accepts or refuses it.
+        unfit = self._explained(value, failure)
+        if self._role is Role.STATE:
+            raise unfit from failure
+        return unreadable, [Difference(f"it arrives as plain values: {unfit.text}", False, unfit.place)]
+
+    def _explained(self, value: Any, failure: Exception) -> Unfit:
+        """Returns why the data of a value cannot be decoded. The decoder's error knows only the data, not the types."""
+        writing = Writing(is_careful=False, hides_secrets=False)
+        writing.seeks_misfit = True
+        try:
+            self._form.dump(value, writing)
+        except Exception as error:
+            failure = error
+        return as_unfit(failure)
 
     def _report(self, difference: Difference) -> None:
         error = Unfit(difference.text, difference.place)

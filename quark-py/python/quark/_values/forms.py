@@ -34,6 +34,8 @@ class Writing:
         self.is_typed = True
         #: True within a model, where pydantic must be able to read the data.
         self.is_in_model = False
+        #: True if a value that its annotation cannot decode raises an error at once.
+        self.seeks_misfit = False
         #: Collects zones for the note of the nearest object; None if there is none.
         self.zones: Zones = None
 
@@ -85,6 +87,8 @@ class Form:
     #: True if the class decides itself what is encoded and decoded, including its parts.
     is_opaque = False
     is_secret = False
+    #: False if ``==`` may overlook some of the parts.
+    has_full_equality = True
     #: Why no value of this form can be stored, if so.
     problem: Optional[str] = None
 
@@ -233,7 +237,14 @@ class Scalar(Form):
             raise Unfit(f"expected str, got {type(value).__name__}; decode it")
         if self.cls in (bytes, bytearray, memoryview) and isinstance(value, str):
             raise Unfit(f"expected {self.cls.__name__}, got str; encode it")
-        return self.as_it_is(value, writing)
+        dumped = self.as_it_is(value, writing)
+        if writing.seeks_misfit:
+            try:
+                self.load(self.codec.encode(dumped))
+            except Exception:
+                given = "None" if value is None else type(value).__name__
+                raise Unfit(f"expected {self.cls.__name__}, got {given}; convert it, or change the annotation") from None
+        return dumped
 
 
 class Float(Scalar):
@@ -252,11 +263,12 @@ class Time(Scalar):
 
     def own_checks(self, value: str, code: Code) -> List[str]:
         zone, utc = f"{value}.tzinfo", code.name(datetime.timezone.utc)
-        return require(f"type({value}) is {code.name(self.cls)} and ({zone} is None or {zone} is {utc})")
+        is_plain = f"{zone} is {utc} or {zone} is None and not {value}.fold"
+        return require(f"type({value}) is {code.name(self.cls)} and ({is_plain})")
 
     def take_apart(self, value: Any, writing: Writing) -> Any:
         offset = value.utcoffset()
-        writing.is_sure &= value.tzinfo is None or value.tzinfo is datetime.timezone.utc
+        writing.is_sure &= value.tzinfo is datetime.timezone.utc or (value.tzinfo is None and not value.fold)
         if offset is None or self.cls is datetime.time:
             return value
         zone = getattr(value.tzinfo, "key", None) or getattr(value.tzinfo, "zone", None)  # zoneinfo, pytz

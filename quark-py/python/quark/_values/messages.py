@@ -15,11 +15,11 @@ class Unfit(ValueError):
 
 def within(step: str, error: Exception) -> Unfit:
     """Returns the error with one more step at the start of its place."""
-    unfit = _as_unfit(error)
+    unfit = as_unfit(error)
     return Unfit(unfit.text, step + unfit.place)
 
 
-def _as_unfit(error: Exception) -> Unfit:
+def as_unfit(error: Exception) -> Unfit:
     if isinstance(error, Unfit):
         return error
     if isinstance(error, RecursionError):
@@ -35,7 +35,7 @@ _FIRST_WORDS = {"Expected", "Invalid", "Object", "Number", "Input", "Only", "Typ
 
 def problem(error: Exception) -> str:
     """Returns the text of a conversion error in the style of our messages."""
-    unfit = _as_unfit(error)
+    unfit = as_unfit(error)
     what, separator, way_out = unfit.text.partition("; ")
     return what + (f", at {cut(unfit.place)}" if unfit.place else "") + separator + way_out
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, NamedTupl
 import msgspec
 
 from .annotations import field_hints
-from .comparison import differences
+from .comparison import differences, other_slots
 from .forms import NOTE, Choice, Code, Form, Writing, Zones, indented, require, unsupported, unwrapped
 from .messages import Unfit, within
 
@@ -82,13 +82,22 @@ class Record(Form):
         """True if a union must recognize this class by its fields: it has a discriminator, or takes no note."""
         return self.is_closed or any(isinstance(unwrapped(field.form), Choice) for field in self.fields)
 
+    @cached_property
+    def has_full_equality(self) -> bool:  # type: ignore[override]
+        declared = [*getattr(self.cls, "__dataclass_fields__", {}).values(), *getattr(self.cls, "__attrs_attrs__", ())]
+        if not all(getattr(field, "compare", True) and getattr(field, "eq", True) for field in declared):
+            return False
+        # Generated methods, and those of pydantic, compare all other fields. One that is written by hand may not.
+        code = getattr(self.cls.__eq__, "__code__", None)
+        return code is None or code.co_filename.startswith("<") or self.cls.__eq__.__module__ == "pydantic.main"
+
     def parts(self) -> Iterable[Form]:
         return [field.form for field in self.fields]
 
     def own_checks(self, value: str, code: Code) -> List[str]:
         lines = require(f"type({value}) is {code.name(self.cls)}")
         if self.cls.__dictoffset__:  # Other attributes would be lost.
-            lines += require(f"len({value}.__dict__) == {self._in_dict}")
+            lines += require(f"len({value}.__dict__) == {len(self._in_dict)}")
         for field in self.fields:
             item = code.name()
             lines += [f"{item} = {value}.{field.name}", *field.form.checks(item, code)]
@@ -109,9 +118,9 @@ class Record(Form):
         return True
 
     @cached_property
-    def _in_dict(self) -> int:
-        """The number of fields that are in the `__dict__` of a value."""
-        return sum(not _is_slot(self.cls, field.name) for field in self.fields)
+    def _in_dict(self) -> Set[str]:
+        """The fields that are in the `__dict__` of a value."""
+        return {field.name for field in self.fields if not _is_slot(self.cls, field.name)}
 
     def take_apart(self, value: Any, writing: Writing, is_named: bool = False) -> Any:
         form = self
@@ -122,8 +131,8 @@ class Record(Form):
             form = self._classes[found._name] = found
             is_named = is_named or not self.is_closed or not form.keys <= self.keys
         writing.needs_care |= form.runs_code
-        has_only_fields = form.cls is not dict and len(getattr(value, "__dict__", ())) == form._in_dict
-        writing.is_sure &= has_only_fields and not self.is_closed and not form.is_closed
+        has_only_fields = form.cls is not dict and getattr(value, "__dict__", {}).keys() == form._in_dict
+        writing.is_sure &= has_only_fields and not other_slots(form.cls) and not self.is_closed and not form.is_closed
         members, note = form.members(value, writing)
         if is_named:
             note = {"class": form._name, **note}
@@ -250,6 +259,14 @@ class Dataclass(Record):
         for field in dataclasses.fields(self.cls):
             default: Any = field.default_factory if field.default is dataclasses.MISSING else constant(field.default)
             yield self.field(field.name, None if default is dataclasses.MISSING else default)
+
+    def own_checks(self, value: str, code: Code) -> List[str]:
+        if other_slots(self.cls):
+            return ["return False"]
+        # A field that `__init__` does not set is read from the class, so another attribute could be counted in its place.
+        unset = [field.name for field in dataclasses.fields(self.cls) if not field.init and field.name in self._in_dict]
+        is_set = " and ".join(f"{name!r} in {value}.__dict__" for name in unset)
+        return super().own_checks(value, code) + (require(is_set) if unset else [])
 
     def construct(self, values: Members) -> Any:
         value = _filled(self.cls, values)
