@@ -9,7 +9,7 @@ use pyo3::types::{PyBytes, PyCFunction};
 use quark_actors::host::{Failure, Job as CoreJob, Then, TurnChanges, Turns, Work};
 use quark_actors::{Schedule, Timer};
 use quark_core::host::{self, RequestScope};
-use quark_core::{Error, ErrorKind};
+use quark_core::{Delivered, Error, ErrorKind};
 
 use crate::actor_host::{ActorTask, PythonHost};
 use crate::args;
@@ -285,7 +285,12 @@ impl Job {
         code: Option<i32>,
     ) -> PyResult<Option<Self>> {
         let kind = code.and_then(ErrorKind::from_number).unwrap_or(ErrorKind::HandlerFailed);
+        // Whatever the code usually says, this method has run.
+        let has_stored_nothing =
+            matches!(kind, ErrorKind::HandlerFailed | ErrorKind::Conflict | ErrorKind::PayloadTooLarge);
+        let delivered = if has_stored_nothing { Delivered::Yes } else { Delivered::Unknown };
         let error = Error::new(kind, message).with_data(data.unwrap_or_default().to_vec());
+        let error = error.with_delivered(delivered).with_retryable(false);
         self.fail_with(py, Failure { error, changed, is_refusal: refusal })
     }
 

@@ -174,8 +174,6 @@ class Turn:
             job.check_granted()
         except (ActivationFailedError, NotRunningError) as error:
             raise NotRunningError(f"{actor!r} gives no turn: {error.message}") from None
-        except QuarkError as error:
-            raise own(error)
         if job.is_loan:
             try:
                 actor._quark_runner.load(job, actor)
