@@ -25,6 +25,10 @@ class Ledger(quark.Actor[List[str]]):
     async def on_activate(self):
         self.length = len(self.state)
 
+    async def on_deactivate(self, reason):
+        if reason == "failed":
+            del self.state[self.length :]  # Would undo a loan.
+
     async def add(self, entry: str) -> List[str]:
         assert self.length == len(self.state), "the object has stale fields"
         self.state.append(entry)

@@ -44,8 +44,6 @@ use crate::storage::Reminder;
 use crate::storage::commit::{Found, Outcome};
 use crate::turn_changes::{Then, Timer, TurnChanges};
 
-/// The prefix of Quark's own methods.
-pub(crate) const SYSTEM: &str = "quark.";
 /// The shortest time between two idle checks of a busy actor. Without it, an idle timeout of zero would loop for ever.
 const MIN_RECHECK: Duration = Duration::from_millis(1);
 
@@ -67,6 +65,8 @@ pub(crate) struct Actor<O, T> {
     idle_check: Duration,
     /// The deactivation or deletion that the start has asked for. It follows the first successful turn.
     after_first_turn: Option<Then>,
+    /// A loan has changed the state behind the object's back.
+    is_outdated: bool,
     awaits_right: bool,
     /// The clock has caused work that is not done yet.
     is_woken: bool,
@@ -143,6 +143,7 @@ impl<O, T> Default for Actor<O, T> {
             last_used: Duration::ZERO,
             idle_check: Duration::ZERO,
             after_first_turn: None,
+            is_outdated: false,
             awaits_right: false,
             is_woken: false,
             extras: None,
@@ -153,8 +154,8 @@ impl<O, T> Default for Actor<O, T> {
 impl<O: Clone, T> Actor<O, T> {
     // ---- The mailbox ---------------------------------------------------------------------------------------------
 
-    /// Adds a request to the mailbox, or refuses it.
-    pub(crate) fn accept(&mut self, cx: &mut Context<'_, O, T>, request: Request) {
+    /// Adds a request to the mailbox, or refuses it. One that asks for a loan finds room, like a method on this silo.
+    pub(crate) fn accept(&mut self, cx: &mut Context<'_, O, T>, request: Request, is_loan: bool) {
         let is_interleaved = cx.options.interleaved.iter().any(|name| name == request.method_name());
         let (bytes, waiting) = (request.payload().len(), self.lifecycle.waiting());
         let is_full = waiting >= cx.options.mailbox
@@ -163,7 +164,7 @@ impl<O: Clone, T> Actor<O, T> {
         let chain = if runs_at_once { "" } else { &request.envelope().chain };
         let problem = self.admit(cx, chain).err().or_else(|| {
             let message = || format!("{waiting} requests wait for {} already", cx.record.name());
-            is_full.then(|| Error::new(ErrorKind::Overloaded, message()))
+            (is_full && !is_loan).then(|| Error::new(ErrorKind::Overloaded, message()))
         });
         if let Some(error) = problem {
             return cx.refuse(vec![Entry::Request(request)], |_| error);
@@ -298,7 +299,7 @@ impl<O: Clone, T> Actor<O, T> {
     }
 
     fn begin_start(&mut self, cx: &mut Context<'_, O, T>, right: Right) {
-        self.origin = self.new_step(cx);
+        (self.origin, self.is_outdated) = (self.new_step(cx), false);
         let first = self.lifecycle.queue().find_map(|entry| match entry {
             Entry::Request(request) => Some(request),
             Entry::Ticket(_) | Entry::Tick(_) => None,
@@ -394,7 +395,7 @@ impl<O: Clone, T> Actor<O, T> {
 
     /// Stores the changes of a step that goes on.
     pub(crate) fn save(&mut self, cx: &mut Context<'_, O, T>, number: u64, saved: Success, answer: Answer) {
-        if let Err(error) = self.check_in_time(cx, number) {
+        if let Err(error) = self.check_in_time(cx, number).and_then(|()| self.check_up_to_date(cx)) {
             return cx.actions.push(Action::Answer(answer, Err(error)));
         }
         let change = self.change(saved.state, None, saved.changes.into_parts().2);
@@ -446,7 +447,11 @@ impl<O: Clone, T> Actor<O, T> {
         self.step.take_back();
         if self.lifecycle.phase() == Phase::Ending {
             let (then, _, reminders) = changes.into_parts();
-            let change = self.change(state, then, reminders);
+            let mut change = self.change(state, then, reminders);
+            if let (false, Err(error)) = (change.is_empty(), self.check_up_to_date(cx)) {
+                cx.report(Report::LastChangeNotStored(error));
+                change = Change::default();
+            }
             return self.close(cx, change);
         }
         if let Some(then) = self.after_first_turn.take() {
@@ -518,6 +523,16 @@ impl<O: Clone, T> Actor<O, T> {
         if is_late { Err(self.timeout_error(cx)) } else { Ok(()) }
     }
 
+    /// # Errors
+    /// `CONFLICT` in the end of an object whose fields could undo a loan.
+    fn check_up_to_date(&self, cx: &Context<'_, O, T>) -> Result<()> {
+        if self.is_outdated && self.lifecycle.phase() == Phase::Ending {
+            let problem = "has a newer state than its object, so the changes of on_deactivate are not stored";
+            return Err(cx.error(ErrorKind::Conflict, problem));
+        }
+        Ok(())
+    }
+
     fn change(
         &mut self,
         state: Option<StoredState>,
@@ -526,6 +541,7 @@ impl<O: Clone, T> Actor<O, T> {
     ) -> Change {
         if matches!(self.kind, TurnKind::Loan) && state.is_some() {
             // The object's fields were made from the state before the loan.
+            self.is_outdated = true;
             self.lifecycle.end(EndReason::Failed);
         }
         Change { state: if then == Some(Then::Delete) { NewState::Deleted } else { state.into() }, reminders }

@@ -33,7 +33,7 @@ use self::slot::{ActorOf, Cx, Slot};
 use self::table::Table;
 use self::visit::{Asked, Visits};
 use self::watchdog::Watchdog;
-use crate::actor::{EndReason, Entry, Luggage, Right, SYSTEM, Success, Ticket};
+use crate::actor::{EndReason, Entry, Luggage, Right, Success, Ticket};
 use crate::delivery::{self, REMIND};
 use crate::handover::{self, Handover, Residents, RingKey};
 use crate::options::Options;
@@ -43,6 +43,8 @@ use crate::storage::measured::MeasuredStore;
 use crate::storage::{Committer, Store};
 use crate::turn_changes::TurnChanges;
 
+/// The prefix of Quark's own methods.
+const SYSTEM: &str = "quark.";
 /// Asks for the type's methods and their signatures, as a JSON list of pairs.
 const METHODS: &str = "quark.methods";
 /// Grace period after the stop deadline, for cancelled turns to end and their actors to be handed over.
@@ -173,7 +175,7 @@ impl<H: Host> Directory<H> {
                 // Read with the table locked, so that a stop finds every actor that has accepted a request.
                 _ if self.stage() != SERVING => cx.give_back(vec![Entry::Request(request)]),
                 Err(error) => cx.refuse(vec![Entry::Request(request)], |_| error),
-                Ok(()) => actor.accept(cx, host::queued(request)),
+                Ok(()) => actor.accept(cx, host::queued(request), claim.is_some()),
             }
         });
     }

@@ -89,7 +89,7 @@ class Turn:
     def __init__(self, actor: Any) -> None:
         view = running.get()
         if not isinstance(view, View) or view.actor is not actor:
-            raise RuntimeError(f"{actor!r}: turn() is for interleaved methods; the others are turns")
+            raise RuntimeError(f"{actor!r}: turn() is for interleaved methods; the others are turns, and turns do not nest")
         self._actor, self._view, self._is_abandoned = actor, view, False
         self._job: Any = None
         #: The task that waits for the turn; None if a thread does.

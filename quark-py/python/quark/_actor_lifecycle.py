@@ -297,7 +297,7 @@ class Runner:
         if method is not None and not method.is_interleaved:
             changed = self.undo_turn(actor) or is_left_running
         if log and not is_refusal:
-            what = job.timer or ("start" if job.reason is None else "end")
+            what = f"timer {job.timer}" if job.timer else "start" if job.reason is None else "end"
             step = job.request or f"the {what} of {self.actor_type} {job.actor_id!r}"
             _logging.log_failure("quark.handler", self.actor_type, error, "%s failed", step)
         if isinstance(error, QuarkError) and is_own(error):

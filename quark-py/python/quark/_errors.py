@@ -126,6 +126,9 @@ class HandlerFailedError(QuarkError):
     #: The error of the call that made an actor's method fail, also through further actors; else None.
     inner: "QuarkError | None" = None
 
+    def __reduce__(self) -> Tuple[Any, ...]:
+        return (*super().__reduce__(), {"inner": self.inner})
+
     @property
     def exception_type(self) -> "str | None":
         """The class name of the exception raised by the handler; None if the message does not have that form."""
