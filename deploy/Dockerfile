@@ -1,4 +1,4 @@
-# Put the wheel beside this file first: cargo xtask dist-wheel && cp dist/*.whl deploy/
+# Put the wheel beside this file first: cargo xtask dist python && cp dist/*.whl deploy/
 FROM python:3.13-slim
 COPY *.whl /tmp/
 RUN pip install --no-cache-dir /tmp/*.whl

@@ -11,30 +11,18 @@ from typing import Iterator
 import pytest
 
 import command_for_tests
-import redis_for_tests
+from support import OwnRedis
 
 
 @pytest.fixture(scope="session")
-def redis_for_session() -> Iterator[redis_for_tests.RedisForTests]:
-    """The Redis for this run: that of QUARK_TEST_REDIS if set, otherwise one started here."""
+def redis_url() -> Iterator[str]:
+    """The URL of a Redis shared by all tests: use a unique `cluster_name`, and never flush it."""
     given = os.environ.get("QUARK_TEST_REDIS")
     if given:
-        yield redis_for_tests.RedisForTests(given, redis_for_tests.find_server(), "given by QUARK_TEST_REDIS")
+        yield given
     else:
-        with redis_for_tests.running_redis() as redis:
-            yield redis
-
-
-@pytest.fixture(scope="session")
-def redis_url(redis_for_session: redis_for_tests.RedisForTests) -> str:
-    """The URL of a Redis shared by all tests: use a unique `cluster_name`, and never flush it."""
-    return redis_for_session.url
-
-
-@pytest.fixture(scope="session")
-def redis_server(redis_for_session: redis_for_tests.RedisForTests) -> str:
-    """The path of a redis-server binary, for tests that stop, restart or flush their own server."""
-    return redis_for_session.server
+        with OwnRedis() as redis:
+            yield redis.url
 
 
 @pytest.fixture(scope="module")

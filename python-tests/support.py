@@ -1,6 +1,7 @@
 """Helpers shared by the tests."""
 
 import asyncio
+import hashlib
 import json
 import os
 import pathlib
@@ -12,6 +13,8 @@ import time
 from typing import Any, Callable, Optional, Sequence
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
+#: The folder of the library for C and of the Rust programs, which `cargo xtask test` builds.
+BUILT = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "debug"
 #: Seconds to wait for an event before a test fails. Long enough for a heavily loaded machine.
 LIMIT = 20.0
 
@@ -19,6 +22,47 @@ LIMIT = 20.0
 def vectors(name: str) -> Any:
     """Reads a file of test data shared by all languages."""
     return json.loads((ROOT / "dev" / "testdata" / name).read_text(encoding="utf-8"))
+
+
+def compiled(source: pathlib.Path) -> pathlib.Path:
+    """Returns the program of a file in C or C++. It is compiled again only if the file or a header has changed."""
+    variable, compiler, standard = ("CC", "cc", "c11") if source.suffix == ".c" else ("CXX", "c++", "c++17")
+    command = [os.environ.get(variable, compiler), f"-std={standard}", "-Wall", "-Wextra", "-Werror", f"-I{ROOT / 'include'}"]
+    command += [str(source), f"-L{BUILT}", "-lquark", "-pthread", f"-Wl,-rpath,{BUILT}"]
+    texts = [file.read_bytes() for file in (source, *sorted((ROOT / "include").iterdir()))]
+    program = BUILT / "programs" / f"{source.name}-{hashlib.sha256(repr([command, texts]).encode()).hexdigest()[:16]}"
+    if not program.exists():
+        program.parent.mkdir(exist_ok=True)
+        unfinished = program.with_name(f"unfinished-{os.getpid()}")
+        subprocess.run([*command, "-o", str(unfinished)], check=True)
+        unfinished.rename(program)
+    return program
+
+
+class OwnRedis:
+    """A Redis for one test, started with these arguments of redis-server. It ends with the ``with`` block."""
+
+    def __init__(self, *arguments: str) -> None:
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+        self._keeper = subprocess.Popen([BUILT / "quark-test-redis", *arguments], text=True, **pipes)
+        self.url, self.program = self._keeper.stdout.readline().rstrip("\n").split(" ", 1)
+
+    def __enter__(self) -> "OwnRedis":
+        return self
+
+    def __exit__(self, *_: Any) -> None:
+        self._keeper.communicate()
+
+    def kill(self) -> None:
+        self._tell("kill")
+
+    def start(self) -> None:
+        """Starts an empty server at the same port."""
+        self._tell("start")
+
+    def _tell(self, word: str) -> None:
+        print(word, file=self._keeper.stdin, flush=True)
+        assert self._keeper.stdout.readline() == f"{word}\n"
 
 
 async def until(what: str, holds: Callable[[], bool]) -> None:

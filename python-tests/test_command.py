@@ -18,7 +18,7 @@ import quark
 from quark._command import call, suggestions
 from quark._command.silo import SIGNAL_DEBOUNCE
 from command_for_tests import CLUSTER, COMMAND, ENVIRONMENT, Silo, child, on_a_terminal, printed, run, silo, wrong
-from support import LIMIT, run_child
+from support import LIMIT, OwnRedis, run_child
 
 # The command itself
 
@@ -109,22 +109,10 @@ def test_a_failure_prints_one_line_with_a_hint_and_exits_with_1(arguments: str, 
     assert re.fullmatch(f"quark: {says}", line), line
 
 
-def test_a_wrong_redis_password_causes_no_hint_to_start_redis(redis_server: str):
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port = free.getsockname()[1]
-    settings = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", "--requirepass", "right"]
-    redis = subprocess.Popen([redis_server, *settings], stdout=subprocess.DEVNULL)
-    try:
-        end = time.monotonic() + LIMIT
-        while True:
-            line = wrong("ring", "--membership", f"redis://:canary-wrong@127.0.0.1:{port}", "--start-timeout", "1")
-            if "WRONGPASS" in line or time.monotonic() > end:
-                break
-        assert "WRONGPASS" in line and "hint" not in line
-    finally:
-        redis.kill()
-        redis.wait()
+def test_a_wrong_redis_password_causes_no_hint_to_start_redis():
+    with OwnRedis("--requirepass", "right") as redis:
+        line = wrong("ring", "--membership", redis.url.replace("//", "//:canary-wrong@"))
+    assert "WRONGPASS" in line and "hint" not in line
 
 
 def test_a_traceback_is_printed_only_if_quark_debug_is_set():

@@ -21,7 +21,7 @@ import yaml
 
 import quark
 from quark import _quark
-from support import ROOT
+from support import ROOT, OwnRedis
 
 pytestmark = pytest.mark.one_python
 
@@ -126,7 +126,7 @@ def compose_program() -> List[str]:
 
 
 @pytest.fixture
-def compose(tmp_path: Path, redis_server: str) -> Iterator[List[str]]:
+def compose(tmp_path: Path) -> Iterator[List[str]]:
     """The command for Compose, with images that have this machine's programs instead of downloaded ones."""
     program = compose_program()
     if not program:
@@ -144,7 +144,8 @@ def compose(tmp_path: Path, redis_server: str) -> Iterator[List[str]]:
             tar.addfile(folder)
     subprocess.run(["docker", "import", "-", image], input=archive.getvalue(), check=True, capture_output=True)
     python = Path(sys.executable).resolve().parent
-    redis = str(Path(redis_server).parent)
+    with OwnRedis() as server:
+        redis = str(Path(server.program).parent.resolve())
     folders = {"/usr", str(python.parent), sys.prefix, redis}
     mounts = [f"{folder}:{folder}:ro" for folder in sorted(folders) if folder == "/usr" or not folder.startswith("/usr/")]
     path = f"{Path(sys.executable).parent}:{redis}:/usr/bin:/bin"

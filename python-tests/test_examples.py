@@ -16,7 +16,7 @@ import pytest
 from redis.asyncio import Redis
 
 import quark
-from support import ROOT
+from support import ROOT, OwnRedis
 
 pytestmark = pytest.mark.one_python
 
@@ -202,14 +202,11 @@ async def test_the_fleet_survives_kills_and_notices_silent_devices(tmp_path: Pat
     assert set(alarms) == set(names)
 
 
-async def test_stock_moves_from_locks_to_actors_while_it_is_sold(redis_server: str, tmp_path: Path) -> None:
+async def test_stock_moves_from_locks_to_actors_while_it_is_sold(tmp_path: Path) -> None:
     items, stock, buyers = ["apple", "kiwi", "lemon", "melon", "pear", "plum"], 16, 20
-    redis_port, after_port = free_ports(2, socket.SOCK_STREAM)
-    variables = {"REDIS_URL": f"redis://127.0.0.1:{redis_port}", "NEXT": f"http://127.0.0.1:{after_port}"}
-    settings = ["--port", redis_port, "--bind", "127.0.0.1", "--save", ""]
+    [after_port] = free_ports(1, socket.SOCK_STREAM)
     async with contextlib.AsyncExitStack() as stack:
-        server = await stack.enter_async_context(Program(redis_server, *settings, folder=tmp_path))
-        await server.shows("eady to accept connections")
+        variables = {"REDIS_URL": stack.enter_context(OwnRedis()).url, "NEXT": f"http://127.0.0.1:{after_port}"}
         redis = await stack.enter_async_context(Redis.from_url(variables["REDIS_URL"]))
         for item in items:
             await redis.set(f"stock:{item}", json.dumps({"left": stock, "orders": {}}))

@@ -10,7 +10,7 @@ import pytest
 from support import run_child
 
 #: Runs per program; QUARK_TEST_ENDS overrides it.
-TIMES = int(os.environ.get("QUARK_TEST_ENDS", "20"))
+TIMES = int(os.environ.get("QUARK_TEST_ENDS", "3"))
 #: Seconds per program. An exit takes at most 5 s; the rest is for a heavily loaded machine.
 LIMIT = 15.0
 

@@ -2,35 +2,27 @@
 
 import asyncio
 import itertools
-import os
 import subprocess
 import sys
 
 import pytest
 import quark
-from support import LIMIT, ROOT
+from support import BUILT, LIMIT, ROOT, compiled
 
 pytestmark = pytest.mark.one_python
 
 FOLDER = ROOT / "python-tests" / "interop"
-BUILT = ROOT / "target" / "debug"
 LANGUAGES = ("Python", "C", "Cpp", "Rust")
 PAIRS = tuple(itertools.product(LANGUAGES, LANGUAGES))
 
 
 @pytest.fixture(scope="module")
-def programs(tmp_path_factory):
+def programs():
     """The command that starts the silo of each language. Compiles those in C and C++."""
-    folder = tmp_path_factory.mktemp("interop")
-    for compiler, standard, source in (("cc", "c11", "silo.c"), ("c++", "c++17", "silo.cpp")):
-        command = [os.environ.get({"cc": "CC", "c++": "CXX"}[compiler], compiler), f"-std={standard}", "-Wall", "-Wextra"]
-        command += ["-Werror", f"-I{ROOT / 'include'}", "-o", str(folder / f"{source}.out"), str(FOLDER / source)]
-        command += [f"-L{BUILT}", "-lquark", "-pthread", f"-Wl,-rpath,{BUILT}"]
-        subprocess.run(command, check=True, timeout=120)
     return {
         "Python": [sys.executable, "-W", "error", str(FOLDER / "silo.py")],
-        "C": [str(folder / "silo.c.out")],
-        "Cpp": [str(folder / "silo.cpp.out")],
+        "C": [str(compiled(FOLDER / "silo.c"))],
+        "Cpp": [str(compiled(FOLDER / "silo.cpp"))],
         "Rust": [str(BUILT / "examples" / "interop_silo")],
     }
 

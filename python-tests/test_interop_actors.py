@@ -9,28 +9,21 @@ import sys
 
 import pytest
 import quark
-from support import LIMIT, ROOT
+from support import BUILT, LIMIT, ROOT, compiled
 
 pytestmark = pytest.mark.one_python
 
 FOLDER = ROOT / "python-tests" / "interop"
-BUILT = ROOT / "target" / "debug"
 LANGUAGES = ("python", "c", "cpp", "rust")
 CARTS = [f"cart-{number}" for number in range(40)]
 
 
 @pytest.fixture(scope="module")
-def programs(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("carts")
-    for compiler, standard, source in (("cc", "c11", "cart.c"), ("c++", "c++17", "cart.cpp")):
-        command = [os.environ.get({"cc": "CC", "c++": "CXX"}[compiler], compiler), f"-std={standard}", "-Wall", "-Wextra"]
-        command += ["-Werror", f"-I{ROOT / 'include'}", "-o", str(folder / f"{source}.out"), str(FOLDER / source)]
-        command += [f"-L{BUILT}", "-lquark", "-pthread", f"-Wl,-rpath,{BUILT}"]
-        subprocess.run(command, check=True, timeout=120)
+def programs():
     return {
         "python": [sys.executable, "-W", "error", str(FOLDER / "cart.py")],
-        "c": [str(folder / "cart.c.out")],
-        "cpp": [str(folder / "cart.cpp.out")],
+        "c": [str(compiled(FOLDER / "cart.c"))],
+        "cpp": [str(compiled(FOLDER / "cart.cpp"))],
         "rust": [str(BUILT / "examples" / "interop_cart")],
     }
 

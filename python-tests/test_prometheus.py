@@ -40,7 +40,7 @@ class Cart(quark.Actor[int]):
     def add(self, item: str) -> None:
         self.state += 1
         if self.silo.silo_id == "slow":
-            time.sleep(0.05)
+            time.sleep(0.2)
 
 
 class Room(quark.Actor):

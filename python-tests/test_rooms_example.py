@@ -2,25 +2,18 @@
 
 import asyncio
 import contextlib
-import os
 import re
 import subprocess
 
 import pytest
-from support import LIMIT, ROOT
+from support import LIMIT, ROOT, compiled
 
 pytestmark = pytest.mark.one_python
 
-BUILT = ROOT / "target" / "debug"
-
 
 @pytest.fixture
-def program(tmp_path):
-    command = [os.environ.get("CXX", "c++"), "-std=c++17", "-Wall", "-Wextra", "-Werror", f"-I{ROOT / 'include'}"]
-    command += ["-o", str(tmp_path / "rooms"), str(ROOT / "examples" / "rooms" / "rooms.cpp")]
-    command += [f"-L{BUILT}", "-lquark", "-pthread", f"-Wl,-rpath,{BUILT}"]
-    subprocess.run(command, check=True, timeout=120)
-    return tmp_path / "rooms"
+def program():
+    return compiled(ROOT / "examples" / "rooms" / "rooms.cpp")
 
 
 async def shows(stream, pattern):

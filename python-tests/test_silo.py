@@ -3,13 +3,11 @@
 import asyncio
 import contextvars
 import logging
-import socket
-import subprocess
 import threading
 
 import pytest
 import quark
-from support import LIMIT, until
+from support import LIMIT, OwnRedis, until
 
 
 def url(name: str) -> str:
@@ -203,35 +201,15 @@ async def test_large_payloads_are_accepted_up_to_the_limit(cluster_name):
             await silo.call("T", "1", "", bytes((1 << 20) + 1))
 
 
-async def test_health_reports_since_when_the_membership_store_is_unavailable(redis_server, cluster_name):
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port = free.getsockname()[1]
-    command = [redis_server, "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"]
-
-    def start() -> "subprocess.Popen[bytes]":
-        return subprocess.Popen(command, stdout=subprocess.DEVNULL)
-
-    redis = start()
-    try:
-        await until("Redis listens", lambda: is_open(port))
-        url = f"redis://127.0.0.1:{port}"
-        async with quark.Silo("a", membership=url, cluster=cluster_name, handler=lambda r: b"", heartbeat=0.2) as silo:
+async def test_health_reports_since_when_the_membership_store_is_unavailable(cluster_name):
+    with OwnRedis() as redis:
+        async with quark.Silo("a", membership=redis.url, cluster=cluster_name, handler=lambda r: b"", heartbeat=0.2) as silo:
             assert silo.health == quark.Health("healthy") and silo.health
             redis.kill()
-            redis.wait()
             await until("the silo notices", lambda: silo.health.status == "degraded")
             health = silo.health
             assert not health and health.part == "membership store" and health.reason
             assert health.since is not None and health.since.tzinfo is not None
             assert await silo.call("T", "1", "") == b"", "calls go on with the last view"
-            redis = start()
+            redis.start()
             await until("the silo is healthy again", lambda: silo.health.status == "healthy")
-    finally:
-        redis.kill()
-        redis.wait()
-
-
-def is_open(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0

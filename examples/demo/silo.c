@@ -17,24 +17,16 @@ enum { COUNTERS = 1000, THREADS = 20, TIMEOUT_MS = 10000 };
 static quark_silo_t *silo;
 static atomic_bool leaves;
 
-static long long now_ms(void) {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return now.tv_sec * 1000LL + now.tv_nsec / 1000000;
-}
-
-/* Prints `reply COUNTER JSON`, or `error COUNTER CODE DELIVERED MILLISECONDS MESSAGE`. */
+/* Prints `reply COUNTER JSON`, or `error COUNTER CODE MESSAGE`. */
 static void increment(int counter) {
     quark_bytes_t *reply = NULL;
     quark_error_t *error = NULL;
     char id[32];
     snprintf(id, sizeof id, "counter-%d", counter);
-    long long began = now_ms();
     if (quark_silo_call(silo, "Counter", id, "increment", QUARK_BYTES(""), TIMEOUT_MS, &reply, &error) == QUARK_OK) {
         printf("reply %d %.*s\n", counter, (int)quark_bytes_len(reply), (const char *)quark_bytes_data(reply));
     } else {
-        printf("error %d %d %d %lld %s\n", counter, (int)quark_error_code(error), (int)quark_error_delivered(error),
-               now_ms() - began, quark_error_message(error));
+        printf("error %d %d %s\n", counter, (int)quark_error_code(error), quark_error_message(error));
     }
     quark_bytes_free(reply);
     quark_error_free(error);

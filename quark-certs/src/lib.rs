@@ -1,5 +1,5 @@
 //! A certificate authority for development and tests: creates the certificates that Quark's TLS requires.
-//! [`command::run`] implements both the Python package's `quark certs` and `cargo xtask certs`.
+//! [`command::run`] implements both the Python package's `quark certs` and the program `quark-certs`.
 //!
 //! In production, use a real authority. Its certificates need the same contents as those created by
 //! [`Authority::issue`].

@@ -17,7 +17,7 @@ fn row_30_accepting_pauses_without_descriptors_and_resumes() {
         return runtime.block_on(with_few_descriptors());
     }
     let this = std::env::current_exe().unwrap();
-    let script = "ulimit -n 64 && exec \"$0\" row_30 --nocapture";
+    let script = "ulimit -n 64 && exec \"$0\" descriptors::row_30 --nocapture";
     let ended = Command::new("sh").args(["-c", script]).arg(this).env(CHILD, "1").output().unwrap();
     let said = [ended.stdout, ended.stderr].concat();
     assert!(ended.status.success(), "{}", String::from_utf8_lossy(&said));

@@ -1,8 +1,5 @@
 //! Ownership watches and queries.
 
-#[allow(dead_code, reason = "other suites use the rest")]
-mod support;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -13,7 +10,7 @@ use quark_core::{
 };
 use redis::AsyncCommands as _;
 
-use support::{LIMIT, raw, redis_url};
+use crate::support::{LIMIT, raw, redis_url};
 
 fn silo(id: &str, cluster: &str) -> SiloBuilder {
     Silo::builder(id).membership(format!("memory://{cluster}").parse().unwrap())

@@ -8,78 +8,30 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use quark_core::{Request, Silo};
+use quark_testbed::{Network, Place, Redis};
 
 const LIMIT: Duration = Duration::from_secs(40);
 const ID: &str = "QUARK_PARTITION_SILO";
-const HUB: &str = "10.78.0.1";
 const GOSSIP_PORT: u16 = 7946;
 /// Duration of a cut; longer than links and probes take to time out.
 const CUT: Duration = Duration::from_secs(25);
 
-fn ip(words: &str) {
-    let said = Command::new("ip").args(words.split(' ')).output().expect("ip (iproute2) is installed");
-    assert!(said.status.success(), "ip {words}: {}", String::from_utf8_lossy(&said.stderr));
-}
-
-/// A network namespace, deleted on drop.
-struct Place {
-    namespace: String,
-    address: String,
-}
-
-impl Place {
-    fn new(name: &str, address: &str) -> Self {
-        static COUNT: AtomicUsize = AtomicUsize::new(0);
-        let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        let namespace = format!("quark-test-{}-{number}-{name}", std::process::id());
-        ip(&format!("netns add {namespace}"));
-        ip(&format!("-n {namespace} link set lo up"));
-        Self { namespace, address: address.to_owned() }
-    }
-
-    fn join(&self, hub: &Self, port: usize) {
-        let (hub, here, address) = (&hub.namespace, &self.namespace, &self.address);
-        ip(&format!("-n {hub} link add port{port} type veth peer name eth0 netns {here}"));
-        ip(&format!("-n {hub} link set port{port} master bridge0 up"));
-        ip(&format!("-n {here} addr add {address}/24 dev eth0"));
-        ip(&format!("-n {here} link set eth0 up"));
-    }
-
-    fn command(&self, program: &str) -> Command {
-        let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.namespace, program]);
-        command
-    }
-
-    /// Starts or stops dropping packets from another namespace.
-    fn deafen(&self, other: &Self, verb: &str) {
-        let (here, there) = (&self.namespace, &other.address);
-        ip(&format!("netns exec {here} iptables -w {verb} INPUT -s {there} -j DROP"));
-    }
-}
-
-impl Drop for Place {
-    fn drop(&mut self) {
-        let _ = Command::new("ip").args(["netns", "delete", &self.namespace]).status();
-    }
-}
-
 /// A process, killed on drop.
 struct Process {
     child: Child,
-    pipes: Option<(ChildStdin, BufReader<ChildStdout>)>,
+    pipes: (ChildStdin, BufReader<ChildStdout>),
 }
 
 impl Process {
     fn silo(id: &str, place: &Place, membership: &str) -> Self {
         let this = std::env::current_exe().unwrap();
-        let mut command = place.command(this.to_str().unwrap());
+        let mut command = place.command(this);
         command
-            .args(["a_silo", "--exact", "--nocapture"])
-            .env(ID, format!("{id} {} {membership}", place.address));
+            .args(["partition::a_silo", "--exact", "--nocapture"])
+            .env(ID, format!("{id} {} {membership}", place.address()));
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let pipes = (child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()));
-        Self { child, pipes: Some(pipes) }
+        Self { child, pipes }
     }
 
     /// Sends a signal to the silo, which has replaced the process of `ip netns exec`.
@@ -89,7 +41,7 @@ impl Process {
     }
 
     fn ask(&mut self, question: &str) -> String {
-        let (stdin, stdout) = self.pipes.as_mut().unwrap();
+        let (stdin, stdout) = &mut self.pipes;
         writeln!(stdin, "{question}").unwrap();
         for line in stdout.lines() {
             if let Some(answer) = line.unwrap().strip_prefix(">>> ") {
@@ -192,35 +144,15 @@ fn a_silo() {
     });
 }
 
-/// Returns true if namespaces and firewall rules can be created.
-fn namespaces_work() -> bool {
-    let name = format!("quark-test-can-{:?}", std::thread::current().id());
-    let ip = |words: &[&str]| Command::new("ip").args(words).output().is_ok_and(|said| said.status.success());
-    let works = ip(&["netns", "add", &name]) && ip(&["netns", "exec", &name, "iptables", "-L", "-n"]);
-    ip(&["netns", "delete", &name]);
-    works
-}
-
-/// Reports a skipped test to `cargo xtask test`, which knows which tests may be skipped.
-fn left_out(what: &str) {
-    eprintln!("NOT RUN: {what}");
-    if let Some(file) = std::env::var_os("QUARK_TEST_SKIPS") {
-        let file = std::fs::OpenOptions::new().append(true).create(true).open(file);
-        writeln!(file.expect("the file of skips can be opened"), "{what}")
-            .expect("the file of skips can be written");
-    }
-}
-
 /// Three silos that see each other, a Redis, and the network between them.
 struct Cluster {
     silos: [Process; 3],
-    places: Vec<Place>,
-    _redis: Process,
-    _hub: Place,
+    places: [Place; 3],
+    _redis: Redis,
+    network: Network,
 }
 
 const ALL: &str = "a,b,c";
-const PLACES: [(&str, &str); 3] = [("a", "10.78.0.11"), ("b", "10.78.0.12"), ("c", "10.78.0.13")];
 
 /// The membership provider.
 #[derive(Clone, Copy, PartialEq)]
@@ -229,51 +161,26 @@ enum Meeting {
     Gossip,
 }
 
-impl Meeting {
-    fn url(self, address: &str) -> String {
-        let others = PLACES.iter().filter(|(_, other)| *other != address);
-        let seeds: Vec<_> = others.map(|(_, other)| format!("seed={other}:{GOSSIP_PORT}")).collect();
-        match self {
-            Self::Redis => format!("redis://{HUB}"),
-            Self::Gossip => format!("gossip://{address}:{GOSSIP_PORT}?{}", seeds.join("&")),
-        }
-    }
-}
-
 impl Cluster {
     /// Returns `None` if network namespaces are not available.
     fn start(test: &str, meeting: Meeting) -> Option<Self> {
-        if !namespaces_work() {
-            left_out(&format!("{test}: no network namespaces (they need root, iproute2 and iptables)"));
-            return None;
-        }
-        let hub = Place::new("hub", HUB);
-        ip(&format!("-n {} link add bridge0 type bridge", hub.namespace));
-        ip(&format!("-n {} addr add {HUB}/24 dev bridge0", hub.namespace));
-        ip(&format!("-n {} link set bridge0 up", hub.namespace));
-        let server = std::env::var("QUARK_TEST_REDIS_SERVER").unwrap_or_else(|_| "redis-server".to_owned());
-        let mut redis = hub.command(&server);
-        redis.args(["--bind", HUB, "--protected-mode", "no", "--save", "", "--appendonly", "no"]);
-        let redis = Process { child: redis.stdout(Stdio::null()).spawn().unwrap(), pipes: None };
-        let places: Vec<_> = PLACES
-            .into_iter()
-            .enumerate()
-            .map(|(port, (name, address))| {
-                let place = Place::new(name, address);
-                place.join(&hub, port);
-                place
-            })
-            .collect();
-        until("Redis answers", || {
-            let ping = hub.command("bash").args(["-c", &format!("exec 3<>/dev/tcp/{HUB}/6379")]).output();
-            ping.is_ok_and(|ping| ping.status.success())
-        });
-        let mut silos = [0, 1, 2].map(|number| {
-            let place: &Place = &places[number];
-            Process::silo(PLACES[number].0, place, &meeting.url(&place.address))
-        });
+        let network =
+            Network::new().inspect_err(|why| quark_testbed::skip(&format!("{test}: {why}"))).ok()?;
+        let redis = Redis::start_in(&network.hub(), &[]).unwrap();
+        let places = [(); 3].map(|()| network.add_place().unwrap());
+        let url = |place: &Place| {
+            let others = places.iter().filter(|other| *other != place);
+            let seeds: Vec<_> =
+                others.map(|other| format!("seed={}:{GOSSIP_PORT}", other.address())).collect();
+            match meeting {
+                Meeting::Redis => redis.url(),
+                Meeting::Gossip => format!("gossip://{}:{GOSSIP_PORT}?{}", place.address(), seeds.join("&")),
+            }
+        };
+        let mut silos = [("a", &places[0]), ("b", &places[1]), ("c", &places[2])]
+            .map(|(id, place)| Process::silo(id, place, &url(place)));
         until("all silos see each other", || silos.iter_mut().all(|silo| silo.ask("silos") == ALL));
-        Some(Self { silos, places, _redis: redis, _hub: hub })
+        Some(Self { silos, places, _redis: redis, network })
     }
 }
 
@@ -283,8 +190,7 @@ fn row_4_two_silos_that_are_cut_from_each_other_both_stay_and_are_unreachable_to
     let Cluster { silos: [a, b, c], places, .. } = &mut cluster;
     assert_eq!((a.ask("call b").as_str(), b.ask("call a").as_str()), ("ok b", "ok a"));
 
-    places[0].deafen(&places[1], "-A");
-    places[1].deafen(&places[0], "-A");
+    let deaf = [(0, 1), (1, 0)].map(|(one, other)| places[one].drop_packets_from(&places[other]).unwrap());
     let cut = Instant::now();
     let mut last = (String::new(), String::new());
     while cut.elapsed() < CUT {
@@ -296,11 +202,11 @@ fn row_4_two_silos_that_are_cut_from_each_other_both_stay_and_are_unreachable_to
             assert!(c.ask(other).starts_with("ok"), "the third silo reaches both");
         }
         assert_eq!((a.ask("call c").as_str(), b.ask("call c").as_str()), ("ok c", "ok c"));
+        std::thread::sleep(Duration::from_millis(100));
     }
     assert_eq!((last.0.as_str(), last.1.as_str()), ("UNREACHABLE no", "UNREACHABLE no"));
 
-    places[0].deafen(&places[1], "-D");
-    places[1].deafen(&places[0], "-D");
+    drop(deaf);
     until("a and b reach each other again", || a.ask("call b") == "ok b" && b.ask("call a") == "ok a");
 }
 
@@ -368,20 +274,16 @@ fn row_2_a_stopped_silo_is_evicted_with_gossip() {
 
 fn cut_off(meeting: Meeting, test: &str) {
     let Some(mut cluster) = Cluster::start(test, meeting) else { return };
-    let Cluster { silos: [a, b, c], places, _hub: hub, .. } = &mut cluster;
+    let Cluster { silos: [a, b, c], places, network, .. } = &mut cluster;
     assert_eq!([&mut *a, &mut *b, &mut *c].map(|silo| silo.ask("health")), ["healthy"; 3]);
     let actor = a.ask("actor a");
-    let cut = |verb| {
-        for other in [&places[1], &places[2], &*hub] {
-            places[0].deafen(other, verb);
-        }
-    };
-    cut("-A");
+    let deaf =
+        [&places[1], &places[2], &network.hub()].map(|other| places[0].drop_packets_from(other).unwrap());
     until("a knows that it is cut off", || a.ask("health") == "isolated");
     assert_eq!(a.ask(&format!("call-actor {actor}")), "ISOLATED no");
     until("b and c continue without a", || b.ask("silos") == "b,c" && c.ask("silos") == "b,c");
     assert_eq!((b.ask("health").as_str(), c.ask("call b").as_str()), ("healthy", "ok b"));
-    cut("-D");
+    drop(deaf);
     until("a is back", || {
         a.ask("health") == "healthy" && [&mut *a, &mut *b, &mut *c].map(|s| s.ask("silos")) == [ALL; 3]
     });

@@ -1,11 +1,7 @@
 //! The data in Redis as other programs see it, and the effects of Redis failures on a cluster. Numbered rows, as in
 //! `row_12_…`, are those of the table in docs/FAILURES.md, not rows in Redis.
 //!
-//! The tests need `QUARK_TEST_REDIS` (a URL). Those that stop or flush Redis run their own server, found through
-//! `QUARK_TEST_REDIS_SERVER` or the PATH.
-
-#[allow(dead_code, reason = "other suites use the rest")]
-mod support;
+//! The tests need `QUARK_TEST_REDIS` (a URL). Those that stop or flush Redis run their own server.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -15,8 +11,10 @@ use futures_util::StreamExt as _;
 use quark_core::{ErrorKind, MembershipUrl, Role, Silo, SiloId, SiloInfo, SiloStatus, View};
 use redis::AsyncCommands as _;
 
-use support::{
-    Cluster, Kind, LIMIT, OwnRedis, eventually, ids, info, listener, raw, redis_url, sees, unique, until,
+use quark_testbed::Redis;
+
+use crate::support::{
+    Cluster, Kind, LIMIT, eventually, ids, info, listener, raw, redis_url, sees, unique, until,
 };
 
 fn key(cluster: &Cluster, rest: &str) -> String {
@@ -112,7 +110,7 @@ async fn a_silo_or_client_that_starts_waits_for_the_rows_that_redis_evicted() {
 
 #[tokio::test]
 async fn a_connection_closed_by_redis_is_reopened_without_a_warning_and_a_leave_is_published() {
-    let server = OwnRedis::start().await;
+    let server = Redis::start(&[]).unwrap();
     let mut cluster = Cluster::in_redis(&server.url());
     let (a, b) = (cluster.member("a").await, cluster.member("b").await);
     sees(&b, &["a", "b"]).await;
@@ -226,7 +224,7 @@ async fn an_unreachable_silo_is_evicted_long_before_its_row_expires() {
 
 #[tokio::test]
 async fn row_12_a_flushed_redis_evicts_nobody_and_the_rows_come_back() {
-    let server = OwnRedis::start().await;
+    let server = Redis::start(&[]).unwrap();
     let mut cluster = Cluster::in_redis(&server.url());
     let (a, b) = (cluster.member("a").await, cluster.member("b").await);
     let before = sees(&a, &["a", "b"]).await.version();
@@ -250,7 +248,7 @@ async fn row_12_a_flushed_redis_evicts_nobody_and_the_rows_come_back() {
 
 #[tokio::test]
 async fn row_12_the_view_stays_while_redis_restarts() {
-    let mut server = OwnRedis::start().await;
+    let mut server = Redis::start(&[]).unwrap();
     let mut cluster = Cluster::in_redis(&server.url());
     let (a, b) = (cluster.member("a").await, cluster.member("b").await);
     let before = sees(&a, &["a", "b"]).await.version();
@@ -260,7 +258,7 @@ async fn row_12_the_view_stays_while_redis_restarts() {
     eventually("health reports the failure", || async { (a.health().as_str() == "degraded").then_some(()) })
         .await;
     assert!(a.health().since().is_some() && a.health().to_string().contains("membership store"));
-    let server = OwnRedis::restart(server).await;
+    server.start_again().unwrap();
     let redis = raw(&server.url()).await;
     eventually("both rows are back", || async {
         let keys = [key(&cluster, "silo:a"), key(&cluster, "silo:b")];
@@ -423,13 +421,13 @@ async fn row_19_one_of_many_concurrent_claims_of_an_id_succeeds() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn row_19_two_silos_never_both_win_an_id_in_a_thousand_races() {
+async fn row_19_two_silos_never_both_win_an_id_in_many_races() {
     let mut cluster = Cluster::new(Kind::Redis);
     // On a busy machine, a heartbeat may be delayed beyond the short TTL that the other tests use.
     cluster.config.ttl = Duration::from_secs(30);
     let (one, other) = (listener(), listener());
     let race = |number: usize| {
-        let claim = |at: &support::Listening| {
+        let claim = |at: &crate::support::Listening| {
             let (handle, (info, _)) = (cluster.handle(), info(&format!("race-{number}"), at));
             async move { (handle.start(Role::Member(info)).await, handle) }
         };
@@ -445,7 +443,7 @@ async fn row_19_two_silos_never_both_win_an_id_in_a_thousand_races() {
             (won.1, silo)
         }
     };
-    for batch in 0..50 {
+    for batch in 0..if quark_testbed::is_deep() { 50 } else { 5 } {
         let races = (0..20).map(|number| race(batch * 20 + number));
         let winners = futures_util::future::join_all(races).await;
         if batch % 10 == 0 {
@@ -462,7 +460,7 @@ async fn row_19_two_silos_never_both_win_an_id_in_a_thousand_races() {
 /// Row 14: Redis is repeatedly slow.
 #[tokio::test]
 async fn row_14_a_slow_redis_evicts_no_silo() {
-    let server = OwnRedis::start().await;
+    let server = Redis::start(&[]).unwrap();
     let mut cluster = Cluster::in_redis(&server.url());
     let (a, b) = (cluster.member("a").await, cluster.member("b").await);
     let before = sees(&a, &["a", "b"]).await.version();
@@ -530,7 +528,7 @@ async fn row_18_an_earlier_incarnation_gives_way_to_the_later_one() {
 #[tokio::test]
 async fn errors_about_redis_do_not_contain_the_password() {
     let gone = listener().local_addr().unwrap();
-    let server = OwnRedis::start().await;
+    let server = Redis::start(&[]).unwrap();
     let mut redis = raw(&server.url()).await;
     redis::cmd("CONFIG").arg("SET").arg("requirepass").arg("right").exec_async(&mut redis).await.unwrap();
     let address = server.url().replace("redis://", "");
@@ -551,7 +549,7 @@ async fn errors_about_redis_do_not_contain_the_password() {
 
 #[tokio::test]
 async fn the_cost_of_a_heartbeat_does_not_depend_on_the_number_of_silos() {
-    let server = OwnRedis::start().await;
+    let server = Redis::start(&[]).unwrap();
     let mut cluster = Cluster::in_redis(&server.url());
     let ids: Vec<_> = (10..40).map(|i| i.to_string()).collect();
     let mut silos = Vec::new();

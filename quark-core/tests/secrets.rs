@@ -1,5 +1,5 @@
-//! Passwords in URLs never appear in the log at any level, in errors, or in `Debug` output. The only test in its
-//! program, because it captures the log of the whole process.
+//! Passwords in URLs never appear in the log at any level, in errors, or in `Debug` output. It needs a process of its
+//! own, because it captures the log of the whole process.
 
 use std::fmt::{Debug, Write as _};
 use std::sync::Mutex;
@@ -47,6 +47,9 @@ impl Subscriber for Everything {
 
 #[tokio::test]
 async fn a_password_is_in_no_log_no_error_and_no_debug() {
+    if !quark_testbed::is_alone() {
+        return;
+    }
     tracing::subscriber::set_global_default(Everything).unwrap();
     let redis = std::env::var("QUARK_TEST_REDIS").expect("QUARK_TEST_REDIS is the URL of a Redis for tests");
     let there = redis.rsplit(['@', '/']).next().expect("an address");

@@ -1,5 +1,5 @@
-//! Row 5 of docs/FAILURES.md: a caller that sends requests as fast as it can and does not read the responses. The only
-//! test in its program, because it measures the memory of the process.
+//! Row 5 of docs/FAILURES.md: a caller that sends requests as fast as it can and does not read the responses. It needs
+//! a process of its own, because it measures the memory of the process.
 //!
 //! `QUARK_STALL_SECONDS` is the time during which nothing is read, 5 by default.
 
@@ -61,6 +61,9 @@ fn memory() -> usize {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn row_5_a_caller_that_does_not_read_costs_bounded_memory_and_nobody_else_notices() {
+    if !quark_testbed::is_alone() {
+        return;
+    }
     let stall = std::env::var("QUARK_STALL_SECONDS").map_or(5, |text| text.parse().expect("a number"));
     let url = "memory://slow-reader";
     let silo = Silo::builder("a")

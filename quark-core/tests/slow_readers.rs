@@ -1,4 +1,4 @@
-//! Memory use with many slow readers of answers in parts. The only test in its program, because it measures the memory
+//! Memory use with many slow readers of answers in parts. It needs a process of its own, because it measures the memory
 //! of the process.
 #![cfg(target_os = "linux")]
 
@@ -37,6 +37,9 @@ async fn read_from_each(streams: &mut [PartStream], count: usize) -> Result<()> 
 
 #[tokio::test]
 async fn a_thousand_slow_readers_take_no_more_memory_the_more_they_read() -> Result<()> {
+    if !quark_testbed::is_alone() {
+        return Ok(());
+    }
     let sent = Arc::new(AtomicUsize::new(0));
     let handle = {
         let sent = sent.clone();

@@ -4,11 +4,9 @@ mod support;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::LazyLock;
 
 use support::{
-    HANG_LIMIT, assert_same_symbols, check, declared_functions, defined_symbols, library_folder, report_skip,
-    root, tree_under_test,
+    HANG_LIMIT, assert_same_symbols, check, declared_functions, defined_symbols, root, tree_under_test,
 };
 
 /// Programs built by the example projects, and whether they link the shared library.
@@ -56,24 +54,8 @@ impl Drop for Folder {
     }
 }
 
-/// Installs the library built for these tests, once for all of them, and moves it, so that absolute paths
-/// recorded during the installation no longer work.
-fn installed_tree() -> &'static Path {
-    static TREE: LazyLock<PathBuf> = LazyLock::new(|| {
-        let folder = Path::new(env!("CARGO_TARGET_TMPDIR"));
-        let (first, tree) = (folder.join("first-installed"), folder.join("installed"));
-        if let Some(given) = tree_under_test() {
-            return given;
-        }
-        // Runs xtask directly, because cargo would wait for any other build in the target folder.
-        let mut dist = Command::new(library_folder().join("xtask"));
-        dist.current_dir(root()).arg("dist").arg("--from").arg(library_folder()).arg("--to").arg(&first);
-        check(&mut dist, "cargo xtask dist");
-        let _ = std::fs::remove_dir_all(&tree);
-        std::fs::rename(first, &tree).expect("a move");
-        tree
-    });
-    &TREE
+fn installed_tree() -> PathBuf {
+    tree_under_test().expect("`cargo xtask test --dist` runs these tests with the tree of `cargo xtask dist`")
 }
 
 /// A command without the variables that cargo and make set, such as the library path of the build folder.
@@ -88,7 +70,7 @@ fn clean_command(program: impl AsRef<std::ffi::OsStr>) -> Command {
 /// Returns whether all programs needed by a test are installed; reports the test as skipped if not.
 fn has_programs(test: &str, programs: &[&str]) -> bool {
     let missing = programs.iter().find(|program| Command::new(program).arg("--version").output().is_err());
-    missing.inspect(|program| report_skip(&format!("{test}: {program} is not installed"))).is_none()
+    missing.inspect(|program| quark_testbed::skip(&format!("{test}: {program} is not installed"))).is_none()
 }
 
 /// Checks which Quark library the built programs load, then runs them.

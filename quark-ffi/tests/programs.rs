@@ -1,15 +1,17 @@
-//! C and C++ programs linked with the built library. They are compiled with warnings as errors, and run both
-//! directly and under valgrind.
+//! C and C++ programs linked with the built library, and run with the sanitizers. With the published library, and with
+//! `--deep`, they also run without them: optimized, directly and under valgrind.
 
 mod support;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use support::{
-    HANG_LIMIT, check, include_folder, library_folder, report_skip, root, scratch_folder, tree_under_test,
-};
+use build::{compile, link};
+use quark_testbed::{is_deep, skip};
+use support::{HANG_LIMIT, check, include_folder, root, scratch_folder, tree_under_test};
 
+#[path = "programs/build.rs"]
+mod build;
 #[path = "programs/compilers.rs"]
 mod compilers;
 #[path = "programs/ends.rs"]
@@ -21,39 +23,19 @@ mod sanitizers;
 #[path = "programs/sweep.rs"]
 mod sweep;
 
-const WARNINGS: [&str; 4] = ["-Wall", "-Wextra", "-Wpedantic", "-Werror"];
-
-/// Compiles a program for one language standard and returns its path.
-fn compile(source: &Path, compiler: &str, standard: &str) -> PathBuf {
-    link(&[source], compiler, standard, standard, &[])
-}
-
-/// Compiles and links a program. `tag` distinguishes programs with the same first file.
-fn link(sources: &[&Path], compiler: &str, standard: &str, tag: &str, flags: &[&str]) -> PathBuf {
-    let (library, source) = (library_folder(), sources[0]);
-    let name = source.file_stem().expect("a name").to_string_lossy();
-    let program = scratch_folder().join(format!("{name}-{}", tag.replace('+', "p")));
-    let mut cc = Command::new(compiler);
-    cc.args([&format!("-std={standard}"), "-g", "-O1"]).args(WARNINGS).args(flags);
-    cc.arg("-I").arg(include_folder()).arg("-I").arg(source.parent().expect("a folder"));
-    cc.arg("-o").arg(&program).args(sources).arg("-L").arg(&library).args(["-lquark", "-pthread"]);
-    cc.arg(format!("-Wl,-rpath,{}", library.display()));
-    check(&mut cc, &format!("{compiler} {}", source.display()));
-    program
-}
-
 fn run(program: &Path) {
     check(Command::new("timeout").arg(HANG_LIMIT).arg(program), "the program");
 }
 
-/// Runs a program under valgrind. CI does so with the published library only, because the debug build takes far longer.
+/// True if the programs also run without the sanitizers. With the debug library, valgrind takes far longer.
+fn is_thorough() -> bool {
+    is_deep() || tree_under_test().is_some()
+}
+
 fn run_under_valgrind(program: &Path) {
-    if std::env::var_os("QUARK_TEST_DIST").is_some() && tree_under_test().is_none() {
-        return run(program);
-    }
     if Command::new("valgrind").arg("--version").output().is_err() {
         let name = program.file_stem().expect("a name").to_string_lossy();
-        return report_skip(&format!("{name}: valgrind is not installed"));
+        return skip(&format!("{name}: valgrind is not installed"));
     }
     let mut valgrind = Command::new("timeout");
     valgrind.args([HANG_LIMIT, "valgrind", "--quiet", "--error-exitcode=99", "--leak-check=full"]);
@@ -65,15 +47,20 @@ fn run_under_valgrind(program: &Path) {
     check(valgrind.arg(program), "the program under valgrind");
 }
 
+/// Runs a program with the sanitizers in the first language standard, and without them in the last.
+fn test_program(source: &Path, compiler: &str, standards: &[&str]) {
+    sanitizers::run(source, compiler, standards[0]);
+    if is_thorough() {
+        let program = compile(source, compiler, standards[standards.len() - 1]);
+        run(&program);
+        run_under_valgrind(&program);
+    }
+}
+
 macro_rules! programs {
     ($($name:ident: $path:literal, $compiler:literal, $($standard:literal)+;)+) => {
         $(#[test] fn $name() {
-            let source = root().join($path);
-            let programs = [$($standard),+].map(|standard| (compile(&source, $compiler, standard), standard));
-            programs.iter().for_each(|(program, _)| run(program));
-            let (program, standard) = programs.last().expect("a standard");
-            sanitizers::run(&source, $compiler, standard);
-            run_under_valgrind(program);
+            test_program(&root().join($path), $compiler, &[$($standard),+]);
         })+
     };
 }
@@ -129,17 +116,18 @@ fn ring_owners_match_the_test_vectors_in_c() {
 
 /// Compiles and runs a program that includes a table generated from test data.
 fn run_with_table(program: &str, table: &str, content: String) {
-    run(&compile_with_table(program, table, content));
-    sanitizers::run(&scratch_folder().join(program), "cc", "c11");
+    sanitizers::run(&with_table(program, table, content), "cc", "c11");
 }
 
-fn compile_with_table(program: &str, table: &str, content: String) -> PathBuf {
-    let folder = scratch_folder();
+/// Copies a program into a folder of its own, beside the table that it includes. Returns the copy.
+fn with_table(program: &str, table: &str, content: String) -> PathBuf {
+    let folder = scratch_folder().join(table);
+    std::fs::create_dir_all(&folder).expect("a folder");
     std::fs::write(folder.join(table), content).expect("a file");
     for file in [program, "check.h"] {
         std::fs::copy(root().join("quark-ffi/tests/c").join(file), folder.join(file)).expect("a copy");
     }
-    compile(&folder.join(program), "cc", "c11")
+    folder.join(program)
 }
 
 #[test]
@@ -237,12 +225,15 @@ fn every_function_of_the_header_rejects_invalid_arguments() {
     let mut found: Vec<&str> = functions.iter().map(|function| function.name.as_str()).collect();
     found.sort_unstable();
     assert_eq!(found, support::declared_functions(), "both parsers must find the same functions");
-    let program = compile_with_table("sweep.c", "sweep_cases.h", sweep::cases(&functions));
+    let source = with_table("sweep.c", "sweep_cases.h", sweep::cases(&functions));
+    let program = link(&[&source], "cc", "c11", &[]);
     let said = check(Command::new("timeout").arg(HANG_LIMIT).arg(&program), "the program");
     assert_eq!(said, "", "the library never prints");
-    sanitizers::run(&program.with_file_name("sweep.c"), "cc", "c11");
-    run_under_valgrind(&program);
+    sanitizers::run(&source, "cc", "c11");
     // FAILURES.md row 25.
     check(Command::new("timeout").arg(HANG_LIMIT).arg(&program).arg("forked"), "in forked children");
-    sanitizers::run_with(&program.with_file_name("sweep.c"), "cc", "c11", &["forked"]);
+    if is_thorough() {
+        run_under_valgrind(&program);
+        sanitizers::run_with(&source, "cc", "c11", &["forked"]);
+    }
 }

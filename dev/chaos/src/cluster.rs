@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use quark_testbed::Redis;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::Result;
 use crate::plan::Fault;
 use crate::process::{Description, Process};
 use crate::record::{Record, now};
-use crate::redis::Redis;
 use crate::rules::Interference;
 use crate::security::Security;
 use crate::site::{MembershipKind, Site};
@@ -84,13 +84,12 @@ impl Cluster {
     pub(crate) async fn start(
         membership: MembershipKind,
         layout: &Layout,
-        redis: &str,
         folder: &Path,
         transport: Option<&str>,
     ) -> Result<Self> {
         let security = Security::new(folder, transport)?;
         let Layout { silos, clients, programs, redis_data } = layout;
-        let site = Site::new(membership, redis, redis_data.clone(), silos.len(), clients.len())?;
+        let site = Site::new(membership, redis_data.clone(), silos.len(), clients.len())?;
         let process = |(number, id): (usize, &&str)| {
             let is_client = number >= silos.len();
             Arc::new(Mutex::new(Process::new(Description {
@@ -189,15 +188,15 @@ impl Cluster {
             }
             Fault::RedisRestart { .. } => {
                 let mut redis = self.redis().lock().await;
-                redis.kill().await?;
+                redis.kill();
                 tokio::time::sleep(lasting).await;
                 redis.start_again()?;
             }
             Fault::RedisPause { .. } => {
                 let redis = self.redis().lock().await;
-                redis.signal(libc::SIGSTOP)?;
+                redis.suspend()?;
                 tokio::time::sleep(lasting).await;
-                redis.signal(libc::SIGCONT)?;
+                redis.resume()?;
             }
         }
         Ok(())

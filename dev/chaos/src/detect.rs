@@ -29,7 +29,6 @@ pub(crate) use queries::QueryChannel;
 
 /// The parameters of a run.
 pub(crate) struct DetectConfig {
-    pub(crate) redis: String,
     pub(crate) folder: PathBuf,
     /// The duration of the `false-eviction` trial.
     pub(crate) minutes: u64,
@@ -119,7 +118,7 @@ async fn measure(
     let folder = config.folder.join(membership.name()).join(trial.name());
     let started = async {
         fresh_folder(&folder)?;
-        DetectionCluster::start(membership, &config.redis, &folder).await
+        DetectionCluster::start(membership, &folder).await
     };
     let mut cluster = match started.await {
         Ok(cluster) => cluster,

@@ -19,10 +19,9 @@ use crate::cluster::{Cluster, Layout, Programs};
 use crate::ledger::Ledger;
 use crate::plan::{self, PlannedFault};
 use crate::process::fresh_folder;
-use crate::redis::Redis;
 use crate::report::{self, Outcome};
 use crate::rules;
-use crate::site::MembershipKind;
+use crate::site::{MembershipKind, Site};
 
 /// The maximum number of silos affected at the same time.
 const MOST_AT_ONCE: u32 = 2;
@@ -39,7 +38,6 @@ pub(crate) struct FaultsConfig {
     pub(crate) programs: Programs,
     /// The storage for actor state. `None` in runs with handlers.
     pub(crate) storage: Option<Storage>,
-    pub(crate) redis: String,
     pub(crate) folder: PathBuf,
     pub(crate) faults: usize,
     pub(crate) seed: u64,
@@ -85,7 +83,7 @@ impl FaultsConfig {
             };
         };
         let settings = Settings {
-            storage: storage.url(folder, &Redis::url()),
+            storage: storage.url(folder, &Site::redis_url()),
             actors: ACTORS,
             long_turn: LONG_TURN,
             timeout: TIMEOUT,
@@ -116,7 +114,7 @@ async fn one_cluster(
     folder: &Path,
 ) -> Result<Outcome> {
     let transport = config.transport.as_deref();
-    let cluster = Rc::new(Cluster::start(membership, layout, &config.redis, folder, transport).await?);
+    let cluster = Rc::new(Cluster::start(membership, layout, folder, transport).await?);
     tokio::time::sleep(CALM).await;
     inject_all(&cluster, planned).await;
     tokio::time::sleep(CALM).await;

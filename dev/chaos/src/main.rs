@@ -10,8 +10,8 @@
 //!
 //! These commands start other processes: `quark-chaos silo|client …` makes and handles calls,
 //! `quark-chaos actors … silo|client …` does so with actors, `quark-chaos observed …` answers queries, and
-//! `quark-chaos hog` keeps a core busy. `mixed` also starts the earlier version's `silo`, `client` and `observed`,
-//! so their arguments, queries and ledgers must not change.
+//! `quark-chaos hog` keeps a core busy. `mixed` also starts the earlier version's `silo`, `client`, `actors` and
+//! `observed`, so their arguments, queries and ledgers must not change.
 
 mod actors;
 mod cluster;
@@ -21,14 +21,12 @@ mod late_views;
 mod ledger;
 mod load;
 mod mixed;
-mod network;
 mod node;
 mod observed;
 mod plan;
 mod process;
 mod program;
 mod record;
-mod redis;
 mod report;
 mod resp;
 mod restarts;
@@ -69,7 +67,6 @@ fn main() -> ExitCode {
                 c,
                 python,
                 script,
-                redis,
                 folder,
                 faults,
                 seed,
@@ -81,7 +78,6 @@ fn main() -> ExitCode {
                 let config = faults::FaultsConfig {
                     programs: programs(c, python, script, storage.is_some())?,
                     storage,
-                    redis: redis.to_owned(),
                     folder: folder.into(),
                     faults: faults.parse()?,
                     seed: seed.parse()?,
@@ -90,10 +86,9 @@ fn main() -> ExitCode {
                 };
                 until_interrupted(faults::run(&config)).await
             }
-            ["restarts", c, python, script, redis, folder, silos, rounds, pause, storage] => {
+            ["restarts", c, python, script, folder, silos, rounds, pause, storage] => {
                 let config = restarts::RestartsConfig {
                     programs: programs(c, python, script, true)?,
-                    redis: redis.to_owned(),
                     folder: folder.into(),
                     silos: silos.parse()?,
                     rounds: rounds.parse()?,
@@ -105,12 +100,12 @@ fn main() -> ExitCode {
             ["soak", c, python, script, minutes] => {
                 until_interrupted(soak::run(&programs(c, python, script, false)?, minutes.parse()?)).await
             }
-            ["mixed", redis, folder, earlier, seconds, membership, transport] => {
+            ["mixed", folder, earlier, seconds, membership, transport, loads] => {
                 let config = mixed::MixedConfig {
                     earlier: earlier.to_owned(),
-                    redis: redis.to_owned(),
                     folder: folder.into(),
                     lasting: Duration::from_secs(seconds.parse()?),
+                    loads: loads.split('+').map(mixed::Load::named).collect::<Result<_>>()?,
                     memberships: memberships(membership)?,
                     transport: (transport != "plain").then(|| transport.to_owned()),
                 };
@@ -118,9 +113,8 @@ fn main() -> ExitCode {
             }
             ["observed", ..] => observed::run(&words[1..]).await,
             ["hog"] => detect::hog(),
-            ["detect", redis, folder, minutes, membership, figure] => {
+            ["detect", folder, minutes, membership, figure] => {
                 let config = detect::DetectConfig {
-                    redis: redis.to_owned(),
                     folder: folder.into(),
                     minutes: minutes.parse()?,
                     memberships: memberships(membership)?,
@@ -129,13 +123,13 @@ fn main() -> ExitCode {
                 until_interrupted(detect::run(&config)).await
             }
             _ => Err("usage: quark-chaos silo|client … | actors STORAGE ACTORS LONG_TURN TIMEOUT silo|client … | \
-                      faults C PYTHON SCRIPT REDIS FOLDER COUNT SEED redis|gossip|both \
+                      faults C PYTHON SCRIPT FOLDER COUNT SEED redis|gossip|both \
                       plain|http2|http3|http2+http3 [sqlite|redis|none] | \
-                      restarts C PYTHON SCRIPT REDIS_URL FOLDER SILOS ROUNDS LONGEST_PAUSE_MS none+sqlite | \
+                      restarts C PYTHON SCRIPT FOLDER SILOS ROUNDS LONGEST_PAUSE_MS none+sqlite | \
                       soak C PYTHON SCRIPT MINUTES | \
-                      mixed REDIS_URL FOLDER EARLIER SECONDS redis|gossip|both plain|http2|http3|http2+http3 | \
+                      mixed FOLDER EARLIER SECONDS redis|gossip|both plain|http2|http3|http2+http3 handlers+sqlite | \
                       observed silo|client … | hog | \
-                      detect REDIS FOLDER MINUTES redis|gossip|both FIGURE|all"
+                      detect FOLDER MINUTES redis|gossip|both FIGURE|all"
                 .into()),
         }
     });

@@ -1,11 +1,15 @@
 //! `mixed`: upgrades silos from an earlier version to the current one, one after another, then rolls them back, while
-//! all processes make calls. Silos only leave as planned, so no call may fail.
+//! all processes make calls. Silos only leave as planned, so no call may fail. With actors, both versions share
+//! a store and hand actors to each other; no answered change of a state may be lost or made twice.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use quark_testbed::Redis;
+
 use crate::Result;
+use crate::actors::{Settings, Storage};
 use crate::detect::{QueryChannel, until};
 use crate::faults::read_ledgers;
 use crate::ledger::{Begin, CallId, End, Ledger};
@@ -28,21 +32,53 @@ const RATE: u32 = 80;
 const AGREEMENT_LIMIT: Duration = Duration::from_secs(60);
 /// Calls with a shorter timeout, in milliseconds, may time out on a loaded machine.
 const MIN_RELIABLE_TIMEOUT_MS: u64 = 4_000;
-/// The number of actors whose owners are compared.
+/// The number of actors whose owners are compared, and that are called.
 const ACTORS: u32 = 200;
+/// The longest turn of an actor.
+const LONG_TURN: Duration = Duration::from_millis(500);
+/// The timeout of calls to actors; reached only if something is wrong.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The parameters of a run.
 pub(crate) struct MixedConfig {
     /// The path of the earlier version of this program.
     pub(crate) earlier: String,
-    /// The URL of a Redis.
-    pub(crate) redis: String,
     pub(crate) folder: PathBuf,
     /// The minimum running time of each cluster. Each completes at least one upgrade and rollback.
     pub(crate) lasting: Duration,
     pub(crate) memberships: Vec<MembershipKind>,
+    /// Each is run with each membership.
+    pub(crate) loads: Vec<Load>,
     /// The network protocols to use, with TLS. `None` for HTTP/2 without TLS.
     pub(crate) transport: Option<String>,
+}
+
+/// What the silos serve.
+#[derive(Clone, Copy)]
+pub(crate) enum Load {
+    Handlers,
+    Actors(Storage),
+}
+
+impl Load {
+    pub(crate) fn named(name: &str) -> Result<Self> {
+        if name == "handlers" { Ok(Self::Handlers) } else { Storage::named(name).map(Self::Actors) }
+    }
+
+    fn name(self) -> String {
+        match self {
+            Self::Handlers => "handlers".to_owned(),
+            Self::Actors(storage) => format!("actors-{}", storage.name()),
+        }
+    }
+
+    /// The first arguments of a program that serves it.
+    fn arguments(self, folder: &Path, redis: &str) -> Vec<String> {
+        let Self::Actors(storage) = self else { return Vec::new() };
+        let storage = storage.url(folder, redis);
+        let settings = Settings { storage, actors: ACTORS, long_turn: LONG_TURN, timeout: TIMEOUT };
+        ["actors".to_owned()].into_iter().chain(settings.arguments()).collect()
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -64,11 +100,14 @@ impl Version {
 
 pub(crate) async fn run(config: &MixedConfig) -> Result<()> {
     let mut outcomes = Vec::new();
-    for membership in &config.memberships {
-        println!("== membership by {}", membership.name());
-        let folder = config.folder.join(membership.name());
+    let pairs = config.memberships.iter().flat_map(|one| config.loads.iter().map(move |load| (*one, *load)));
+    for (membership, load) in pairs {
+        let title = format!("membership by {}, {}", membership.name(), load.name());
+        println!("== {title}");
+        let folder = config.folder.join(format!("{}-{}", membership.name(), load.name()));
         fresh_folder(&folder)?;
-        let mut cluster = MixedCluster::start(config, *membership, folder).await?;
+        let redis = Redis::start(&[])?;
+        let mut cluster = MixedCluster::start(config, membership, load, &redis.url(), folder).await?;
         let began = Instant::now();
         while cluster.steps.is_empty() || began.elapsed() < config.lasting {
             if let Err(error) = cluster.upgrade_and_roll_back().await {
@@ -76,7 +115,7 @@ pub(crate) async fn run(config: &MixedConfig) -> Result<()> {
                 break;
             }
         }
-        outcomes.push(cluster.end(*membership).await?);
+        outcomes.push(cluster.end(title).await?);
     }
     match report::print(&outcomes) {
         0 => Ok(()),
@@ -91,6 +130,9 @@ type Quieted = HashMap<String, u64>;
 
 struct MixedCluster<'a> {
     config: &'a MixedConfig,
+    load: Load,
+    /// The first arguments of silos and clients.
+    arguments: Vec<String>,
     silos: Vec<Process>,
     /// One client of each version. They make calls all the time.
     clients: Vec<Process>,
@@ -106,13 +148,20 @@ struct MixedCluster<'a> {
 }
 
 impl<'a> MixedCluster<'a> {
-    async fn start(config: &'a MixedConfig, membership: MembershipKind, folder: PathBuf) -> Result<Self> {
+    async fn start(
+        config: &'a MixedConfig,
+        membership: MembershipKind,
+        load: Load,
+        redis: &str,
+        folder: PathBuf,
+    ) -> Result<Self> {
+        let arguments = load.arguments(&folder, redis);
         let security = Security::new(&folder, config.transport.as_deref())?;
         let gossip = free_endpoints(SILOS.len())?;
         let describe = |id: String, version: Version, role: Option<&str>| {
             let place = SILOS.iter().position(|silo| *silo == id);
             let url = match membership {
-                MembershipKind::Redis => config.redis.clone(),
+                MembershipKind::Redis => redis.to_owned(),
                 MembershipKind::Gossip => {
                     let own = place.map_or("127.0.0.1:0", |place| gossip[place].as_str());
                     let seeds = gossip[..STEADY].iter().filter(|seed| *seed != own);
@@ -120,10 +169,10 @@ impl<'a> MixedCluster<'a> {
                     format!("gossip://{own}?{}", seeds.join("&"))
                 }
             };
-            let program = [config.program(version)].into_iter().chain(role.map(str::to_owned));
+            let words = role.map_or_else(|| arguments.clone(), |role| vec![role.to_owned()]);
             Process::new(Description {
                 is_client: place.is_none(),
-                program: program.collect(),
+                program: config.program(version, &words),
                 place: None,
                 url,
                 cluster: "chaos".to_owned(),
@@ -135,6 +184,8 @@ impl<'a> MixedCluster<'a> {
         };
         let mut cluster = Self {
             config,
+            load,
+            arguments: arguments.clone(),
             silos: SILOS.iter().map(|id| describe((*id).to_owned(), Version::Earlier, None)).collect(),
             clients: VERSIONS.map(|one| describe(format!("rust-{}", one.name()), one, None)).into(),
             observers: Vec::new(),
@@ -177,7 +228,7 @@ impl<'a> MixedCluster<'a> {
 
     async fn join(&mut self, silo: usize, version: Version) -> Result<()> {
         self.step(format!("{} joins, {}", SILOS[silo], version.name()));
-        self.silos[silo].become_program(vec![self.config.program(version)]);
+        self.silos[silo].become_program(self.config.program(version, &self.arguments));
         self.silos[silo].start().await?;
         self.agree().await
     }
@@ -244,21 +295,29 @@ impl<'a> MixedCluster<'a> {
     }
 
     /// Drains all calls, shuts down all processes, and checks the ledgers.
-    async fn end(mut self, membership: MembershipKind) -> Result<Outcome> {
+    async fn end(mut self, title: String) -> Result<Outcome> {
         let mut running: Vec<&mut Process> =
             self.silos[..STEADY].iter_mut().chain(&mut self.clients).collect();
         for process in &mut running {
             self.quieted.insert(process.name(), now());
             self.problems.extend(process.quiet().await.err().map(|error| error.to_string()));
         }
-        for process in &mut running {
+        let has_actors = matches!(self.load, Load::Actors(_));
+        if let Some(client) = running.last_mut().filter(|_| has_actors) {
+            self.problems.extend(client.read_states().await.err().map(|error| error.to_string()));
+        }
+        for process in running.iter_mut().rev() {
             self.problems.extend(process.leave().await.err().map(|error| error.to_string()));
         }
         let ledger = read_ledgers(&self.folder)?;
         self.problems.extend(self.failed(&ledger));
-        let broken = rules::check(&ledger, &Interference::default());
+        let mut broken = rules::check(&ledger, &Interference::default());
+        if has_actors {
+            broken.extend(rules::actors::check(&ledger, &Interference::default()));
+            broken.extend(rules::actors::failures(&ledger));
+        }
         Ok(Outcome {
-            title: format!("membership by {}", membership.name()),
+            title,
             ledger,
             events: self.steps.iter().map(|step| kind(&step.1)).collect(),
             broken,
@@ -306,11 +365,12 @@ fn kind(step: &str) -> &'static str {
 }
 
 impl MixedConfig {
-    fn program(&self, version: Version) -> String {
-        match version {
+    fn program(&self, version: Version, arguments: &[String]) -> Vec<String> {
+        let program = match version {
             Version::Earlier => self.earlier.clone(),
             Version::Today => std::env::current_exe().expect("the program's path").display().to_string(),
-        }
+        };
+        [&[program], arguments].concat()
     }
 }
 

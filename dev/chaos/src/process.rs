@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use quark_testbed::{Place, die_with_parent, send_signal};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::time::timeout;
 
 use crate::Result;
-use crate::network::Place;
 
 /// The time limit for a program to start.
 const START_LIMIT: Duration = Duration::from_secs(40);
@@ -134,7 +134,7 @@ impl Process {
             Some(place) => place.command(&program[0]),
             None => std::process::Command::new(&program[0]),
         };
-        let host = place.as_ref().map_or("127.0.0.1", |place| &place.address);
+        let host = place.as_ref().map_or("127.0.0.1", Place::address);
         command.args(&program[1..]).arg(if *is_client { "client" } else { "silo" });
         command.args([id, &self.life.to_string(), url, cluster, host]);
         command.envs(security.iter().map(|(name, value)| (name, value)));
@@ -146,10 +146,10 @@ impl Process {
             Some(log) => Stdio::from(File::create(log)?),
             None => Stdio::null(),
         });
+        die_with_parent(&mut command);
         let mut command = Command::from(command);
         // Ctrl-C must reach only the harness, which stops its children itself.
         command.process_group(0).kill_on_drop(true);
-        die_with_parent(&mut command);
         Ok(command)
     }
 
@@ -188,7 +188,7 @@ impl Process {
 
     pub(crate) fn signal(&self, signal: i32) -> Result<()> {
         let pid = self.pid().ok_or_else(|| format!("{} does not run", self.name()))?;
-        send_signal(pid, signal)
+        Ok(send_signal(pid, signal)?)
     }
 
     /// Tells the process to make no more calls, and waits until its outstanding calls have ended. Returns the
@@ -236,24 +236,6 @@ impl Process {
                 Err(format!("{name} did not leave within {LEAVE_LIMIT:?}").into())
             }
         }
-    }
-}
-
-/// Sends a signal to a process of this run.
-pub(crate) fn send_signal(pid: u32, signal: i32) -> Result<()> {
-    let pid = i32::try_from(pid)?;
-    // SAFETY: no memory is involved.
-    if unsafe { libc::kill(pid, signal) } == 0 { Ok(()) } else { Err(std::io::Error::last_os_error().into()) }
-}
-
-/// Makes the child die with its parent, so that even a killed run leaves no orphans.
-pub(crate) fn die_with_parent(command: &mut Command) {
-    // SAFETY: prctl is a system call, which may be made between fork and exec.
-    unsafe {
-        command.pre_exec(|| {
-            libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL);
-            Ok(())
-        });
     }
 }
 

@@ -7,6 +7,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use quark_testbed::Redis;
+
 use crate::Result;
 use crate::actors::{Settings, Storage};
 use crate::cluster::Programs;
@@ -33,8 +35,6 @@ const LEAST_SILOS: usize = 3;
 /// The parameters of a run.
 pub(crate) struct RestartsConfig {
     pub(crate) programs: Programs,
-    /// The URL of a Redis.
-    pub(crate) redis: String,
     pub(crate) folder: PathBuf,
     pub(crate) silos: usize,
     /// The number of times that each silo restarts.
@@ -59,7 +59,8 @@ pub(crate) async fn run(config: &RestartsConfig) -> Result<()> {
             config.silos,
             storage.name()
         );
-        let mut cluster = RollingCluster::start(config, *storage, &folder).await?;
+        let redis = Redis::start(&[])?;
+        let mut cluster = RollingCluster::start(config, &redis.url(), *storage, &folder).await?;
         let ended = cluster.restart_all(config.rounds).await;
         outcomes.push(cluster.end(config, *storage, ended).await?);
     }
@@ -99,24 +100,24 @@ impl Drop for StatesFolder {
 }
 
 impl RollingCluster {
-    async fn start(config: &RestartsConfig, storage: Storage, folder: &Path) -> Result<Self> {
+    async fn start(config: &RestartsConfig, redis: &str, storage: Storage, folder: &Path) -> Result<Self> {
         let name = format!("restarts-{}-{}", std::process::id(), storage.name());
         let states = StatesFolder::new(&name)?;
         let settings = Settings {
-            storage: storage.url(&states.0, &config.redis),
+            storage: storage.url(&states.0, redis),
             actors: ACTORS,
             long_turn: LONG_TURN,
             timeout: TIMEOUT,
         };
         let programs = config.programs.with(&settings.arguments());
-        let late_redis = delay_messages(&config.redis, LATE_BY).await?;
+        let late_redis = delay_messages(redis, LATE_BY).await?;
         let describe = |id: &str, is_client: bool| {
             Process::new(Description {
                 id: id.to_owned(),
                 is_client,
                 program: programs.of(id),
                 place: None,
-                url: if id.ends_with("late") { late_redis.clone() } else { config.redis.clone() },
+                url: if id.ends_with("late") { late_redis.clone() } else { redis.to_owned() },
                 cluster: name.clone(),
                 folder: Some(folder.to_owned()),
                 security: Vec::new(),

@@ -3,11 +3,10 @@
 
 use std::path::PathBuf;
 
+use quark_testbed::{HUB_ADDRESS, Network, Place, Redis, Undo};
 use tokio::sync::Mutex;
 
 use crate::Result;
-use crate::network::{Network, Place, Undo};
-use crate::redis::Redis;
 
 const GOSSIP_PORT: u16 = 7946;
 
@@ -38,19 +37,22 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Creates the namespaces. Starts the redis-server at the path `redis` if membership uses Redis or a `data` folder
-    /// is given.
+    /// Creates the namespaces. Starts a Redis if membership uses it or a `data` folder is given. With that folder, each
+    /// write is synced to disk before it is acknowledged.
     pub(crate) fn new(
         membership: MembershipKind,
-        redis: &str,
         data: Option<PathBuf>,
         silos: usize,
         clients: usize,
     ) -> Result<Self> {
         let network = Network::new()?;
         let needs_redis = membership == MembershipKind::Redis || data.is_some();
-        let server = needs_redis.then(|| Redis::start(redis, network.hub(), data)).transpose()?;
-        let places = (0..silos + clients).map(|_| network.add_place()).collect::<Result<_>>()?;
+        let data = data.map(|folder| folder.display().to_string());
+        let durable =
+            data.iter().flat_map(|data| ["--appendonly", "yes", "--appendfsync", "always", "--dir", data]);
+        let server =
+            needs_redis.then(|| Redis::start_in(&network.hub(), &durable.collect::<Vec<_>>())).transpose()?;
+        let places = (0..silos + clients).map(|_| network.add_place()).collect::<std::io::Result<_>>()?;
         Ok(Self { membership, silos, redis: server.map(Mutex::new), places, network })
     }
 
@@ -62,15 +64,20 @@ impl Site {
     /// The membership URL of the process with this number.
     pub(crate) fn url(&self, number: usize) -> String {
         match self.membership {
-            MembershipKind::Redis => Redis::url(),
+            MembershipKind::Redis => Self::redis_url(),
             MembershipKind::Gossip => self.gossip_url(number),
         }
+    }
+
+    /// The URL of the Redis, for the processes.
+    pub(crate) fn redis_url() -> String {
+        format!("redis://{HUB_ADDRESS}")
     }
 
     /// The seeds are the other silos, whose addresses do not change.
     fn gossip_url(&self, number: usize) -> String {
         let others = (0..self.silos).filter(|other| *other != number);
-        let at = |place: usize| format!("{}:{GOSSIP_PORT}", self.places[place].address);
+        let at = |place: usize| format!("{}:{GOSSIP_PORT}", self.places[place].address());
         let seeds: Vec<String> = others.map(|other| format!("seed={}", at(other))).collect();
         format!("gossip://{}?{}", at(number), seeds.join("&"))
     }
@@ -81,6 +88,6 @@ impl Site {
 
     /// Partitions a namespace from all others, including Redis, until the result is dropped.
     pub(crate) fn cut_off(&self, place: &Place) -> Result<Undo> {
-        self.network.cut_off(place)
+        Ok(self.network.cut_off(place)?)
     }
 }

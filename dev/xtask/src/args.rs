@@ -54,11 +54,6 @@ impl Args {
         Some(self.words.remove(at))
     }
 
-    /// Returns all remaining words, for another program.
-    pub(crate) fn rest(self) -> Vec<String> {
-        self.words
-    }
-
     /// Fails if any words are left.
     pub(crate) fn finish(self) -> Result<()> {
         match self.words.first() {
@@ -79,11 +74,11 @@ mod tests {
 
     #[test]
     fn flags_and_words_come_in_any_order() {
-        let mut args = args("test --inner python some_name");
+        let mut args = args("test --deep python some_name");
         assert_eq!(args.command().as_deref(), Some("test"));
         assert_eq!(args.one_of(&["rust", "python"]).as_deref(), Some("python"));
         assert_eq!(args.word().as_deref(), Some("some_name"));
-        assert!(args.flag("--inner") && !args.flag("--inner"));
+        assert!(args.flag("--deep") && !args.flag("--deep"));
         assert!(args.finish().is_ok());
     }
 

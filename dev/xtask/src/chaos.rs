@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use quark_testbed::Network;
+
 use crate::args::Args;
 use crate::process::{self, Failure, Result, cargo, compile_c, step, target};
 use crate::python::{Needs, Profile, Venv};
@@ -38,27 +40,16 @@ pub(crate) fn chaos(mut args: Args) -> Result<()> {
     check_transport(&transport)?;
     check_storage(storage.as_deref())?;
     // Fail before the slow build.
-    require_namespaces()?;
+    network()?;
     let built = build()?;
-    let server = redis::find_server(&built.python)?;
+    redis::install()?;
     let mut chaos = built.command("faults", if with_actors { ACTORS } else { HANDLERS });
-    chaos.arg(server).arg(target().join("chaos")).args([
-        &faults.to_string(),
-        &seed.to_string(),
-        &membership,
-        &transport,
-    ]);
+    chaos.arg(target().join("chaos")).args([&faults.to_string(), &seed.to_string(), &membership, &transport]);
     process::run(chaos.args(storage))
 }
 
 /// Runs rolling restarts of silos with actors, using a temporary Redis.
 fn restarts(mut args: Args) -> Result<()> {
-    if args.flag("--inner") {
-        let url = std::env::var_os("QUARK_TEST_REDIS")
-            .ok_or_else(|| Failure::new("QUARK_TEST_REDIS is not set"))?;
-        let mut restarts = ChaosPrograms::ready()?.command("restarts", ACTORS);
-        return process::run(restarts.arg(url).arg(target().join("restarts")).args(args.rest()));
-    }
     let silos = args.number("--silos")?.unwrap_or(4);
     let rounds = args.number("--rounds")?.unwrap_or(20);
     let storage = args.value("--storage")?;
@@ -67,8 +58,8 @@ fn restarts(mut args: Args) -> Result<()> {
     let storage = storage.unwrap_or_else(|| "none+sqlite".to_owned());
     let built = build()?;
     let numbers = [silos, rounds, LONGEST_PAUSE_MS].map(|number| number.to_string());
-    let words = ["chaos", "--restarts", "--inner", &numbers[0], &numbers[1], &numbers[2], &storage];
-    redis::run_self_beside(&built.python, &words)
+    redis::install()?;
+    process::run(built.command("restarts", ACTORS).arg(target().join("restarts")).args(numbers).arg(storage))
 }
 
 pub(crate) fn soak(mut args: Args) -> Result<()> {
@@ -87,8 +78,7 @@ struct ChaosPrograms {
 impl ChaosPrograms {
     fn ready() -> Result<Self> {
         let binaries = target().join("debug");
-        // Python actors need msgspec, which is among the test dependencies.
-        Ok(Self { c_program: binaries.join("chaos-silo-c"), binaries, python: Venv::ready(Needs::Tests)? })
+        Ok(Self { c_program: binaries.join("chaos-silo-c"), binaries, python: Venv::ready(Needs::Build)? })
     }
 
     /// Creates a command of `quark-chaos` whose Python programs run this script.
@@ -103,7 +93,8 @@ impl ChaosPrograms {
 fn build() -> Result<ChaosPrograms> {
     let built = ChaosPrograms::ready()?;
     step("Rust: the library for C, the Rust program", || {
-        process::run(&mut cargo(&["build", "--locked", "--package", "quark-ffi", "--package", "quark-chaos"]))
+        let mut build = cargo(&["build", "--locked", "--package", "quark-ffi", "--package", "quark-chaos"]);
+        process::run(build.args(["--features", &process::tokio_of_the_tests()]))
     })?;
     step("C: the C program", || compile_c("dev/chaos/silo.c", &built.c_program, &built.binaries))?;
     built.python.install_wheel(Profile::Debug)?;
@@ -131,16 +122,9 @@ pub(crate) fn check_transport(transport: &str) -> Result<()> {
     Err(Failure::new(format!("--transport is plain, http2, http3 or http2+http3, not {transport:?}")))
 }
 
-/// Fails unless the tools that set up network namespaces can be run.
-pub(crate) fn require_namespaces() -> Result<()> {
-    let hint = "run it as root on Linux, with iproute2 and iptables installed";
-    let tools: [&[&str]; 4] =
-        [&["ip", "netns", "list"], &["bridge", "link"], &["tc", "qdisc", "show"], &["iptables", "-L", "-n"]];
-    for words in tools {
-        process::run_quietly(process::command(words[0]).args(&words[1..]))
-            .map_err(|failure| failure.hint(hint))?;
-    }
-    Ok(())
+/// Creates a network of namespaces.
+pub(crate) fn network() -> Result<Network> {
+    Network::new().map_err(|error| Failure::new(error.to_string()))
 }
 
 fn fresh_seed() -> u64 {

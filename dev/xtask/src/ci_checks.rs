@@ -1,63 +1,43 @@
 //! `ci-checks`: runs formatting, lints and the other checks in [`CHECKS`]. A failed check does not stop the others.
-//!
-//! Most checks only compile code or read files. CI runs these alongside the tests, at the lowest priority
-//! (`--untimed`), and those that run programs with time limits afterwards (`--timed`).
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::args::Args;
-use crate::process::{self, Failure, Result, cargo, step, target};
-use crate::python::{Needs, Venv};
-use crate::{demo, generated_files, readme, reference, released, typing};
+use crate::process::{self, Failure, Result, WORKSPACE, cargo, step, target};
+use crate::python::{Needs, Venv, features_of_the_tests};
+use crate::{generated_files, readme, reference, released, typing};
 
-struct Check {
-    name: &'static str,
-    check: fn() -> Result<()>,
-    /// True if the check runs programs with time limits.
-    is_timed: bool,
-}
+/// A name and a function.
+type Check = (&'static str, fn() -> Result<()>);
 
-const fn untimed(name: &'static str, check: fn() -> Result<()>) -> Check {
-    Check { name, check, is_timed: false }
-}
-
-const fn timed(name: &'static str, check: fn() -> Result<()>) -> Check {
-    Check { name, check, is_timed: true }
-}
-
-const CHECKS: [Check; 10] = [
-    untimed("formatting", formatting),
-    untimed("lints", lints),
-    untimed("features", features),
-    untimed("generated files", || generated_files::write_or_check(true)),
-    untimed("documentation", documentation),
-    untimed("reference", reference::check),
-    untimed("released", released::check),
-    timed("typing", typing::check),
-    timed("README", readme::beside_redis),
-    timed("demo", demo::check),
+const CHECKS: [Check; 8] = [
+    ("formatting", formatting),
+    ("lints", lints),
+    ("features", features),
+    ("generated", || generated_files::write_or_check(true)),
+    // It builds the documentation of the crates, where a warning is an error.
+    ("released", released::check),
+    ("reference", reference::check),
+    ("typing", typing::check),
+    ("readme", readme::check),
 ];
 
 pub(crate) fn run(mut args: Args) -> Result<()> {
-    let (untimed, timed) = (args.flag("--untimed"), args.flag("--timed"));
     let only = args.word();
     args.finish()?;
-    let wanted = |check: &&Check| match &only {
-        Some(only) => only.eq_ignore_ascii_case(check.name),
-        None => untimed == timed || timed == check.is_timed,
-    };
-    let checks: Vec<&Check> = CHECKS.iter().filter(wanted).collect();
+    let wanted = |(name, _): &Check| only.as_ref().is_none_or(|only| only.eq_ignore_ascii_case(name));
+    let checks: Vec<Check> = CHECKS.into_iter().filter(wanted).collect();
     if checks.is_empty() {
-        let names = CHECKS.map(|check| check.name).join(", ");
+        let names = CHECKS.map(|(name, _)| name).join(", ");
         return Err(Failure::new("unknown check").hint(format!("the checks are {names}")));
     }
     let mut failed = Vec::new();
-    for Check { name, check, .. } in checks {
+    for (name, check) in checks {
         if let Err(failure) = check() {
             eprintln!("{failure}");
-            failed.push(*name);
+            failed.push(name);
         }
     }
     if failed.is_empty() {
@@ -78,9 +58,13 @@ fn formatting() -> Result<()> {
 
 fn lints() -> Result<()> {
     step("lints", || {
-        let clippy =
-            ["clippy", "--quiet", "--locked", "--workspace", "--all-targets", "--", "-D", "warnings"];
-        process::run(&mut checker(&clippy)?)
+        // One selection would give the dependencies other features than in the tests, and compile the macros again.
+        let binding = ["--locked", "--package", "quark-py", "--features", &features_of_the_tests()];
+        for packages in [&WORKSPACE[..], &binding, &["--locked", "--package", "xtask-gen"]] {
+            let mut clippy = checker(&["clippy", "--quiet", "--all-targets"])?;
+            process::run(clippy.args(packages).args(["--", "-D", "warnings"]))?;
+        }
+        Ok(())
     })
 }
 
@@ -101,33 +85,29 @@ fn features() -> Result<()> {
     })
 }
 
-pub(crate) fn documentation() -> Result<()> {
-    step("documentation", || {
-        let doc = ["doc", "--quiet", "--locked", "--workspace", "--no-deps", "--exclude", "xtask-gen"];
-        process::run(checker(&doc)?.env("RUSTDOCFLAGS", "-D warnings"))
-    })
-}
-
 /// Builds the documentation of the public crates in a source tree, and returns its folder.
 pub(crate) fn public_documentation(tree: &Path) -> Result<PathBuf> {
-    let built = folder().join("doc");
+    let built = target().join("doc");
     let _ = fs::remove_dir_all(&built);
-    let packages =
-        ["--package", "quark-core", "--package", "quark-actors", "--package", "quark-actors-macros"];
+    let packages = [
+        "--package",
+        "quark-core",
+        "--package",
+        "quark-actors",
+        "--package",
+        "quark-actors-macros",
+        "--package",
+        "quark-certs",
+    ];
     let mut doc = checker(&["doc", "--quiet", "--locked", "--no-deps"])?;
-    process::run(doc.args(packages).current_dir(tree).env("RUSTDOCFLAGS", "-D warnings"))?;
+    doc.args(packages).args(["--features", &process::tokio_of_the_tests()]).current_dir(tree);
+    step("documentation", || process::run(doc.env("RUSTDOCFLAGS", "-D warnings")))?;
     Ok(built)
-}
-
-/// The build folder of the checks. It is separate because Cargo runs only one build at a time in a folder, and the
-/// tests build too.
-pub(crate) fn folder() -> PathBuf {
-    target().join("checks")
 }
 
 fn checker(arguments: &[&str]) -> Result<Command> {
     let mut cargo = cargo(arguments);
-    cargo.env("CARGO_TARGET_DIR", folder());
+    cargo.env("CARGO_TARGET_DIR", target());
     // The Python binding is built against the environment's Python, as maturin does, instead of the first one found.
     cargo.env("PYO3_PYTHON", Venv::ready(Needs::Nothing)?.python());
     Ok(cargo)

@@ -3,9 +3,8 @@
 //! The crate `quark-chaos` does the measuring; this module builds and starts it.
 
 use crate::args::Args;
-use crate::chaos::{check_membership, require_namespaces};
+use crate::chaos::{check_membership, network};
 use crate::process::{self, Failure, Result, cargo, step, target};
-use crate::python::{Needs, Venv};
 use crate::redis;
 
 /// The figures that can be selected with `--only`.
@@ -23,13 +22,14 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     {
         return Err(Failure::new(format!("--only is one of {}, not {only:?}", FIGURES.join(", "))));
     }
-    require_namespaces()?;
+    network()?;
     step("Rust: the observed programs", || {
-        process::run(&mut cargo(&["build", "--locked", "--package", "quark-chaos"]))
+        let mut build = cargo(&["build", "--locked", "--package", "quark-chaos"]);
+        process::run(build.args(["--features", &process::tokio_of_the_tests()]))
     })?;
-    let server = redis::find_server(&Venv::ready(Needs::Nothing)?)?;
+    redis::install()?;
     let mut detect = process::command(target().join("debug/quark-chaos"));
-    detect.arg("detect").arg(server).arg(target().join("detect"));
+    detect.arg("detect").arg(target().join("detect"));
     detect.args([&minutes.to_string(), &membership, only.as_deref().unwrap_or("all")]);
     process::run(&mut detect)
 }

@@ -1,15 +1,15 @@
-//! `dist`: builds the library for C and C++ in its installed layout, and a tarball of it.
+//! `dist`: builds what is published. This module has the library for C and C++ in its installed layout, and a tarball of
+//! it; `dist_wheel` has the Python package.
 
-use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::args::Args;
 use crate::artifact_size;
-use crate::dist_wheel::dist;
+use crate::dist_wheel::{self, dist};
 use crate::install::{install, version};
 use crate::process::{self, Failure, Result, cargo, relative, root, step, target};
-use crate::python::portable_flags;
+use crate::python::Venv;
 use crate::static_library::LINK_LINE;
 
 /// Recorded sizes, in MiB.
@@ -18,14 +18,16 @@ const STATIC_SIZE: f64 = 41.8;
 const TARBALL_SIZE: f64 = 16.4;
 
 pub(crate) fn run(mut args: Args) -> Result<()> {
-    let (from, to) = (args.value("--from")?, args.value("--to")?);
+    let only = args.one_of(&["c", "python"]);
     args.finish()?;
-    match (from, to) {
-        // Used by the tests, with the libraries of their own build.
-        (Some(from), Some(to)) => install(&current_dir()?.join(from), &current_dir()?.join(to)),
-        (None, None) => release(),
-        _ => Err(Failure::new("--from and --to are given together")),
+    let venv = Venv::of_publication()?;
+    if only.as_deref() != Some("python") {
+        release(&venv)?;
     }
+    if only.as_deref() != Some("c") {
+        dist_wheel::release(&venv)?;
+    }
+    Ok(())
 }
 
 /// Returns the tree made by an earlier `dist`.
@@ -42,8 +44,8 @@ fn name() -> Result<String> {
     Ok(format!("quark-{}-{}", version()?, host()?))
 }
 
-fn release() -> Result<()> {
-    let built = step("libraries", build)?;
+fn release(venv: &Venv) -> Result<()> {
+    let built = step("libraries", || build(venv))?;
     let name = name()?;
     let tree = dist().join(&name);
     step(&name, || install(&built, &tree))?;
@@ -65,15 +67,11 @@ fn release() -> Result<()> {
 }
 
 /// Builds both libraries and `quark-certs`, and returns their folder.
-fn build() -> Result<PathBuf> {
+fn build(venv: &Venv) -> Result<PathBuf> {
     let mut build = cargo(&["build", "--locked", "--profile", "dist", "--lib", "--bins"]);
     // Built together, because separate builds would compile the dependencies twice, with different features.
     build.args(["--package", "quark-ffi", "--package", "quark-certs"]);
-    let flags = format!("{}\u{1f}--print=native-static-libs", portable_flags());
-    // A separate target directory lets the wheel be built at the same time.
-    let folder = target().join("libquark");
-    build.env("CARGO_TARGET_DIR", &folder);
-    let output = process::run_quietly(build.env_remove("RUSTFLAGS").env("CARGO_ENCODED_RUSTFLAGS", flags))?;
+    let output = process::run_quietly(venv.for_publication(&mut build)?)?;
     // Cargo replays rustc's output even if nothing was rebuilt.
     let output = String::from_utf8_lossy(&output.stderr);
     let needed =
@@ -82,7 +80,7 @@ fn build() -> Result<PathBuf> {
         return Err(Failure::new(format!("the static library needs {needed}"))
             .hint("update LINK_LINE in dev/xtask/src/static_library.rs"));
     }
-    Ok(folder.join("dist"))
+    Ok(target().join("dist"))
 }
 
 /// Finds the required libraries in the output of rustc.
@@ -132,10 +130,6 @@ fn newest_glibc(symbols: &str) -> Option<String> {
         Some((parts, number))
     });
     versions.max().map(|(_, number)| number.to_owned())
-}
-
-fn current_dir() -> Result<PathBuf> {
-    env::current_dir().map_err(|e| Failure::new(e.to_string()))
 }
 
 #[cfg(test)]

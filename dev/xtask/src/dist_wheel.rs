@@ -1,13 +1,12 @@
-//! `dist-wheel`: builds and verifies the wheel and the source distribution for publication.
+//! Builds and verifies the wheel and the source distribution for publication.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::args::Args;
 use crate::artifact_size;
 use crate::dist::check_paths;
 use crate::process::{self, Failure, Result, relative, root, step, target};
-use crate::python::{DIST_LOCK, Needs, Profile, Venv, features_of_the_tests, locked, wheels};
+use crate::python::{Profile, Venv, features_of_the_tests, wheels};
 
 /// Recorded sizes, in MiB.
 const WHEEL_SIZE: f64 = 6.54;
@@ -17,17 +16,12 @@ const LIBRARY_SIZE: f64 = 14.4;
 /// without them.
 const SOURCES: [&str; 4] = ["README.md", "LICENSE", "Cargo.lock", "python/quark/py.typed"];
 
-pub(crate) fn run(args: Args) -> Result<()> {
-    args.finish()?;
-    let venv = Venv::ready(Needs::Dist)?;
+pub(crate) fn release(venv: &Venv) -> Result<()> {
     let dist = dist();
     let wheel = step("wheel", || venv.build_wheel(Profile::Portable, &dist))?;
-    if cfg!(target_os = "linux") {
-        step("auditwheel", || audit(&venv, &wheel))?;
-    }
-    step("size", || measure(&venv, &wheel))?;
-    let sources = step("source distribution", || build_sources(&venv, &dist))?;
-    step("a wheel of the source distribution", || install_sources(&sources))?;
+    step("auditwheel", || audit(venv, &wheel))?;
+    step("size", || measure(venv, &wheel))?;
+    let sources = step("source distribution", || build_sources(venv, &dist))?;
     println!("{}\n{}", relative(&wheel), relative(&sources));
     Ok(())
 }
@@ -37,17 +31,11 @@ pub(crate) fn dist() -> PathBuf {
     root().join("dist")
 }
 
-/// Returns the wheel made by an earlier `dist-wheel`.
+/// Returns the wheel made by an earlier `dist`.
 pub(crate) fn built() -> Result<PathBuf> {
     wheels(&dist())
         .pop()
-        .ok_or_else(|| Failure::new("there is no wheel in dist/").hint("`cargo xtask dist-wheel` makes it"))
-}
-
-/// Returns the wheel in `dist/`. If another process is building it, waits until that has finished.
-pub(crate) fn awaited() -> Result<PathBuf> {
-    let _built = locked(DIST_LOCK)?;
-    built()
+        .ok_or_else(|| Failure::new("there is no wheel in dist/").hint("`cargo xtask dist` makes it"))
 }
 
 /// Fails unless the platform detected by auditwheel is in the wheel's name and is manylinux 2.17.
@@ -122,7 +110,10 @@ fn build_sources(venv: &Venv, dist: &Path) -> Result<PathBuf> {
 
 /// Installs the source distribution in a fresh environment with only a compiler, as pip does for a user
 /// without a matching wheel.
-fn install_sources(sources: &Path) -> Result<()> {
+pub(crate) fn install_sources() -> Result<()> {
+    let missing =
+        || Failure::new("there is no source distribution in dist/").hint("`cargo xtask dist` makes it");
+    let sources = sources(&dist()).pop().ok_or_else(missing)?;
     let venv = Venv::fresh(target().join("sdist/venv"))?;
     // A debug build is enough to detect missing files, and reuses compiled dependencies.
     let debug = format!("--profile dev --features {}", features_of_the_tests());

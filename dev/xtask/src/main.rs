@@ -23,19 +23,15 @@ mod membership_scale;
 mod mixed_versions;
 mod process;
 mod python;
-mod pythons;
 mod readme;
 mod redis;
 mod reference;
 mod released;
 mod sbom;
-mod sharded_example;
 mod simulate;
 mod static_library;
 mod supply_chain;
 mod test;
-mod test_counts;
-mod try_wheel;
 mod typing;
 
 use std::process::ExitCode;
@@ -48,22 +44,18 @@ cargo xtask COMMAND
 
   demo [--release] [--membership URL]
                                  builds and runs the demo
-  sharded [--faults N] [--silos N] [--counters N] [--callers N] [--seed N]
-                                 runs the example of counters in silos that join, leave and are killed, and
-                                 checks that no answered increment is lost
-  test [rust|c|python] [FILTER]  runs the tests with a temporary Redis, all of them by default; --no-run only
-                                 builds the tests that cargo runs
-  test --dist [FILTER]           runs the C and C++ programs with the library made by `dist`
+  test [rust|c|python] [FILTER] [--deep] [--dist] [--no-run]
+                                 runs the tests with a temporary Redis, all of them by default; --deep adds all
+                                 compilers and Pythons, valgrind, and many exits and seeds; --dist tests what
+                                 `dist` has built; --no-run only builds
   gen [--check]                  writes the generated files; --check only compares them
   bench [--quick] [--only WORD,WORD+WORD] [--list] [--publish]
                                  measures echo calls beside C TCP, tokio TCP, ZeroMQ, raw tonic, asyncio TCP,
-                                 pyzmq, grpc.aio and others, as ratios, and checks the goals; --only selects
+                                 pyzmq, grpc.aio and others, as ratios; --only selects
                                  measurements whose name contains WORD, or both of WORD+WORD; --list prints the
                                  selection; --publish writes the chart or table of a run into docs/
-  bench --goals [--quick] [--only WORDS] [--publish]
-                                 measures what the goals need in three runs, and checks each goal in each run
-  bench --released [--quick] [--only WORDS] [--publish]
-                                 measures the goals for handlers in turns with the released version
+  bench --released --only WORDS [--quick]
+                                 the selected measurements in turns with the released version
   bench --growth [--quick] [--only …] [--publish]
                                  the same load on more silos, and more concurrent callers
   bench --lossy [--quick] [--only …]
@@ -75,7 +67,6 @@ cargo xtask COMMAND
                                  counts the instructions of the hot paths under valgrind and compares them with
                                  dev/bench/instructions.txt; --update writes that file, --runs shows the variation
                                  of several runs
-  certs ARGUMENTS                makes certificates for development, like `quark certs`
   simulate [--seeds N] [--from S]
                                  simulates clusters with faults and checks the delivery rules; default 10000
                                  seeds
@@ -91,8 +82,10 @@ cargo xtask COMMAND
                                  and then with one: no call may fail or wait for more than 1 s beside a turn
   soak [--minutes N]             runs the same programs for a long time and looks for leaks
   mixed [--with COMMIT] [--seconds N] [--membership redis|gossip|both] [--transport plain|http2|http3|http2+http3]
+        [--load handlers|sqlite|redis|none]
                                  rolling update from the release, or from COMMIT, to the current source and back,
-                                 under load, for at least N seconds (default 60) per membership; no call may fail
+                                 with handlers and with actors in each store, each for at least N seconds
+                                 (default 10); no call may fail, and no state may be lost
   detect [--minutes N] [--membership redis|gossip|both] [--only FIGURE]
                                  measures the reaction time of membership, and N minutes (default 20) without a
                                  false eviction; FIGURE is killed, killed-together, stopped, cut-off, leave,
@@ -106,30 +99,21 @@ cargo xtask COMMAND
   scale --gossip [--publish]     the same measurement with 100 agents by gossip, in a network namespace
   scale --restarts [--publish]   a rolling restart, a full one, and a silo that keeps restarting, with 100 silos
                                  under load
-  readme                         runs the examples of the README and of docs/ with a temporary Redis
   reference [rust|c|python]      builds the reference manuals of the public interfaces into target/reference
-  ci-checks [NAME]               runs one or all checks: formatting, lints, features, generated files,
-                                 documentation, reference, released, typing, README, demo
+  ci-checks [NAME]               runs one or all checks: formatting, lints, features, generated, released,
+                                 reference, typing, readme (the examples of the README and of docs/)
   released                       compares the interfaces for Python, C, C++, Rust and the shell with those of the
                                  release, in dev/released/
   released --write COMMIT        writes the interfaces of COMMIT, the new release, to dev/released/
-  pythons [--others] [--ends] [FILTER]
-                                 runs the Python tests on every CPython 3.9 to 3.14 of this machine; --others
-                                 leaves out the one that `test` uses, --ends all but the oldest and the newest
-  pythons --dist                 the same with the wheel of `dist-wheel`; only tests of exits, forks and
-                                 interpreters on all but the newest
-  dist                           builds the library for C and C++ in its installed layout, and a tarball, into dist/
-  dist --from FOLDER --to TREE   only arranges the libraries built in FOLDER
-  dist-wheel                     builds and checks the portable wheel and the source distribution, into dist/
-  try-wheel [--verbose]          installs that wheel alone, without Rust, runs the README's Python examples and
-                                 prints import times
+  dist [c|python]                builds and checks what is published, into dist/: the library for C and C++ in its
+                                 installed layout with a tarball, the portable wheel, the source distribution
   supply                         checks the licences, sources and bans of all dependencies with cargo-deny, which is
                                  built into target/ if missing, and known vulnerabilities if their database is
                                  available
   sbom                           writes the crates in the libraries and the wheel, as CycloneDX, to dist/
 
 Variables: QUARK_PYTHON selects the Python (3.9 or later), QUARK_TEST_REDIS the URL of an existing Redis, and
-QUARK_TEST_REDIS_KIND the kind of Redis to start, container or process.
+QUARK_TEST_REDIS_SERVER the program of those that are started.
 ";
 
 fn main() -> ExitCode {
@@ -141,24 +125,18 @@ fn main() -> ExitCode {
         Some("bench") => bench::run(args),
         Some("instructions") => instruction_counts::run(args),
         Some("scale") => membership_scale::run(args),
-        Some("sharded") => sharded_example::run(args),
         Some("simulate") => simulate::run(args),
         Some("fuzz") => fuzz::run(args),
-        Some("certs") => certs(args),
         Some("chaos") => chaos::chaos(args),
         Some("soak") => chaos::soak(args),
         Some("mixed") => mixed_versions::run(args),
         Some("detect") => detection_times::run(args),
-        Some("readme") => readme::run(args),
         Some("reference") => reference::run(args),
         Some("released") => released::run(args),
         Some("ci-checks") => ci_checks::run(args),
-        Some("pythons") => pythons::run(args),
         Some("dist") => dist::run(args),
-        Some("dist-wheel") => dist_wheel::run(args),
         Some("supply") => supply_chain::run(args),
         Some("sbom") => sbom::run(args),
-        Some("try-wheel") => try_wheel::run(args),
         None | Some("help" | "--help" | "-h") => {
             print!("{USAGE}");
             return ExitCode::SUCCESS;
@@ -176,9 +154,4 @@ fn main() -> ExitCode {
 
 fn unknown(command: &str) -> Result<()> {
     Err(process::Failure::new(format!("unknown command {command:?}")).hint("`cargo xtask` lists them"))
-}
-
-/// Runs `quark-certs`, a separate program because it needs quark-core, on which xtask does not depend.
-fn certs(args: Args) -> Result<()> {
-    process::run(process::cargo(&["run", "--quiet", "--package", "quark-certs", "--"]).args(args.rest()))
 }

@@ -3,13 +3,11 @@
 //! quark-bench (`src/bin/scale`) does the measuring. This module builds and starts it, prints the tables and
 //! checks the goals.
 
-use std::process::Command;
 use std::time::Duration;
 
 use crate::args::Args;
 use crate::bench::{Figures, background_load, call, machine, publish, thousands};
 use crate::process::{self, Failure, Result, cargo, step, target};
-use crate::python::{Needs, Venv};
 use crate::redis;
 
 /// The time limit of one measurement.
@@ -92,10 +90,10 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     let (part, (table, missed)) = if gossip {
         ("gossip", by_gossip(seconds)?)
     } else {
-        let server = redis::find_server(&Venv::ready(Needs::Nothing)?)?;
+        redis::install()?;
         match restarts {
-            true => ("restarts", of_restarts(&server)?),
-            false => ("scale", in_redis(&server, agents, foreign, seconds)?),
+            true => ("restarts", of_restarts()?),
+            false => ("scale", in_redis(agents, foreign, seconds)?),
         }
     };
     let text = format!("{}; {others}.\n\n{table}", machine());
@@ -125,12 +123,12 @@ fn measure(words: &[String]) -> Result<Figures> {
     step(&words.join(" "), || call(command, LIMIT))
 }
 
-fn in_redis(server: &str, agents: u64, foreign: u64, seconds: u64) -> Result<(String, Vec<String>)> {
+fn in_redis(agents: u64, foreign: u64, seconds: u64) -> Result<(String, Vec<String>)> {
     let few = (agents / 10).max(2);
     let mut columns = Vec::new();
     let beside_others = (foreign > 0).then_some((agents, foreign));
     for (count, keys) in [(few, 0), (agents, 0)].into_iter().chain(beside_others) {
-        let words = ["redis", server, &count.to_string(), &keys.to_string(), &seconds.to_string()];
+        let words = ["redis", &count.to_string(), &keys.to_string(), &seconds.to_string()];
         let mut figures = measure(&words.map(str::to_owned))?;
         derive(&mut figures, count as f64);
         let beside =
@@ -148,12 +146,10 @@ fn in_redis(server: &str, agents: u64, foreign: u64, seconds: u64) -> Result<(St
 
 fn by_gossip(seconds: u64) -> Result<(String, Vec<String>)> {
     const AGENTS: u64 = 100;
-    let program = target().join("release/scale").display().to_string();
-    let script = format!("ip link set lo up && exec {program} gossip {AGENTS} {seconds}");
-    let mut command = Command::new("unshare");
-    command.args(["--net", "sh", "-c", &script]);
-    let mut figures = step("gossip, in a network namespace", || call(command, LIMIT))
-        .map_err(|failure| failure.hint("run it as root on Linux, with iproute2 and iptables installed"))?;
+    let network = crate::chaos::network()?;
+    let mut command = network.hub().command(target().join("release/scale"));
+    command.args(["gossip", &AGENTS.to_string(), &seconds.to_string()]);
+    let mut figures = step("gossip, in a network namespace", || call(command, LIMIT))?;
     derive(&mut figures, AGENTS as f64);
     Ok(table(&GOSSIP, &[(format!("{AGENTS} agents"), figures)]))
 }
@@ -212,10 +208,10 @@ fn short(value: f64) -> String {
     }
 }
 
-fn of_restarts(server: &str) -> Result<(String, Vec<String>)> {
+fn of_restarts() -> Result<(String, Vec<String>)> {
     const SILOS: &str = "100";
     const FLAPPING: &str = "30";
-    let figures = measure(&["restarts", server, SILOS, FLAPPING].map(str::to_owned))?;
+    let figures = measure(&["restarts", SILOS, FLAPPING].map(str::to_owned))?;
     let value = |name: String| figures.get(&name).copied().unwrap_or_default();
     let mut text = "| | views of the client | actors moved | least possible | calls | failed, by code |\n\
                     |---|---|---|---|---|---|\n"

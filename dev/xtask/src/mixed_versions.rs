@@ -6,33 +6,30 @@ use crate::args::Args;
 use crate::chaos::{check_membership, check_transport};
 use crate::earlier_commit::{Earlier, release};
 use crate::process::{self, Failure, Result, cargo, step, target};
-use crate::python::{Needs, Venv};
 use crate::redis;
 
+/// Handlers, or actors with this store.
+const LOADS: [&str; 4] = ["handlers", "sqlite", "redis", "none"];
+
 pub(crate) fn run(mut args: Args) -> Result<()> {
-    if args.flag("--inner") {
-        return beside_redis(&args.rest());
-    }
     let commit = args.value("--with")?.map_or_else(release, Ok)?;
-    let seconds = args.number("--seconds")?.unwrap_or(60);
+    let seconds = args.number("--seconds")?.unwrap_or(10);
     let membership = args.value("--membership")?.unwrap_or_else(|| "both".to_owned());
     let transport = args.value("--transport")?.unwrap_or_else(|| "plain".to_owned());
+    let loads = args.value("--load")?.unwrap_or_else(|| LOADS.join("+"));
     args.finish()?;
     check_membership(&membership)?;
     check_transport(&transport)?;
+    if let Some(load) = loads.split('+').find(|load| !LOADS.contains(load)) {
+        return Err(Failure::new(format!("--load is one of {}, not {load:?}", LOADS.join(", "))));
+    }
+    redis::install()?;
     let earlier = Earlier::of(&commit)?;
-    earlier.cargo(&["build", "--locked", "--package", "quark-chaos"])?;
-    step("the current program", || {
-        process::run(&mut cargo(&["build", "--locked", "--package", "quark-chaos"]))
-    })?;
-    let program = earlier.build.join("debug/quark-chaos").display().to_string();
-    let words = ["mixed", "--inner", &program, &seconds.to_string(), &membership, &transport];
-    redis::run_self_beside(&Venv::ready(Needs::Nothing)?, &words)
-}
-
-fn beside_redis(words: &[String]) -> Result<()> {
-    let url =
-        std::env::var_os("QUARK_TEST_REDIS").ok_or_else(|| Failure::new("QUARK_TEST_REDIS is not set"))?;
-    let mut course = process::command(target().join("debug/quark-chaos"));
-    process::run(course.arg("mixed").arg(url).arg(target().join("mixed")).args(words))
+    let features = process::tokio_of_the_tests();
+    let build = ["build", "--locked", "--package", "quark-chaos", "--features", &features];
+    earlier.cargo(&build)?;
+    step("the current program", || process::run(&mut cargo(&build)))?;
+    let mut mixed = process::command(target().join("debug/quark-chaos"));
+    mixed.arg("mixed").arg(target().join("mixed")).arg(earlier.build.join("debug/quark-chaos"));
+    process::run(mixed.args([seconds.to_string(), membership, transport, loads]))
 }

@@ -10,6 +10,19 @@ use std::time::Instant;
 
 pub(crate) type Result<T> = std::result::Result<T, Failure>;
 
+/// Selects the packages of the tests. The wheel is tested from Python, the generators by `gen`.
+pub(crate) const WORKSPACE: [&str; 6] =
+    ["--locked", "--workspace", "--exclude", "quark-py", "--exclude", "xtask-gen"];
+
+/// The features of tokio that the tests enable in addition to the library's. With them, a debug build of a few packages
+/// shares its compiled dependencies with the tests.
+pub(crate) const TOKIO_OF_THE_TESTS: [&str; 3] = ["process", "signal", "test-util"];
+
+/// [`TOKIO_OF_THE_TESTS`] as the value of `--features`.
+pub(crate) fn tokio_of_the_tests() -> String {
+    TOKIO_OF_THE_TESTS.map(|feature| format!("tokio/{feature}")).join(",")
+}
+
 /// An error message, with an optional hint on how to fix the problem.
 #[derive(Debug)]
 pub(crate) struct Failure {
@@ -58,14 +71,30 @@ pub(crate) fn target() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), |folder| root().join(folder))
 }
 
-/// Runs a step under a heading and prints its duration.
+/// Runs a step under a heading and prints its duration, and the processor time of its programs.
 pub(crate) fn step<T>(heading: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {
     println!("== {heading}");
-    let start = Instant::now();
+    let (start, before) = (Instant::now(), processor_time());
     let result = work();
     let outcome = if result.is_ok() { "done" } else { "FAILED" };
-    println!("   {outcome} in {:.1} s", start.elapsed().as_secs_f64());
+    let (took, busy) = (start.elapsed().as_secs_f64(), processor_time() - before);
+    println!("   {outcome} in {took:.1} s, {busy:.1} s of processor time");
     result
+}
+
+/// The seconds of processor time of all children that have ended.
+fn processor_time() -> f64 {
+    // SAFETY: zeros are a valid `rusage`, and the pointer is valid during the call.
+    seconds(&unsafe {
+        let mut usage = std::mem::zeroed();
+        libc::getrusage(libc::RUSAGE_CHILDREN, &mut usage);
+        usage
+    })
+}
+
+/// The sum of user time and system time.
+pub(crate) fn seconds(usage: &libc::rusage) -> f64 {
+    [usage.ru_utime, usage.ru_stime].iter().map(|time| time.tv_sec as f64 + time.tv_usec as f64 / 1e6).sum()
 }
 
 /// Creates a command that runs in the root of the repository.
@@ -80,6 +109,8 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
             command.env_remove(name);
         }
     }
+    // Hundreds of interpreters start, and each would compile the same modules again.
+    command.env_remove("PYTHONDONTWRITEBYTECODE");
     if let Some(paths) = std::env::var_os("LD_LIBRARY_PATH") {
         let target = target();
         let of_cargo = |path: &PathBuf| {
@@ -151,7 +182,7 @@ pub(crate) fn run_test(tests: &mut Command, name: &str, mut see: impl FnMut(&str
 
 /// Runs a command, prints its output, and passes each line of standard output to `see` and of standard error
 /// to `see_error`, which runs on another thread. Returns the exit status.
-pub(crate) fn run_and_see(
+fn run_and_see(
     command: &mut Command,
     see: impl FnMut(&str),
     see_error: impl FnMut(&str) + Send,

@@ -6,10 +6,10 @@
 use std::ffi::OsString;
 use std::fs;
 use std::hash::{DefaultHasher, Hasher as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
-use crate::dist_wheel;
 use crate::interpreter::Interpreter;
 use crate::process::{self, Failure, Result, step};
 
@@ -20,6 +20,8 @@ pub(crate) enum Needs {
     Nothing,
     /// The tools that build the wheel.
     Build,
+    /// Only pytest and its plugins.
+    Pytest,
     /// The test dependencies.
     Tests,
     /// The test dependencies, and the libraries that Quark is compared with.
@@ -43,17 +45,9 @@ pub(crate) enum Profile {
     Portable,
 }
 
-/// The lock held while the published wheel is built.
-pub(crate) const DIST_LOCK: &str = "wheel-dist";
-
-/// The features of tokio that the workspace's tests enable in addition to the library's. Builds with the same
-/// features reuse their compiled dependencies.
-pub(crate) const TOKIO_OF_THE_TESTS: [&str; 3] = ["process", "signal", "test-util"];
-
 /// Features with which the Python module reuses the dependencies compiled for the tests.
 pub(crate) fn features_of_the_tests() -> String {
-    let of_tokio = TOKIO_OF_THE_TESTS.map(|feature| format!("tokio/{feature}"));
-    format!("extension-module,{}", of_tokio.join(","))
+    format!("extension-module,{}", process::tokio_of_the_tests())
 }
 
 /// A virtual environment.
@@ -68,6 +62,14 @@ impl Venv {
         let _locked = locked("xtask-venv")?;
         let venv = Self::at(process::target().join("xtask-venv"), &Interpreter::find()?)?;
         venv.fill(needs)?;
+        Ok(venv)
+    }
+
+    /// Returns the environment that builds the published artifacts. It is a separate one, so that they can be built
+    /// beside other work.
+    pub(crate) fn of_publication() -> Result<Self> {
+        let venv = Self::at(process::target().join("dist-venv"), &Interpreter::find()?)?;
+        venv.fill(Needs::Dist)?;
         Ok(venv)
     }
 
@@ -87,13 +89,15 @@ impl Venv {
     /// Installs the required packages unless they are installed already.
     pub(crate) fn fill(&self, needs: Needs) -> Result<()> {
         const BUILD: &str = "requirements-build.txt";
+        const PYTEST: &str = "requirements-pytest.txt";
         const TESTS: &str = "requirements.txt";
         match needs {
             Needs::Nothing => Ok(()),
             Needs::Build => self.install(&[BUILD]),
-            Needs::Tests => self.install(&[TESTS, BUILD]),
-            Needs::Bench => self.install(&["requirements-bench.txt", TESTS, BUILD]),
-            Needs::Types => self.install(&["requirements-types.txt", TESTS, BUILD]),
+            Needs::Pytest => self.install(&[PYTEST]),
+            Needs::Tests => self.install(&[TESTS, PYTEST, BUILD]),
+            Needs::Bench => self.install(&["requirements-bench.txt", TESTS, PYTEST, BUILD]),
+            Needs::Types => self.install(&["requirements-types.txt", TESTS, PYTEST, BUILD]),
             Needs::Dist => self.install(&["requirements-dist.txt", BUILD]),
             Needs::Reference => self.install(&["requirements-reference.txt"]),
         }
@@ -109,19 +113,17 @@ impl Venv {
         self.folder.join("bin").join(name)
     }
 
-    /// Builds the wheel and installs it if it has changed. With `QUARK_TEST_DIST`, installs the published wheel
-    /// instead, which CI builds during the Rust tests.
+    /// Builds the wheel and installs it if it has changed.
     pub(crate) fn install_wheel(&self, profile: Profile) -> Result<()> {
-        if std::env::var_os("QUARK_TEST_DIST").is_some() {
-            return step("the published wheel", || self.install_built(&dist_wheel::awaited()?));
-        }
-        step("Python wheel", || {
-            let wheel = self.build_wheel(profile, &process::target().join("wheels"))?;
-            self.install_built(&wheel)
-        })
+        self.install_built(&self.wheel(profile)?)
     }
 
-    /// Installs a wheel if it differs from the installed one.
+    /// Builds the wheel for this machine and returns its path.
+    pub(crate) fn wheel(&self, profile: Profile) -> Result<PathBuf> {
+        step("Python wheel", || self.build_wheel(profile, &process::target().join("wheels")))
+    }
+
+    /// Installs a wheel with its dependencies, if it differs from the installed one.
     pub(crate) fn install_built(&self, wheel: &Path) -> Result<()> {
         let content = fs::read(wheel).map_err(|e| Failure::new(format!("{}: {e}", wheel.display())))?;
         let mut hasher = DefaultHasher::new();
@@ -129,7 +131,9 @@ impl Venv {
         let fingerprint = format!("{:016x}", hasher.finish());
         self.once("wheel", &fingerprint, || {
             let pip = ["install", "--quiet", "--force-reinstall", "--no-deps"];
-            process::run(self.pip().args(pip).arg(wheel))
+            process::run(self.pip().args(pip).arg(wheel))?;
+            // A forced installation would replace the versions of the dependencies that the tests have chosen.
+            process::run(self.pip().args(["install", "--quiet"]).arg(wheel).stdout(Stdio::null()))
         })
     }
 
@@ -139,7 +143,7 @@ impl Venv {
         let _locked = locked(match profile {
             Profile::Debug => "wheel-debug",
             Profile::Release => "wheel-release",
-            Profile::Dist | Profile::Portable => DIST_LOCK,
+            Profile::Dist | Profile::Portable => "wheel-dist",
         })?;
         // Otherwise a wheel of another version could be mistaken for the new one.
         for old in wheels(folder) {
@@ -151,6 +155,7 @@ impl Venv {
         match profile {
             // A wheel for this machine needs no audit.
             Profile::Debug => {
+                maturin.args(["--compression-method", "stored"]);
                 maturin.args(["--compatibility", "linux", "--features", &features_of_the_tests()])
             }
             Profile::Release => maturin.arg("--release"),
@@ -167,14 +172,32 @@ impl Venv {
 
     /// Configures maturin for a wheel that also runs on older machines and other distributions.
     fn portable<'a>(&self, maturin: &'a mut Command) -> Result<&'a mut Command> {
-        maturin.args(["--profile", "dist", "--compression-level", "9"]);
-        if cfg!(target_os = "linux") {
-            // maturin searches the PATH for zig and for a Python with the zig package.
-            maturin.args(["--zig", "--compatibility", "manylinux2014"]).env("PATH", self.path()?);
-            // Flags after `--` apply only to the library, not to its dependencies.
-            maturin.arg("--").arg(format!("-Clink-arg={}", unwinder()?));
-        }
-        Ok(maturin.env_remove("RUSTFLAGS").env("CARGO_ENCODED_RUSTFLAGS", portable_flags()))
+        maturin.args(["--profile", "dist", "--compression-level", "9", "--compatibility", "manylinux2014"]);
+        // Flags after `--` apply only to the library, not to its dependencies.
+        maturin.arg("--").arg(format!("-Clinker={}", self.zig()?.display()));
+        maturin.arg(format!("-Clink-arg={}", unwinder()?));
+        self.for_publication(maturin)
+    }
+
+    /// Sets the variables of a build for other machines. The wheel and the library for C have the same ones, and so share
+    /// their compiled dependencies.
+    pub(crate) fn for_publication<'a>(&self, build: &'a mut Command) -> Result<&'a mut Command> {
+        build.env("CC", self.zig()?).env("PATH", self.path()?);
+        Ok(build.env_remove("RUSTFLAGS").env("CARGO_ENCODED_RUSTFLAGS", portable_flags()))
+    }
+
+    /// Writes a C compiler and linker for glibc 2.17, and returns its path. maturin finds zig through the PATH.
+    fn zig(&self) -> Result<PathBuf> {
+        let script = process::target().join("zig-cc");
+        let target = format!("{}-linux-gnu.2.17", std::env::consts::ARCH);
+        let text = format!("#!/bin/sh\nexec maturin zig cc -- -fno-sanitize=all -target {target} \"$@\"\n");
+        self.once("zig-cc", &text, || {
+            let written = fs::write(&script, &text);
+            let written =
+                written.and_then(|()| fs::set_permissions(&script, fs::Permissions::from_mode(0o755)));
+            written.map_err(|e| Failure::new(format!("{}: {e}", script.display())))
+        })?;
+        Ok(script)
     }
 
     /// The PATH, with the environment's programs first.
@@ -208,7 +231,8 @@ impl Venv {
         }
         self.once(files[0], &content, || {
             step(&format!("Python packages of {}", files[0]), || {
-                let pip = ["install", "--quiet", "--requirement"];
+                // Most modules of the packages are never imported.
+                let pip = ["install", "--quiet", "--no-compile", "--requirement"];
                 process::run_quietly(self.pip().args(pip).arg(folder.join(files[0])))
                     .map(drop)
                     .map_err(|failure| failure.hint("the first installation needs access to a package index"))
@@ -247,7 +271,7 @@ impl Venv {
 }
 
 /// Locks a resource that several commands use, until the returned file is dropped.
-pub(crate) fn locked(what: &str) -> Result<fs::File> {
+fn locked(what: &str) -> Result<fs::File> {
     let path = process::target().join(format!("{what}.lock"));
     let file = fs::create_dir_all(process::target()).and_then(|()| fs::File::create(&path));
     let locked = file.and_then(|file| file.lock().map(|()| file));
@@ -255,13 +279,14 @@ pub(crate) fn locked(what: &str) -> Result<fs::File> {
 }
 
 /// Compiler flags for published artifacts, in the format of `CARGO_ENCODED_RUSTFLAGS`.
-pub(crate) fn portable_flags() -> String {
+fn portable_flags() -> String {
     // Panic messages contain source paths. Replace the prefixes that are specific to this machine.
     let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
     let cargo = home.or_else(|| std::env::home_dir().map(|home| home.join(".cargo"))).unwrap_or_default();
     let remapped = [(process::root(), "quark"), (cargo, "cargo")];
     let flags = remapped.map(|(from, to)| format!("--remap-path-prefix={}={to}", from.display()));
-    flags.join("\u{1f}")
+    // `dist` compares the libraries that rustc names with those in the files for pkg-config and CMake.
+    flags.join("\u{1f}") + "\u{1f}--print=native-static-libs"
 }
 
 /// The path of the system's unwinder. CPython before 3.14 ends threads with `pthread_exit`, which unwinds

@@ -21,7 +21,7 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     PARTS.iter().filter(|(name, ..)| only.as_deref().is_none_or(|only| only == *name)).try_for_each(build)
 }
 
-/// Builds the C and Python references. The documentation check builds the Rust reference.
+/// Builds the C and Python references. The check of the released interfaces builds the Rust reference.
 pub(crate) fn check() -> Result<()> {
     PARTS.iter().filter(|(name, ..)| *name != "rust").try_for_each(build)
 }

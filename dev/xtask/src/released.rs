@@ -22,13 +22,13 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     commit.map_or_else(check, |commit| write(&commit))
 }
 
-/// Compares the interfaces. Only the documentation is built for this, as in the documentation check.
+/// Compares the interfaces. Only the documentation is built for this.
 pub(crate) fn check() -> Result<()> {
-    ci_checks::documentation()?;
+    let documentation = ci_checks::public_documentation(&root())?;
     step("interfaces of the release", || {
         let mut corrections = corrections(&read(CORRECTED)?)?;
         let mut problems = Vec::new();
-        for (file, today) in interfaces(&root(), &ci_checks::folder())? {
+        for (file, today) in interfaces(&root(), &documentation)? {
             problems.extend(gone(file, &read(file)?, &today, &mut corrections));
         }
         problems.extend(
@@ -50,8 +50,8 @@ pub(crate) fn check() -> Result<()> {
 /// Writes the facts of a commit, which becomes the release.
 fn write(commit: &str) -> Result<()> {
     let earlier = Earlier::of(commit)?;
-    ci_checks::public_documentation(&earlier.tree)?;
-    let mut files = interfaces(&earlier.tree, &ci_checks::folder())?;
+    let documentation = ci_checks::public_documentation(&earlier.tree)?;
+    let mut files = interfaces(&earlier.tree, &documentation)?;
     files.push(("commit.txt", format!("{}\n", earlier.commit)));
     for (file, content) in files {
         let path = root().join("dev/released").join(file);
@@ -62,7 +62,7 @@ fn write(commit: &str) -> Result<()> {
 
 /// Returns the facts of a source tree and its documentation, as file names with their contents. The exported
 /// symbols need no file: a test of quark-ffi compares them with `quark.h`.
-fn interfaces(tree: &Path, build: &Path) -> Result<Vec<(&'static str, String)>> {
+fn interfaces(tree: &Path, documentation: &Path) -> Result<Vec<(&'static str, String)>> {
     // The package is imported, and with it its dependencies.
     let venv = Venv::ready(Needs::Tests)?;
     let printed = |program: &str, of: PathBuf| {
@@ -81,8 +81,8 @@ fn interfaces(tree: &Path, build: &Path) -> Result<Vec<(&'static str, String)>> 
         ("cpp-actors.txt", printed("headers.py", tree.join("include/quark_actors.hpp"))?),
         ("cpp-json.txt", printed("headers.py", tree.join("include/quark_json.hpp"))?),
         ("cpp-otel.txt", printed("headers.py", tree.join("include/quark_otel.hpp"))?),
-        ("rust.txt", printed("rustdoc.py", build.join("doc/quark_core"))?),
-        ("rust-actors.txt", printed("rustdoc.py", build.join("doc/quark_actors"))?),
+        ("rust.txt", printed("rustdoc.py", documentation.join("quark_core"))?),
+        ("rust-actors.txt", printed("rustdoc.py", documentation.join("quark_actors"))?),
     ])
 }
 

@@ -6,7 +6,7 @@ use crate::process::{self, Result, cargo};
 
 /// The package and the cargo target of each simulation, and its test.
 const SIMULATIONS: [(&str, &[&str], &str); 6] = [
-    ("quark-core", &["--test", "simulation"], "the_delivery_rules_hold_in_every_seed"),
+    ("quark-core", &["--test", "core"], "the_delivery_rules_hold_in_every_seed"),
     ("quark-core", &["--lib"], "no_seed_evicts_a_live_silo_or_keeps_a_dead_one"),
     ("quark-actors", &["--test", "simulation"], "the_promises_hold_in_every_seed"),
     ("quark-actors", &["--test", "moves"], "nobody_notices_a_move"),

@@ -33,14 +33,7 @@ pub(crate) fn check() -> Result<()> {
 
 fn mypy(venv: &Venv) -> Result<()> {
     let mut mypy = process::command(venv.python());
-    mypy.args([
-        "-m",
-        "mypy",
-        "--strict",
-        "python-tests/redis_for_tests.py",
-        "quark-py/python/quark",
-        SAMPLES,
-    ]);
+    mypy.args(["-m", "mypy", "--strict", "quark-py/python/quark", SAMPLES]);
     process::run(&mut mypy)
 }
 

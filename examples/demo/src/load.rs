@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use quark_actors::{Caller, Delivered, Error, ErrorKind};
+use quark_actors::{Caller, Error, ErrorKind};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::JoinHandle;
 
-use crate::rules::{self, Rules};
+use crate::results::{self, Results};
 use crate::silo::{Counted, Counter};
 
 pub(crate) const COUNTERS: usize = 1000;
@@ -27,7 +27,7 @@ pub(crate) struct Seen {
 
 /// The results of the calls so far.
 pub(crate) struct Load {
-    pub(crate) rules: RefCell<Rules>,
+    pub(crate) results: RefCell<Results>,
     pub(crate) seen: RefCell<Vec<Seen>>,
     stop: Cell<bool>,
 }
@@ -39,7 +39,7 @@ impl Load {
         lines: UnboundedReceiver<String>,
     ) -> (Rc<Self>, Vec<JoinHandle<()>>) {
         let load = Rc::new(Self {
-            rules: RefCell::default(),
+            results: RefCell::default(),
             seen: RefCell::new(vec![Seen::default(); COUNTERS]),
             stop: Cell::new(false),
         });
@@ -54,17 +54,16 @@ impl Load {
         self.stop.set(true);
     }
 
-    /// Runs one session. Its calls never overlap, so that the counts can be checked.
+    /// Runs one session.
     async fn call_until_stopped(self: Rc<Self>, caller: Caller, counter: usize) {
         let actor = Counter::at(&caller, format!("counter-{counter}")).timeout(TIMEOUT);
         while !self.stop.get() {
-            let began = Instant::now();
             let ended = actor.increment().await;
             if let Ok(counted) = &ended {
                 let seen = Seen { silo: counted.silo.clone(), at: Some(Instant::now()) };
                 self.seen.borrow_mut()[counter] = seen;
             }
-            self.record(rules::Caller::Client, counter, ended, began.elapsed());
+            self.results.borrow_mut().add(results::Caller::Client, counter, ended);
             tokio::time::sleep(THINKING).await;
         }
     }
@@ -72,24 +71,8 @@ impl Load {
     /// Reads the C silo's output until the silo exits.
     async fn listen(self: Rc<Self>, mut lines: UnboundedReceiver<String>) {
         while let Some(line) = lines.recv().await {
-            match parse(&line) {
-                Some((counter, ended, took)) => self.record(rules::Caller::SiloInC, counter, ended, took),
-                None => self.rules.borrow_mut().broken.push(format!("the C silo said {line:?}")),
-            }
-        }
-    }
-
-    fn record(
-        &self,
-        caller: rules::Caller,
-        counter: usize,
-        ended: quark_actors::Result<Counted>,
-        took: Duration,
-    ) {
-        let mut rules = self.rules.borrow_mut();
-        match ended {
-            Ok(counted) => rules.replied(caller, counter, &counted),
-            Err(error) => rules.failed(counter, &error, took, TIMEOUT),
+            let (counter, ended) = parse(&line).unwrap_or_else(|| panic!("the C silo said {line:?}"));
+            self.results.borrow_mut().add(results::Caller::SiloInC, counter, ended);
         }
     }
 
@@ -109,16 +92,14 @@ impl Load {
     }
 }
 
-/// Parses a line printed by `silo.c`: the counter, the result, and the duration of a failed call.
-fn parse(line: &str) -> Option<(usize, quark_actors::Result<Counted>, Duration)> {
+/// Parses a line printed by `silo.c`: the counter and the result.
+fn parse(line: &str) -> Option<(usize, quark_actors::Result<Counted>)> {
     let (kind, rest) = line.split_once(' ')?;
     let (counter, rest) = rest.split_once(' ')?;
     let counter = counter.parse().ok()?;
     if kind == "reply" {
-        return Some((counter, Ok(serde_json::from_str(rest).ok()?), Duration::ZERO));
+        return Some((counter, Ok(serde_json::from_str(rest).ok()?)));
     }
-    let [code, delivered, took, message] = rest.splitn(4, ' ').collect::<Vec<_>>()[..] else { return None };
-    let error = Error::new(ErrorKind::from_number(code.parse().ok()?)?, message)
-        .with_delivered(Delivered::from_number(delivered.parse().ok()?)?);
-    Some((counter, Err(error), Duration::from_millis(took.parse().ok()?)))
+    let (code, message) = rest.split_once(' ')?;
+    Some((counter, Err(Error::new(ErrorKind::from_number(code.parse().ok()?)?, message))))
 }

@@ -6,7 +6,7 @@
 
 mod cluster;
 mod load;
-mod rules;
+mod results;
 mod screen;
 mod show;
 mod silo;

@@ -29,10 +29,6 @@ impl Screen {
         println!("  {}", self.styled("32", text));
     }
 
-    pub(crate) fn bad(&self, text: &str) {
-        println!("  {}", self.styled("1;31", text));
-    }
-
     /// Prints the progress: on a terminal in a line that is updated in place, elsewhere only at the end.
     pub(crate) fn progress(&self, what: &str, done: usize, of: usize) {
         if !self.terminal && done < of {

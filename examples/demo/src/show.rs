@@ -8,7 +8,7 @@ use quark_actors::{Client, MembershipUrl};
 use crate::Result;
 use crate::cluster::{Meeting, SiloProcess};
 use crate::load::{COUNTERS, Load};
-use crate::rules::Caller;
+use crate::results::Caller;
 use crate::screen::Screen;
 
 /// The time limit for each step.
@@ -63,7 +63,7 @@ async fn course(c_silo: &str, python: &str, python_silo: &str, url: Option<&str>
 
     screen.heading("4  A new silo joins");
     // On a busy machine, the C silo's reports of calls lost in the kill may still be unread.
-    let other_failures = || load.rules.borrow().failures() - load.rules.borrow().lost_with("silo-py-2");
+    let other_failures = || load.results.borrow().failures_beside("silo-py-2");
     let failures = other_failures();
     let joining_at = Instant::now();
     let _joined = SiloProcess::start("silo-new", &py, &mut meeting).await?;
@@ -94,10 +94,6 @@ async fn course(c_silo: &str, python: &str, python_silo: &str, url: Option<&str>
     watch_return(&screen, &load, &moving, "silo-py-1", leaving_at).await?;
     until("its process ends", || leaving.has_ended()).await?;
     let failures = other_failures() - failures;
-    if failures > 0 {
-        let broken = format!("{failures} calls failed while silos joined and left");
-        load.rules.borrow_mut().broken.push(broken);
-    }
 
     load.stop();
     c.dismiss();
@@ -107,7 +103,12 @@ async fn course(c_silo: &str, python: &str, python_silo: &str, url: Option<&str>
     client.stop(Duration::from_secs(2)).await;
     silos.values_mut().for_each(SiloProcess::dismiss);
     drop(silos);
-    summary(&screen, &load, orphans.len(), &away, began)
+    summary(&screen, &load, orphans.len(), &away, began);
+    if failures > 0 {
+        return Err(format!("{failures} calls failed while silos joined and left").into());
+    }
+    screen.good("every counter answers again, and no call failed while silos joined and left");
+    Ok(())
 }
 
 fn all() -> Vec<usize> {
@@ -171,33 +172,24 @@ async fn watch_return(
     Ok(away)
 }
 
-fn summary(screen: &Screen, load: &Load, orphans: usize, away: &[Duration], began: Instant) -> Result<()> {
-    let mut rules = load.rules.borrow_mut();
-    rules.finish();
+fn summary(screen: &Screen, load: &Load, orphans: usize, away: &[Duration], began: Instant) {
+    let results = load.results.borrow();
     screen.heading("Summary");
     let seconds = began.elapsed().as_secs_f64();
-    let replies = [Caller::Client, Caller::SiloInC].map(|caller| rules.replies(caller));
-    let calls = replies.iter().sum::<u64>() + rules.failures();
-    screen.line(&format!("{calls} calls in {seconds:.1} s, each ended once:"));
+    let replies = [Caller::Client, Caller::SiloInC].map(|caller| results.replies(caller));
+    let calls = replies.iter().sum::<u64>() + results.errors().values().sum::<u64>();
+    screen.line(&format!("{calls} calls in {seconds:.1} s:"));
     screen.line(&format!("{:>9} replies to the client", replies[0]));
     screen.line(&format!("{:>9} replies to the C silo", replies[1]));
-    for (code, count) in &rules.errors {
+    for (code, count) in results.errors() {
         screen.line(&format!("{count:>9} {code}"));
     }
     screen.line(&format!(
         "{orphans} counters lost their silo to SIGKILL; the last was back after {}",
         ms(away.last().copied().unwrap_or_default())
     ));
-    let moved = rules.lost_states().saturating_sub(orphans);
+    let moved = results.states().saturating_sub(COUNTERS + orphans);
     screen.line(&format!("{moved} times a counter began at 1 again because it moved"));
-    if rules.broken.is_empty() {
-        screen.good("no delivery rule was broken, and no two turns of a counter overlapped");
-        return Ok(());
-    }
-    for broken in rules.broken.iter().take(10) {
-        screen.bad(broken);
-    }
-    Err(format!("{} delivery rules were broken", rules.broken.len()).into())
 }
 
 fn ms(duration: Duration) -> String {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::http2::*;
-use crate::{Attacked, LIMIT};
+use crate::hostile::http2::*;
+use crate::hostile::{Attacked, LIMIT};
 
 /// Returns five copies of an attack, which run in parallel so that their effect is measurable.
 fn often(attack: impl Fn(SocketAddr) + Send + Clone + 'static) -> Vec<Box<dyn FnOnce(SocketAddr) + Send>> {

@@ -4,7 +4,7 @@ use std::io::{ErrorKind as Io, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Instant;
 
-use crate::LIMIT;
+use crate::hostile::LIMIT;
 
 pub(crate) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 pub(crate) const PATH: &str = "/quark.QuarkTransport/ActorStream";

@@ -3,8 +3,8 @@
 use std::net::TcpStream;
 use std::time::Instant;
 
-use crate::http2::*;
-use crate::{Attacked, LIMIT};
+use crate::hostile::http2::*;
+use crate::hostile::{Attacked, LIMIT};
 
 /// Returns the connection if the silo accepts it, that is, answers with a SETTINGS frame.
 fn accepted(socket: TcpStream) -> Option<Socket> {

@@ -5,9 +5,9 @@ use std::time::Duration;
 use quark_core::{Delivered, Envelope, ErrorKind, SiloInfo};
 use tokio::time::timeout;
 
-use crate::hosts::Host;
-use crate::proxy::Proxy;
-use crate::{LIMIT, until};
+use crate::links::hosts::Host;
+use crate::links::proxy::Proxy;
+use crate::links::{LIMIT, until};
 
 /// A cut of an idle or busy link, in one or both directions.
 #[derive(Clone, Copy, Debug)]

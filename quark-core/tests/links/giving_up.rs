@@ -7,8 +7,8 @@ use std::time::Duration;
 use quark_core::{Delivered, Envelope, ErrorKind, Request, Silo, SiloBuilder};
 use tokio::time::timeout;
 
-use crate::hosts::Host;
-use crate::{LIMIT, until};
+use crate::links::hosts::Host;
+use crate::links::{LIMIT, until};
 
 #[tokio::test]
 async fn a_handler_notices_a_dropped_call_and_a_passed_deadline() {

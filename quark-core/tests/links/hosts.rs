@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use quark_core::{Endpoint, Envelope, Error, Handler, Request, Result, SiloInfo, Transport, TransportConfig};
 
-use crate::LIMIT;
+use crate::links::LIMIT;
 
 /// The correlation ids of all received requests, and the requests that are still held.
 #[derive(Default)]

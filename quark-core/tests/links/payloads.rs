@@ -4,9 +4,9 @@ use std::sync::atomic::Ordering;
 
 use quark_core::{Delivered, Envelope, ErrorKind};
 
-use crate::LIMIT;
-use crate::hosts::Host;
-use crate::proxy::Proxy;
+use crate::links::LIMIT;
+use crate::links::hosts::Host;
+use crate::links::proxy::Proxy;
 
 const MIB: usize = 1024 * 1024;
 
@@ -48,7 +48,7 @@ async fn a_receiver_with_a_smaller_limit_refuses_and_keeps_the_link() {
         b.knows_at(&a, &a.endpoint()).await;
         let request = Envelope::request("T", "1", "keep", "");
         let replying = async {
-            crate::until("the request has arrived", || a.inside.kept() == 1).await;
+            crate::links::until("the request has arrived", || a.inside.kept() == 1).await;
             let mut request = a.inside.kept.lock().unwrap().pop().unwrap();
             request.reply(vec![0; size]).unwrap();
         };

@@ -7,8 +7,8 @@ use quark_core::{Envelope, ErrorKind, SiloInfo};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::hosts::Host;
-use crate::until;
+use crate::links::hosts::Host;
+use crate::links::until;
 
 const PREFACE: usize = 24;
 const DATA: u8 = 0;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use quark_core::{Caller, Client, Delivered, Error, ErrorKind, Handler, Message, Request, Silo};
 
-use crate::hosts::Host;
-use crate::{LIMIT, until};
+use crate::links::hosts::Host;
+use crate::links::{LIMIT, until};
 
 /// Keeps every request unanswered.
 #[derive(Default)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quark_core::{Caller, Client, Delivered, ErrorKind, Request, Silo, SiloStatus};
 
-use crate::{LIMIT, until};
+use crate::links::{LIMIT, until};
 
 async fn client(cluster: &str) -> Client {
     client_of(&format!("memory://{cluster}?lag_ms=20")).await

@@ -2,8 +2,8 @@
 
 use quark_core::ErrorKind;
 
-use crate::refused_at_once;
-use crate::servers::{Nodes, Server, Watched};
+use crate::redis_forms::refused_at_once;
+use crate::redis_forms::servers::{Nodes, Server, Watched};
 use crate::support::{Cluster, info, listener, sees};
 
 /// Returns the words of the documented ACL line for this user.

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use quark_core::{ErrorKind, Role};
 
-use crate::servers::{Nodes, Server};
+use crate::redis_forms::servers::{Nodes, Server};
+use crate::redis_forms::{degraded, healthy, key, refused_at_once, refused_client};
 use crate::support::{Cluster, Listening, eventually, ids, info, listener, sees};
-use crate::{degraded, healthy, key, refused_at_once, refused_client};
 
 /// A silo's row as written by the original Quark.
 fn original_row(id: &str, endpoint: &Listening) -> String {
@@ -295,6 +295,6 @@ async fn a_url_of_the_wrong_deployment_is_refused() {
     let mut cluster = Cluster::in_redis(&nodes.0[0].url());
     cluster.config = config;
     cluster.config.start_timeout = Duration::from_secs(1);
-    let error = crate::refused(cluster).await;
+    let error = crate::redis_forms::refused(cluster).await;
     assert!(error.message().contains("MOVED") && error.message().contains("redis+cluster://"), "{error}");
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use quark_core::{Error, ErrorKind, Membership, RedisCredentials};
 
-use crate::refused;
-use crate::servers::Server;
+use crate::redis_forms::refused;
+use crate::redis_forms::servers::Server;
 use crate::support::{Cluster, sees};
 
 fn asking(

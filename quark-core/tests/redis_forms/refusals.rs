@@ -7,9 +7,9 @@ use std::time::Duration;
 use quark_core::{Client, Request, Silo};
 use tokio::sync::Notify;
 
-use crate::servers::Server;
+use crate::redis_forms::servers::Server;
+use crate::redis_forms::{degraded, healthy, refused, refused_at_once};
 use crate::support::{Cluster, LIMIT, Member, sees};
-use crate::{degraded, healthy, refused, refused_at_once};
 
 fn at(login: &str, server: &Server) -> Cluster {
     let mut cluster = Cluster::in_redis(&format!("redis://{login}{}", server.address()));

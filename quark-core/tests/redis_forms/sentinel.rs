@@ -1,8 +1,8 @@
 //! Row 13: Redis fails over, is read-only, or has lost writes.
 
-use crate::servers::{Server, Watched};
+use crate::redis_forms::servers::{Server, Watched};
+use crate::redis_forms::{degraded, healthy, key, refused, refused_at_once};
 use crate::support::{Cluster, eventually, listener, sees};
-use crate::{degraded, healthy, key, refused, refused_at_once};
 
 /// Waits until both rows are on this server.
 async fn rows_are_in(server: &Server, cluster: &Cluster) {

@@ -1,78 +1,30 @@
 //! Redis servers started by tests: single ones, with sentinels, as a cluster, and with TLS.
 
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
 
+use quark_testbed::Redis;
+pub(crate) use quark_testbed::{Folder, free_port};
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, FromRedisValue, RedisResult};
 
-use crate::support::{LIMIT, eventually, listener};
-
-/// A temporary folder, deleted on drop.
-pub(crate) struct Folder(PathBuf);
-
-impl Folder {
-    pub(crate) fn new() -> Self {
-        static COUNT: AtomicU64 = AtomicU64::new(0);
-        let name =
-            format!("quark-test-redis-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
-        let path = std::env::temp_dir().join(name);
-        let _ = std::fs::remove_dir_all(&path);
-        std::fs::create_dir_all(&path).expect("the folder for temporary files is writable");
-        Self(path)
-    }
-
-    pub(crate) fn file(&self, name: &str, text: &str) -> PathBuf {
-        let path = self.0.join(name);
-        std::fs::write(&path, text).expect("the folder is writable");
-        path
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
-
-fn binary() -> String {
-    std::env::var("QUARK_TEST_REDIS_SERVER").unwrap_or_else(|_| "redis-server".to_owned())
-}
+use crate::support::{LIMIT, eventually};
 
 /// Returns true if redis-server was built with TLS. Runs it with an invalid configuration, so that it exits
 /// immediately, and checks which line the error quotes.
 pub(crate) fn has_tls() -> bool {
     let folder = Folder::new();
     let config = folder.file("redis.conf", "port 0\ntls-port 0\ntls-auth-clients maybe\n");
-    let said = Command::new(binary()).arg(&config).output().expect("redis-server runs");
+    let said = Command::new(Redis::program()).arg(&config).output().expect("redis-server runs");
     let said = String::from_utf8_lossy(&said.stdout).into_owned() + &String::from_utf8_lossy(&said.stderr);
     // Every build refuses the last line, but one without TLS fails earlier, at the second.
     said.contains("tls-auth-clients maybe")
 }
 
-/// Finds a free port whose companion port for the cluster bus is free, too.
-pub(crate) fn free_port() -> u16 {
-    loop {
-        let port = listener().local_addr().expect("the listener is bound").port();
-        let bus = port.checked_add(10_000);
-        if bus.is_some_and(|bus| std::net::TcpListener::bind(("127.0.0.1", bus)).is_ok()) {
-            return port;
-        }
-    }
-}
-
 /// A server on loopback, killed on drop.
 pub(crate) struct Server {
     pub(crate) port: u16,
-    arguments: Vec<String>,
-    folder: Folder,
-    process: Child,
+    redis: Redis,
     /// Kept open, because a server may be configured to accept no further connection.
     admin: Mutex<Option<MultiplexedConnection>>,
 }
@@ -80,27 +32,20 @@ pub(crate) struct Server {
 impl Server {
     /// Starts a server with these arguments in addition to the usual ones.
     pub(crate) async fn start(arguments: &[&str]) -> Self {
-        let mut all = vec!["--save", "", "--appendonly", "no", "--bind", "127.0.0.1"];
-        all.extend(arguments);
-        Self::start_with(None, all).await
+        Self::of(Redis::start(arguments).unwrap()).await
     }
 
     /// Starts a sentinel that monitors the primary at this port under this service name.
     pub(crate) async fn sentinel(service: &str, primary: u16, down_after: u32, more: &str) -> Self {
         let config = format!(
-            "bind 127.0.0.1\nsentinel monitor {service} 127.0.0.1 {primary} 1\n\
+            "sentinel monitor {service} 127.0.0.1 {primary} 1\n\
              sentinel down-after-milliseconds {service} {down_after}\nsentinel failover-timeout {service} 5000\n{more}\n"
         );
-        Self::start_with(Some(&config), vec!["--sentinel"]).await
+        Self::of(Redis::sentinel(&config).unwrap()).await
     }
 
-    async fn start_with(config: Option<&str>, arguments: Vec<&str>) -> Self {
-        let folder = Folder::new();
-        let config = config.map(|text| folder.file("redis.conf", text).display().to_string());
-        let arguments: Vec<_> = config.into_iter().chain(arguments.into_iter().map(str::to_owned)).collect();
-        let port = free_port();
-        let process = spawn(port, &arguments, &folder);
-        let mut server = Self { port, arguments, folder, process, admin: Mutex::default() };
+    async fn of(redis: Redis) -> Self {
+        let mut server = Self { port: redis.port(), redis, admin: Mutex::default() };
         server.wait().await;
         server
     }
@@ -120,11 +65,11 @@ impl Server {
     }
 
     pub(crate) fn url(&self) -> String {
-        format!("redis://127.0.0.1:{}", self.port)
+        self.redis.url()
     }
 
     pub(crate) fn address(&self) -> String {
-        format!("127.0.0.1:{}", self.port)
+        self.redis.address()
     }
 
     /// Sends a command, given as words separated by spaces.
@@ -168,38 +113,23 @@ impl Server {
     }
 
     pub(crate) fn kill(&mut self) {
-        self.process.kill().expect("a child process can be killed");
-        self.process.wait().expect("a killed process ends");
+        self.redis.kill();
     }
 
+    /// Sends `STOP` or `CONT`.
     pub(crate) fn signal(&self, signal: &str) {
-        let process = self.process.id().to_string();
-        let sent = Command::new("kill").args([&format!("-{signal}"), &process]).status();
-        assert!(sent.expect("kill is installed").success());
+        match signal {
+            "STOP" => self.redis.suspend().unwrap(),
+            "CONT" => self.redis.resume().unwrap(),
+            other => panic!("{other} is neither STOP nor CONT"),
+        }
     }
 
     /// Restarts the server after a kill, at the same port, with the data in its folder.
     pub(crate) async fn revive(&mut self) {
-        self.process = spawn(self.port, &self.arguments, &self.folder);
+        self.redis.start_again().unwrap();
         self.wait().await;
     }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-fn spawn(port: u16, arguments: &[String], folder: &Folder) -> Child {
-    let port = port.to_string();
-    Command::new(binary())
-        .args(arguments)
-        .args(["--port", &port, "--dir", &folder.path().display().to_string()])
-        .stdout(Stdio::null())
-        .spawn()
-        .unwrap_or_else(|error| panic!("cannot run {} (QUARK_TEST_REDIS_SERVER): {error}", binary()))
 }
 
 /// Opens a connection with the time limits of the tests.

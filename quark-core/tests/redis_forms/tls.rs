@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
-use crate::servers::{Folder, Server, free_port, has_tls};
+use crate::redis_forms::servers::{Folder, Server, free_port, has_tls};
+use crate::redis_forms::{refused_at_once, refused_client};
 use crate::support::{Cluster, LIMIT, eventually, sees};
-use crate::{refused_at_once, refused_client};
 
 /// A certificate authority with the file of its certificate.
 struct Ca {
@@ -56,7 +56,7 @@ impl TlsServer {
 
     async fn start_with(ca: &Ca, host: &str, more: &[&str]) -> Option<Self> {
         if !has_tls() {
-            left_out("tls: redis-server has no TLS");
+            quark_testbed::skip("tls: redis-server has no TLS");
             return None;
         }
         let (port, options) = options(ca, host);
@@ -85,16 +85,6 @@ fn options(ca: &Ca, host: &str) -> (u16, Vec<(&'static str, String)>) {
     (port, options)
 }
 
-/// Reports skipped tests to `cargo xtask test`, which knows which tests may be skipped.
-fn left_out(what: &str) {
-    eprintln!("NOT RUN: {what}");
-    if let Some(file) = std::env::var_os("QUARK_TEST_SKIPS") {
-        let file = std::fs::OpenOptions::new().append(true).create(true).open(file);
-        writeln!(file.expect("the file of skips can be opened"), "{what}")
-            .expect("the file of skips can be written");
-    }
-}
-
 #[tokio::test]
 async fn silos_meet_over_tls_with_a_custom_ca() {
     let ca = Ca::new("ours");
@@ -120,7 +110,7 @@ async fn silos_present_a_certificate_if_the_server_requires_one() {
 /// Runs this test program again with another `SSL_CERT_FILE`, which locates the system's authorities.
 #[test]
 fn a_custom_ca_works_without_the_systems_authorities() {
-    let test = ["tls::silos_meet_over_tls_with_a_custom_ca", "--exact"];
+    let test = ["redis_forms::tls::silos_meet_over_tls_with_a_custom_ca", "--exact"];
     let mut this = Command::new(std::env::current_exe().unwrap());
     let ended = this.args(test).env("SSL_CERT_FILE", "/nowhere/system.pem").output().unwrap();
     assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stdout));

@@ -48,7 +48,7 @@ async fn cross(seed: u64) -> (usize, Vec<String>) {
 
 #[test]
 fn row_29_two_silos_that_dial_each_other_at_once_keep_one_link_and_lose_nothing() {
-    for seed in 0..200 {
+    for seed in super::seeds() {
         fastrand::seed(seed);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
         let (links, failed) = runtime.unwrap().block_on(cross(seed));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quark_core::{Caller, Request, Result};
 use tokio::task::JoinHandle;
 
-use crate::world::{SILOS, World};
+use crate::simulation::world::{SILOS, World};
 
 /// Sends as many numbered parts as the payload says, at irregular intervals.
 pub(crate) async fn handle(request: Request) -> Result<String> {

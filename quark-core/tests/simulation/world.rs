@@ -7,7 +7,7 @@ use std::time::Duration;
 use quark_core::{Delivered, Endpoint, Error, ErrorKind, LoopbackNetwork, Placement, Request, Result, Silo};
 use tokio::time::Instant;
 
-use crate::rules::{Call, Ending, Execution, Life, Seen};
+use crate::simulation::rules::{Call, Ending, Execution, Life, Seen};
 
 pub(crate) const SILOS: [&str; 4] = ["a", "b", "c", "d"];
 
@@ -107,7 +107,7 @@ impl World {
                 }
             })
             .handler(move |request| handle(log.clone(), life, request))
-            .handler_for("Parts", crate::parts::handle);
+            .handler_for("Parts", crate::simulation::parts::handle);
         let silo = builder.start().await.expect("the silo starts");
         self.log.note(format_args!("{id} starts its life {number}"));
         self.endpoints.insert(id, silo.endpoint().clone());

@@ -2,7 +2,6 @@
 
 use std::net::TcpListener;
 use std::ops::Deref;
-use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -222,54 +221,4 @@ pub(crate) async fn raw(url: &str) -> redis::aio::MultiplexedConnection {
         .get_multiplexed_async_connection()
         .await
         .unwrap_or_else(|error| panic!("no Redis at {url}: {error}"))
-}
-
-/// A Redis server for one test, which may flush, stop and restart it.
-pub(crate) struct OwnRedis {
-    port: u16,
-    process: Child,
-}
-
-impl OwnRedis {
-    pub(crate) async fn start() -> Self {
-        let port = listener().local_addr().expect("the listener is bound").port();
-        Self::start_at(port).await
-    }
-
-    async fn start_at(port: u16) -> Self {
-        let binary = std::env::var("QUARK_TEST_REDIS_SERVER").unwrap_or_else(|_| "redis-server".to_owned());
-        let process = Command::new(&binary)
-            .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"])
-            .stdout(Stdio::null())
-            .spawn()
-            .unwrap_or_else(|error| panic!("cannot run {binary} (QUARK_TEST_REDIS_SERVER): {error}"));
-        let server = Self { port, process };
-        eventually("the Redis server answers", || async {
-            let client = redis::Client::open(server.url()).expect("a valid URL");
-            client.get_multiplexed_async_connection().await.ok()
-        })
-        .await;
-        server
-    }
-
-    pub(crate) fn url(&self) -> String {
-        format!("redis://127.0.0.1:{}", self.port)
-    }
-
-    /// Kills the server and starts an empty one at the same port.
-    pub(crate) async fn restart(mut self) -> Self {
-        self.kill();
-        Self::start_at(self.port).await
-    }
-
-    pub(crate) fn kill(&mut self) {
-        self.process.kill().expect("a child process can be killed");
-        self.process.wait().expect("a killed process ends");
-    }
-}
-
-impl Drop for OwnRedis {
-    fn drop(&mut self) {
-        self.kill();
-    }
 }

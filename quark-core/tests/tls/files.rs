@@ -10,8 +10,8 @@ use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair,
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::DAY;
-use crate::support::{Certificates, Host, not_made, refused, silo_identity, with};
+use crate::tls::DAY;
+use crate::tls::support::{Certificates, Host, not_made, refused, silo_identity, with};
 
 /// Reads a file of `dev/testdata/pem`; its `make.sh` documents the content.
 fn saved(name: &str) -> Vec<u8> {

@@ -17,7 +17,7 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status, Streaming};
 
-use crate::support::{Certificates, Host, LIMIT, but, silo_identity};
+use crate::tls::support::{Certificates, Host, LIMIT, but, silo_identity};
 
 const PATH: &str = "/quark.QuarkTransport/ActorStream";
 const DAY: time::Duration = time::Duration::days(1);

@@ -7,7 +7,7 @@ use std::time::{Duration as Wait, Instant};
 
 use quark_core::{Endpoint, Envelope, ErrorKind, SiloInfo, Tls, TransportConfig, Transports};
 
-use crate::support::{Certificates, Host, LIMIT, but, silo_identity, with};
+use crate::tls::support::{Certificates, Host, LIMIT, but, silo_identity, with};
 
 const CERTIFICATE: &str = "QUARK_TEST_KILLED_CERTIFICATE";
 const KEY: &str = "QUARK_TEST_KILLED_KEY";
@@ -33,7 +33,7 @@ impl Process {
             certificates.files(&silo_identity("b"), time::Duration::days(1));
         }
         let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", "killed::the_process", "--nocapture"]);
+        command.args(["--exact", "tls::killed::the_process", "--nocapture"]);
         command.env(CERTIFICATE, certificate).env(KEY, key).env(AUTHORITY, certificates.authority());
         command.env(LISTEN, listen).stdin(Stdio::piped()).stdout(Stdio::piped());
         if let Some(dial) = dial {

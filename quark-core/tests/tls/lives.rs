@@ -3,7 +3,7 @@
 use quark_core::Transports;
 use time::Duration;
 
-use crate::support::{Certificates, Host, silo_identity, until_connected, until_refused};
+use crate::tls::support::{Certificates, Host, silo_identity, until_connected, until_refused};
 
 const DAY: Duration = Duration::days(1);
 

@@ -11,8 +11,8 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use time::Duration;
 
-use crate::impostor::Credulous;
-use crate::support::{Certificates, Host, LIMIT, but, not_made, plain, silo_identity, with};
+use crate::tls::impostor::Credulous;
+use crate::tls::support::{Certificates, Host, LIMIT, but, not_made, plain, silo_identity, with};
 
 const DAY: Duration = Duration::days(1);
 
@@ -293,7 +293,7 @@ async fn connections_are_limited_and_closed_if_they_send_no_request_in_time() {
         let ended = tokio::time::timeout(LIMIT, idle.closed()).await.expect("the idle connection is closed");
         assert!(matches!(ended, quinn::ConnectionError::ApplicationClosed(_)), "{ended}");
     }
-    crate::support::until_connected(&b, &a).await;
+    crate::tls::support::until_connected(&b, &a).await;
 }
 
 #[tokio::test]

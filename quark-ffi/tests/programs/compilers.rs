@@ -1,15 +1,19 @@
-//! Compiles the headers with all installed compilers and all supported language standards.
+//! Compiles the headers with all supported language standards: with gcc, and with `--deep` also with clang.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
-use super::{WARNINGS, check, include_folder, link, report_skip, root, scratch_folder};
+use super::build::object;
+use super::{is_deep, link, root, scratch_folder, skip};
 
-/// Returns whether a compiler is installed; reports a skip if not.
+/// Returns whether a compiler is to be used; reports a skip if it is missing.
 fn is_there(compiler: &str, test: &str) -> bool {
+    if compiler.starts_with("clang") && !is_deep() {
+        return false;
+    }
     let there = Command::new(compiler).arg("--version").output().is_ok();
     if !there {
-        report_skip(&format!("{test}: {compiler} is not installed"));
+        skip(&format!("{test}: {compiler} is not installed"));
     }
     there
 }
@@ -19,13 +23,6 @@ fn written(name: &str, content: &str) -> PathBuf {
     let file = scratch_folder().join(name);
     std::fs::write(&file, content).expect("a file");
     file
-}
-
-fn compiles(compiler: &str, standard: &str, file: &Path) {
-    let mut cc = Command::new(compiler);
-    cc.arg(format!("-std={standard}")).args(WARNINGS).arg("-fsyntax-only");
-    cc.arg("-I").arg(include_folder()).arg(file);
-    check(&mut cc, &format!("{compiler} -std={standard} {}", file.display()));
 }
 
 #[test]
@@ -45,7 +42,9 @@ fn the_headers_compile_with_every_language_standard() {
     ] {
         if is_there(compiler, "the headers") {
             for standard in standards {
-                files.iter().for_each(|file| compiles(compiler, standard, file));
+                for file in files {
+                    object(file, compiler, standard, &[]);
+                }
             }
         }
     }
@@ -57,8 +56,7 @@ fn two_files_of_one_program_may_include_the_cpp_header() {
     for compiler in ["g++", "clang++"] {
         if is_there(compiler, "two files") {
             let files = [folder.join("exceptions.cpp"), folder.join("second.cpp")];
-            let program =
-                link(&[&files[0], &files[1]], compiler, "c++17", &format!("two-files-{compiler}"), &[]);
+            let program = link(&[&files[0], &files[1]], compiler, "c++17", &[]);
             super::run(&program);
         }
     }
@@ -71,7 +69,7 @@ fn the_cpp_header_works_without_exceptions() {
         if is_there(compiler, "no exceptions") {
             let flags = ["-fno-exceptions", "-fno-rtti"];
             for program in &programs {
-                super::run(&link(&[program], compiler, "c++17", &format!("bare-{compiler}"), &flags));
+                super::run(&link(&[program], compiler, "c++17", &flags));
             }
         }
     }

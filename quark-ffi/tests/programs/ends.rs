@@ -8,7 +8,7 @@ use super::{HANG_LIMIT, compile, root};
 
 /// Runs per program; `QUARK_TEST_ENDS` overrides it.
 fn times() -> usize {
-    std::env::var("QUARK_TEST_ENDS").map_or(20, |times| times.parse().expect("QUARK_TEST_ENDS is a number"))
+    std::env::var("QUARK_TEST_ENDS").map_or(3, |times| times.parse().expect("QUARK_TEST_ENDS is a number"))
 }
 
 fn exits_cleanly(program: &Path, way: &str) {

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use super::{HANG_LIMIT, link, report_skip, root, scratch_folder};
+use super::{HANG_LIMIT, check, link, root, skip};
 
 type Flags = [&'static str; 3];
 
@@ -13,14 +13,19 @@ const MEMORY: Flags =
     ["-fsanitize=address,undefined", "-fno-sanitize-recover=all", "-fno-omit-frame-pointer"];
 const THREADS: Flags = ["-fsanitize=thread", "-fno-sanitize-recover=all", "-fno-omit-frame-pointer"];
 
-/// Runs a program with the memory sanitizers, which must not find anything.
+/// Runs a program with the memory sanitizers, which must not find anything. On a machine without them, it runs plainly.
 pub(crate) fn run(source: &Path, compiler: &str, standard: &str) {
     run_with(source, compiler, standard, &[]);
 }
 
 /// Like [`run`], with arguments for the program.
 pub(crate) fn run_with(source: &Path, compiler: &str, standard: &str, arguments: &[&str]) {
-    assert_no_findings(source, output(source, compiler, standard, MEMORY, arguments));
+    let output = output(source, compiler, standard, MEMORY, arguments);
+    if output.is_none() {
+        let program = link(&[source], compiler, standard, &[]);
+        check(Command::new("timeout").arg(HANG_LIMIT).arg(program).args(arguments), "the program");
+    }
+    assert_no_findings(source, output);
 }
 
 fn assert_no_findings(source: &Path, output: Option<Output>) {
@@ -31,19 +36,12 @@ fn assert_no_findings(source: &Path, output: Option<Output>) {
 }
 
 fn output(source: &Path, compiler: &str, standard: &str, flags: Flags, arguments: &[&str]) -> Option<Output> {
-    let kind = flags[0].trim_start_matches("-fsanitize=");
     if !is_there(compiler, flags) {
         let name = source.file_stem().expect("a name").to_string_lossy();
-        report_skip(&format!("{name}: the sanitizers of {compiler} are not installed"));
+        skip(&format!("{name}: the sanitizers of {compiler} are not installed"));
         return None;
     }
-    let program = link(
-        &[source],
-        compiler,
-        standard,
-        &format!("{standard}-{}-sanitized", kind.replace(',', "-")),
-        &flags,
-    );
+    let program = link(&[source], compiler, standard, &flags);
     let mut command = Command::new("timeout");
     command.arg(HANG_LIMIT).arg(program).args(arguments);
     command.env("ASAN_OPTIONS", "detect_leaks=1:detect_stack_use_after_return=1");
@@ -52,25 +50,10 @@ fn output(source: &Path, compiler: &str, standard: &str, flags: Flags, arguments
     Some(command.env("UBSAN_OPTIONS", "print_stacktrace=1").output().expect("`timeout` is installed"))
 }
 
-/// Returns whether programs can be linked with these sanitizers.
+/// Returns whether the compiler has the library of these sanitizers. If not, it repeats the name without a folder.
 fn is_there(compiler: &str, flags: Flags) -> bool {
-    let language = if compiler == "cc" { "c" } else { "c++" };
-    let program = scratch_folder().join(format!("sanitizers-{}", std::process::id()));
-    let mut command = Command::new("sh");
-    command.args([
-        "-c",
-        "echo 'int main(void) { return 0; }' | \"$@\"",
-        "sh",
-        compiler,
-        "-x",
-        language,
-        "-",
-        "-o",
-    ]);
-    command.arg(&program).args(flags);
-    let linked = command.output().is_ok_and(|output| output.status.success());
-    let _ = std::fs::remove_file(program);
-    linked
+    let library = if flags == THREADS { "libtsan.so" } else { "libasan.so" };
+    check(Command::new(compiler).arg(format!("-print-file-name={library}")), compiler).starts_with('/')
 }
 
 /// These programs protect data shared between threads with locks. Programs that rely on ordering by the

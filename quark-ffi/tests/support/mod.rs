@@ -1,7 +1,6 @@
 //! Helpers for tests of the built library.
 #![allow(dead_code, reason = "each file of tests uses some of it")]
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -24,10 +23,9 @@ pub(crate) fn library_folder() -> PathBuf {
     test.parent().and_then(Path::parent).expect("cargo's layout").to_owned()
 }
 
-/// A folder for the programs that the tests build. Tests of an installed tree may run beside those of the repository.
+/// The folder of the compiled programs, which are kept from run to run.
 pub(crate) fn scratch_folder() -> PathBuf {
-    let name = if tree_under_test().is_some() { "programs-of-tree" } else { "programs" };
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("programs");
     std::fs::create_dir_all(&folder).expect("the folder can be created");
     folder
 }
@@ -46,16 +44,6 @@ pub(crate) fn check(command: &mut Command, what: &str) -> String {
         format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{what}: {}\n{text}", output.status);
     text
-}
-
-/// Reports a skipped check to `cargo xtask test`, which decides whether it may be skipped.
-pub(crate) fn report_skip(what: &str) {
-    eprintln!("NOT RUN: {what}");
-    if let Some(file) = std::env::var_os("QUARK_TEST_SKIPS") {
-        let file = std::fs::OpenOptions::new().append(true).create(true).open(file);
-        writeln!(file.expect("the file of skips can be opened"), "{what}")
-            .expect("the file of skips can be written");
-    }
 }
 
 /// Names of the functions declared in include/quark.h.

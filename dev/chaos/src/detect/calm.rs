@@ -18,7 +18,6 @@ use crate::detect::cluster::{Departure, DetectionCluster, SILOS, callers_of_all}
 use crate::detect::figures::{Figure, Measure, shown};
 use crate::detect::leave::failures;
 use crate::detect::watch::passed;
-use crate::process::die_with_parent;
 use crate::record::now;
 
 /// The interval between each program's calls, which keep the links busy.
@@ -178,7 +177,7 @@ async fn hog_until(end: Instant) -> Result<Duration> {
 fn spawn_hog() -> Result<Child> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg("hog").stdin(Stdio::null()).process_group(0).kill_on_drop(true);
-    die_with_parent(&mut command);
+    quark_testbed::die_with_parent(command.as_std_mut());
     Ok(command.spawn()?)
 }
 

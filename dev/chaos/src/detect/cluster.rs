@@ -79,8 +79,8 @@ pub(crate) struct DetectionCluster {
 }
 
 impl DetectionCluster {
-    pub(crate) async fn start(membership: MembershipKind, redis: &str, folder: &Path) -> Result<Self> {
-        let site = Site::new(membership, redis, None, SILOS, 1)?;
+    pub(crate) async fn start(membership: MembershipKind, folder: &Path) -> Result<Self> {
+        let site = Site::new(membership, None, SILOS, 1)?;
         let program = std::env::current_exe()?.to_str().ok_or("a path that is no UTF-8")?.to_owned();
         let mut members = Vec::new();
         for number in 0..=SILOS {
@@ -118,7 +118,7 @@ impl DetectionCluster {
     }
 
     /// Cuts a silo off from all other processes and the store, until the result is dropped.
-    pub(crate) fn cut_off(&self, silo: usize) -> Result<crate::network::Undo> {
+    pub(crate) fn cut_off(&self, silo: usize) -> Result<quark_testbed::Undo> {
         self.site.cut_off(self.site.place(silo))
     }
 

@@ -18,7 +18,7 @@ const AFTERWARDS: Duration = Duration::from_secs(1);
 
 pub(crate) async fn lost_row(cluster: &mut DetectionCluster) -> (Vec<Figure>, Result<()>) {
     let (losses, ended) = with_each(cluster, async |cluster, silo| {
-        let mut redis = cluster.site.redis().lock().await.connect()?;
+        let mut redis = Connection::new(cluster.site.redis().lock().await.connect()?)?;
         let id = cluster.silo(silo).id().to_owned();
         let at = now();
         lose(&mut redis, &id).await?;

@@ -1,23 +1,25 @@
-//! `bench --released`: measures the goals' figures, alternating between the current and the released version.
+//! `bench --released`: makes the selected measurements, alternating between the current and the released version.
 //! Ratios to other software change with the machine, so only this comparison shows whether Quark has become
 //! slower.
 
-use super::goals::{self, CPU, P50, P99, RATE, US_PER_MSG};
 use super::measure::{Timing, measure};
 use super::programs::Drivers;
 use super::results::{Figures, median};
 use super::selection::Selection;
 use super::subjects_and_loads::{GROUPS, Load, Subject};
-use super::{background_load, machine, publish, write_output};
+use super::{background_load, machine, write_output};
 use crate::earlier_commit::{Earlier, release};
 use crate::process::Result;
 
 /// Versions are tied if neither is this many times as fast as the other.
 const TIE: f64 = 1.15;
 
+const RATE: &str = "msgs_per_s";
+const P50: &str = "p50_us";
+const CPU: &str = "cpu_s_per_100k";
+
 /// The figures, with their names in the table.
-const FIGURES: [(&str, &str); 5] =
-    [(RATE, "rate"), (US_PER_MSG, "rate"), (P50, "p50"), (P99, "p99"), (CPU, "CPU")];
+const FIGURES: [(&str, &str); 3] = [(RATE, "rate"), (P50, "p50"), (CPU, "CPU")];
 
 /// Two measurements, made one right after the other.
 struct Round {
@@ -25,8 +27,7 @@ struct Round {
     released: Figures,
 }
 
-pub(super) fn run(selection: Selection, publishing: bool) -> Result<()> {
-    let selection = selection.within(goals::released_figures().map(|(id, _)| id).collect());
+pub(super) fn run(selection: &Selection) -> Result<()> {
     let chosen = selection.measurements(GROUPS)?;
     let subjects: Vec<_> = chosen.iter().map(|(subject, _)| *subject).collect();
     let released = Drivers::of_earlier(&Earlier::of(&release()?)?, &subjects)?;
@@ -53,15 +54,13 @@ pub(super) fn run(selection: Selection, publishing: bool) -> Result<()> {
         print!("{rows}");
         text += &rows;
     }
-    write_output("released.md", &text)?;
-    if publishing { publish::tables("released", &text) } else { Ok(()) }
+    write_output("released.md", &text)
 }
 
-/// Returns a row for each figure that has a goal.
+/// Returns a row for each figure.
 fn rows(subject: &Subject, load: &Load, rounds: &[Round]) -> String {
-    let has_goal = |figure| goals::released_figures().any(|goal| goal == ((subject.name, load.name), figure));
     let row = |(figure, name)| {
-        let speed = speed(figure, rounds).filter(|_| has_goal(figure))?;
+        let speed = speed(figure, rounds)?;
         Some(format!("| {} | {} | {name} | {speed:.2} | {} |\n", subject.name, load.name, verdict(speed)))
     };
     FIGURES.into_iter().filter_map(row).collect()

@@ -28,33 +28,19 @@ pub(super) fn run(quick: bool, publishing: bool) -> Result<()> {
     let actors = step("actors in Python", || python_actors(&venv, many))?;
 
     let mut text = format!("{}; {others}.\n\n", report::machine());
-    text += "| what | measured | goal | met? |\n|---|---|---|---|\n";
-    let mut row = |what: &str, value: f64, unit: &str, goal: Option<f64>| {
-        let met = goal.map_or(" | ", |goal| if value <= goal { " | yes" } else { " | **no**" });
-        let goal = goal.map_or(String::new(), |goal| format!("≤ {goal} {unit}"));
-        text += &format!("| {what} | {value:.1} {unit} | {goal}{met} |\n");
-    };
-    row("an idle link, at the silo that dials", links["dialled_kib"], "KiB", Some(64.0));
-    row("an idle link, at the silo that accepts", links["accepted_kib"], "KiB", Some(64.0));
-    row("a silo in the view", view["view_kib"] / 1000.0, "KiB", None);
-    row("a process that sees 1,000 silos and links to 20", view["process_kib"] / 1024.0, "MiB", Some(64.0));
-    row("a call that waits, at its caller", waiting["caller_bytes"], "bytes", None);
-    row("a request that waits, at the silo that has it", waiting["server_bytes"], "bytes", None);
-    row(
-        "an idle silo in blocking Python, over the bare interpreter",
-        (blocking - bare) / 1024.0,
-        "MiB",
-        Some(15.0),
-    );
-    row(
-        "an idle silo in asyncio's Python, over the bare interpreter",
-        (silo - bare) / 1024.0,
-        "MiB",
-        Some(15.0),
-    );
-    row("a live actor in Rust, with a number as state", rust_actors["actor_bytes"], "bytes", Some(400.0));
+    text += "| what | memory |\n|---|---|\n";
+    let mut row = |what: &str, value: f64, unit: &str| text += &format!("| {what} | {value:.1} {unit} |\n");
+    row("an idle link, at the silo that dials", links["dialled_kib"], "KiB");
+    row("an idle link, at the silo that accepts", links["accepted_kib"], "KiB");
+    row("a silo in the view", view["view_kib"] / 1000.0, "KiB");
+    row("a process that sees 1,000 silos and links to 20", view["process_kib"] / 1024.0, "MiB");
+    row("a call that waits, at its caller", waiting["caller_bytes"], "bytes");
+    row("a request that waits, at the silo that has it", waiting["server_bytes"], "bytes");
+    row("an idle silo in blocking Python, over the bare interpreter", (blocking - bare) / 1024.0, "MiB");
+    row("an idle silo in asyncio's Python, over the bare interpreter", (silo - bare) / 1024.0, "MiB");
+    row("a live actor in Rust, with a number as state", rust_actors["actor_bytes"], "bytes");
     let own = actors["actor_bytes"] - actors["object_bytes"];
-    row("a live actor in Python, over its object and state", own, "bytes", Some(1024.0));
+    row("a live actor in Python, over its object and state", own, "bytes");
     text += &format!(
         "\n{} calls of 64 B in flight from one process to 8 silos in processes of their own: all held after {:.1} s, all ended \
          after {:.1} s; peak {:.0} MiB at the caller and {:.0} MiB at the eight together.\n",

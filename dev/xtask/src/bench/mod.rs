@@ -4,15 +4,13 @@
 //!
 //! - `subjects_and_loads` defines the measurements, and `selection` chooses among them.
 //! - `programs` builds the programs, and `measure` runs a client against servers.
-//! - `report`, `goals`, `chart` and `publish` present the results.
+//! - `report`, `chart` and `publish` present the results.
 //! - `memory` and `against_release` implement `--memory` and `--released`.
 
 mod against_release;
 mod chart;
-mod goals;
 mod measure;
 mod memory;
-mod network;
 mod programs;
 pub(crate) mod publish;
 mod report;
@@ -25,8 +23,8 @@ use std::fs;
 
 pub(crate) use measure::call;
 use measure::{Timing, measure};
-use network::Network;
 use programs::Drivers;
+use quark_testbed::Place;
 pub(crate) use report::{background_load, machine, thousands};
 pub(crate) use results::Figures;
 use results::Results;
@@ -38,34 +36,27 @@ use crate::process::{self, Failure, Result, target};
 use crate::python::{Needs, Profile, Venv};
 
 const ROUNDS: usize = 3;
-/// The number of runs for `--goals`.
-const RUNS: usize = 3;
-/// The number of rounds in each run for `--goals`.
-const GOAL_ROUNDS: usize = 5;
 
 pub(crate) fn run(mut args: Args) -> Result<()> {
     let quick = args.flag("--quick");
     let publishing = args.flag("--publish");
     let [list, copies, memory, growth, lossy] =
         ["--list", "--copies", "--memory", "--growth", "--lossy"].map(|name| args.flag(name));
-    let [goals, released] = ["--goals", "--released"].map(|name| args.flag(name));
+    let released = args.flag("--released");
     let only = args.value("--only")?;
     args.finish()?;
     if (copies || memory) && (list || growth || lossy) || copies && (memory || publishing) {
         return Err(Failure::new("--copies goes alone, --memory with --quick and --publish only"));
     }
-    if (goals || released) && (list || copies || memory || growth || lossy || goals == released) {
-        return Err(Failure::new("--goals and --released go with --quick, --only and --publish only"));
+    if released && (list || copies || memory || growth || lossy || only.is_none()) {
+        return Err(Failure::new("--released needs --only, and goes with --quick only"));
     }
     let selection = Selection::new(quick, only.as_deref());
     if publishing && selection.is_partial() {
         return Err(Failure::new("--publish is for whole runs, not for --only"));
     }
-    if goals {
-        return check_goals(&selection.within(goals::measurement_ids()), publishing);
-    }
     if released {
-        return against_release::run(selection, publishing);
+        return against_release::run(&selection);
     }
     if copies {
         return count_copies();
@@ -85,44 +76,25 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
         selection.list(groups);
         return Ok(());
     }
-    let network = if lossy { Some(Network::lossy()?) } else { None };
-    let run = measure_all(&selection, groups, network.as_ref(), ROUNDS)?;
+    let network = lossy.then(crate::chaos::network).transpose()?;
+    let place = network.as_ref().map(quark_testbed::Network::hub);
+    let _loss =
+        place.as_ref().map(Place::lose_packets).transpose().map_err(|e| Failure::new(e.to_string()))?;
+    let run = measure_all(&selection, groups, place)?;
     finish(part, groups, &run, quick, publishing)
-}
-
-/// Measures what the goals need, in several runs.
-fn check_goals(selection: &Selection, publishing: bool) -> Result<()> {
-    let (mut all, mut text) = (Vec::new(), String::new());
-    for number in 1..=RUNS {
-        println!("\n## Run {number} of {RUNS}");
-        let run = measure_all(selection, GROUPS, None, GOAL_ROUNDS)?;
-        text += &format!("Run {number}: {}.\n", run.conditions);
-        text += &run.failures.iter().map(|failed| format!("Not measured, {failed}.\n")).collect::<String>();
-        all.push(run.all);
-    }
-    text = format!("{}, {text}\n{}", machine(), goals::table(&all));
-    println!("\n{text}");
-    write_output("goals.md", &text)?;
-    if publishing { publish::tables("goals", &text) } else { Ok(()) }
 }
 
 /// The results of a run.
 struct Run {
-    /// The machine's load before the run, and the duration of the measurements.
-    conditions: String,
     all: Results,
     tables: String,
     failures: Vec<String>,
 }
 
-fn measure_all(
-    selection: &Selection,
-    groups: &'static [Group],
-    network: Option<&Network>,
-    rounds: usize,
-) -> Result<Run> {
+fn measure_all(selection: &Selection, groups: &'static [Group], place: Option<Place>) -> Result<Run> {
+    let rounds = ROUNDS;
     let chosen: Vec<_> = selection.measurements(groups)?.into_iter().map(|(subject, _)| subject).collect();
-    let drivers = Drivers::ready(&chosen, network)?;
+    let drivers = Drivers::ready(&chosen, place)?;
     let times = if selection.quick {
         Timing { warm_up: 0.1, measured: 0.25, rounds }
     } else {
@@ -131,7 +103,7 @@ fn measure_all(
     let conditions = format!("{}; medians of {rounds} times {} s", background_load(), times.measured);
     let tables = format!("{}; {conditions}.\n", machine());
     print!("\n{tables}");
-    let mut run = Run { conditions, all: Results::default(), tables, failures: Vec::new() };
+    let mut run = Run { all: Results::default(), tables, failures: Vec::new() };
     for group in groups {
         let mut heading = format!("\n### {}\n", group.title);
         for load in group.loads {
@@ -189,11 +161,6 @@ fn finish(part: &str, groups: &[Group], run: &Run, quick: bool, publishing: bool
     }
     for failed in &run.failures {
         text += &format!("\nNot measured, {failed}: it failed or hung.\n");
-    }
-    if part == "echo" {
-        let goals = format!("\n### Goals\n\n{}", goals::table(std::slice::from_ref(&run.all)));
-        print!("{goals}");
-        text += &goals;
     }
     let (report, figures) = if part == "echo" { ("report", "figures") } else { (part, part) };
     write_output(&format!("{report}.md"), &text)?;

@@ -1,11 +1,10 @@
 //! Builds the server and client programs that a run needs, and reports the missing ones.
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::measure::{ChildGuard, serve};
-use super::network::Network;
+use quark_testbed::{Network, Place, Redis};
+
 use super::subjects_and_loads::{Driver, Subject};
 use crate::earlier_commit::Earlier;
 use crate::process::{self, Failure, Result, cargo, step, target};
@@ -49,13 +48,13 @@ pub(super) struct Drivers {
     /// The source tree of the drivers and of the header.
     sources: PathBuf,
     binaries: PathBuf,
-    /// The prefix that runs a command in the network namespace.
-    inside: Vec<OsString>,
+    /// The network namespace of the programs.
+    inside: Option<Place>,
     python: Option<PathBuf>,
     /// A network namespace for drivers that listen on all interfaces.
     isolated: Option<Network>,
-    /// A Redis for the stores of actors, and its URL.
-    redis: Option<(ChildGuard, String)>,
+    /// A Redis for the stores of actors.
+    redis: Option<Redis>,
     /// Measurements that cannot run on this machine: the driver, a prefix of its SUBJECT argument, and the
     /// reason.
     missing: Vec<(Driver, &'static str, String)>,
@@ -66,7 +65,7 @@ impl Drivers {
         Self {
             sources,
             binaries: build.join("dist"),
-            inside: Vec::new(),
+            inside: None,
             python: None,
             isolated: None,
             redis: None,
@@ -85,16 +84,17 @@ impl Drivers {
         if wanted(Driver::Python) {
             drivers.python = Some(earlier.install_wheel()?.python());
         }
+        drivers.start_redis();
         Ok(drivers)
     }
 
     /// Builds the programs of these subjects.
     ///
-    /// They run in `network` if it is given, otherwise in the host's network.
-    pub(super) fn ready(subjects: &[&Subject], network: Option<&Network>) -> Result<Self> {
+    /// They run in `place` if it is given, otherwise in the host's network.
+    pub(super) fn ready(subjects: &[&Subject], place: Option<Place>) -> Result<Self> {
         let wanted = |driver| subjects.iter().any(|subject| subject.uses(driver));
         let mut drivers = Self::new(process::root(), &target());
-        drivers.inside = network.map(|network| network.words().to_vec()).unwrap_or_default();
+        drivers.inside = place;
         build_rust()?;
         drivers.make_certificates()?;
         for program in PROGRAMS.iter().filter(|program| wanted(program.driver)) {
@@ -136,7 +136,7 @@ impl Drivers {
     pub(super) fn command(&self, driver: Driver, core: Option<&str>) -> Command {
         let python = self.python.as_deref().map(Path::as_os_str);
         let isolated = self.isolated.as_ref().filter(|_| driver == Driver::IsolatedPython);
-        let inside = isolated.map_or_else(|| self.inside.clone(), |network| network.words().to_vec());
+        let inside = isolated.map(Network::hub).or_else(|| self.inside.clone());
         let words = match driver {
             Driver::Rust => vec![self.binaries.join("quark-bench").into_os_string()],
             Driver::C
@@ -149,15 +149,16 @@ impl Drivers {
             | Driver::Kameo => vec![self.program(driver).into_os_string()],
             Driver::Python | Driver::IsolatedPython => vec![
                 python.unwrap_or("python3".as_ref()).to_owned(),
-                self.sources.join("dev/bench/python/echo.py").into_os_string(),
+                self.source("dev/bench/python/echo.py").into_os_string(),
             ],
         };
         let pinned = core.map(|core| ["taskset".into(), "--cpu-list".into(), core.into()]);
-        let mut all = inside.into_iter().chain(pinned.into_iter().flatten()).chain(words);
-        let mut command = process::command(all.next().unwrap_or_default());
+        let mut all = pinned.into_iter().flatten().chain(words);
+        let program = all.next().unwrap_or_default();
+        let mut command = inside.map_or_else(|| process::command(&program), |place| place.command(&program));
         command.args(all).env("QUARK_BENCH_CERTIFICATES", certificates());
         command.env("QUARK_BENCH_SQLITE", target().join("bench/actors.db"));
-        command.envs(self.redis.iter().map(|(_, url)| ("QUARK_BENCH_REDIS", url)));
+        command.envs(self.redis.iter().map(|redis| ("QUARK_BENCH_REDIS", redis.url())));
         command
     }
 
@@ -167,6 +168,12 @@ impl Drivers {
         let _ = std::fs::remove_dir_all(certificates());
         let mut make = process::command(self.binaries.join("quark-bench"));
         process::run(make.arg("certificates").arg(certificates()))
+    }
+
+    /// The path of a source file. Up to version 0.1.0, the benchmarks were outside of `dev`.
+    fn source(&self, path: &str) -> PathBuf {
+        let outside = path.replace("dev/bench/python", "python-tests/bench").replace("dev/", "");
+        self.sources.join(if self.sources.join("dev").exists() { path } else { &outside })
     }
 
     fn program(&self, driver: Driver) -> PathBuf {
@@ -179,7 +186,10 @@ impl Drivers {
             false => ("CC", "cc", "-std=c11"),
         };
         let mut compile = process::command(std::env::var_os(variable).unwrap_or_else(|| compiler.into()));
-        compile.args([standard, "-O2", "-Wall", "-Wextra", "-Iinclude", program.source, "-o"]);
+        compile
+            .args([standard, "-O2", "-Wall", "-Wextra", "-Iinclude"])
+            .arg(self.source(program.source))
+            .arg("-o");
         compile.arg(self.program(program.driver)).arg("-L").arg(&self.binaries);
         compile.args(program.libraries).arg("-pthread").current_dir(&self.sources);
         compile.arg(format!("-Wl,-rpath,{}", self.binaries.display()));
@@ -220,7 +230,7 @@ impl Drivers {
     }
 
     fn start_redis(&mut self) {
-        let started = step("Redis", || serve(redis::server(&Venv::ready(Needs::Nothing)?)));
+        let started = step("Redis", redis::start);
         match started {
             Ok(started) => self.redis = Some(started),
             Err(failure) => {
@@ -233,7 +243,7 @@ impl Drivers {
     }
 
     fn isolate(&mut self) {
-        match Network::alone() {
+        match crate::chaos::network() {
             Ok(network) => self.isolated = Some(network),
             Err(failure) => {
                 eprintln!("{failure}");

@@ -8,8 +8,7 @@ use super::subjects_and_loads::{Group, Load, Subject};
 /// One table: the subjects of a group under one load.
 pub(super) fn table(all: &Results, group: &Group, load: &Load, subjects: &[&Subject]) -> String {
     let is_measured = |one: &Subject| all.median(one.name, load.name, "msgs_per_s").is_some();
-    let measured: Vec<&&Subject> =
-        subjects.iter().filter(|one| !one.is_calibration && is_measured(one)).collect();
+    let measured: Vec<&&Subject> = subjects.iter().filter(|one| is_measured(one)).collect();
     if measured.is_empty() {
         return String::new();
     }

@@ -25,15 +25,6 @@ impl Results {
         median(self.rounds(subject, load, figure).flatten().collect())
     }
 
-    /// The median ratio of one figure to another of the same round, each given as subject, load and name.
-    /// If both belong to the same group and load, their rounds are interleaved, so other work on the machine
-    /// hardly affects the ratio.
-    pub(super) fn median_ratio(&self, of: (&str, &str, &str), over: (&str, &str, &str)) -> Option<f64> {
-        let over = self.rounds(over.0, over.1, over.2);
-        let pairs = self.rounds(of.0, of.1, of.2).zip(over);
-        median(pairs.filter_map(|(of, over)| Some(of? / over?)).collect())
-    }
-
     /// All rounds of all measurements as JSON.
     pub(super) fn json(&self) -> String {
         let entries = self.0.iter().map(|((subject, load), rounds)| {
@@ -60,33 +51,16 @@ fn to_json(figures: &Figures) -> String {
 /// Parses the output of a driver: `{"name": number, …}`.
 pub(super) fn parse_figures(line: &str) -> Figures {
     let pairs = line.trim().trim_matches(['{', '}']).split(',').filter_map(|pair| pair.split_once(':'));
-    let mut figures: Figures = pairs
+    pairs
         .filter_map(|(name, value)| {
             Some((name.trim().trim_matches('"').to_owned(), value.trim().parse().ok()?))
         })
-        .collect();
-    if let Some(rate) = figures.get("msgs_per_s").copied() {
-        figures.insert("us_per_msg".to_owned(), 1e6 / rate);
-    }
-    figures
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_ratio_compares_figures_of_the_same_round() {
-        let mut all = Results::default();
-        let [slow, fast, lost] = ["{\"p50_us\": 20}", "{\"p50_us\": 10}", ""];
-        for (a, b) in [(slow, slow), (fast, fast), (slow, slow), (fast, lost), (fast, fast)] {
-            all.add("a", "load", parse_figures(a));
-            all.add("b", "load", parse_figures(b));
-        }
-        let ratio = |over| all.median_ratio(("a", "load", "p50_us"), over);
-        assert_eq!(ratio(("b", "load", "p50_us")), Some(1.0));
-        assert_eq!(ratio(("b", "other", "p50_us")), None);
-    }
 
     #[test]
     fn each_figure_has_its_own_median() {
@@ -96,7 +70,6 @@ mod tests {
         }
         assert_eq!(all.median("a", "b", "msgs_per_s"), Some(2.0));
         assert_eq!(all.median("a", "b", "p50_us"), Some(8.0));
-        assert_eq!(all.median("a", "b", "us_per_msg"), Some(1e6 / 2.0));
         assert_eq!(all.median("a", "c", "p50_us"), None);
     }
 }

@@ -1,6 +1,5 @@
 //! Selects the measurements of a run.
 
-use super::goals::MeasurementId;
 use super::subjects_and_loads::{Group, Load, Subject};
 use crate::process::{Failure, Result};
 
@@ -8,8 +7,6 @@ pub(super) struct Selection {
     pub(super) quick: bool,
     /// The alternatives of `--only`. Each is a list of words that must all match.
     only: Option<Vec<Vec<String>>>,
-    /// Restricts the run to these pairs of subject and load.
-    measurement_ids: Option<Vec<MeasurementId>>,
 }
 
 impl Selection {
@@ -17,15 +14,11 @@ impl Selection {
     /// both of the others. Commas in names are ignored.
     pub(super) fn new(quick: bool, only: Option<&str>) -> Self {
         let words = |all: &str| all.split('+').map(|word| word.trim().to_lowercase()).collect();
-        Self { quick, only: only.map(|only| only.split(',').map(words).collect()), measurement_ids: None }
-    }
-
-    pub(super) fn within(self, measurement_ids: Vec<MeasurementId>) -> Self {
-        Self { measurement_ids: Some(measurement_ids), ..self }
+        Self { quick, only: only.map(|only| only.split(',').map(words).collect()) }
     }
 
     pub(super) fn is_partial(&self) -> bool {
-        self.only.is_some() || self.measurement_ids.is_some()
+        self.only.is_some()
     }
 
     /// The subjects of a group that are measured under this load.
@@ -35,10 +28,7 @@ impl Selection {
             let in_time = !self.quick || self.is_partial() || (load.quick && subject.quick);
             let names = format!("{}; {}", load.name, subject.name).to_lowercase().replace(',', "");
             let matches = |words: &Vec<String>| words.iter().all(|word| names.contains(word));
-            let is_wanted =
-                |measurement_ids: &Vec<MeasurementId>| measurement_ids.contains(&(subject.name, load.name));
             in_time
-                && self.measurement_ids.as_ref().is_none_or(is_wanted)
                 && load.depth <= subject.max_depth
                 && self.only.as_ref().is_none_or(|only| only.iter().any(matches))
         };

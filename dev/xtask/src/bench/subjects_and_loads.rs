@@ -40,8 +40,6 @@ pub(super) struct Subject {
     pub(super) max_depth: usize,
     /// Included in quick runs.
     pub(super) quick: bool,
-    /// Not compared with the others; only shows the machine's speed during the same rounds.
-    pub(super) is_calibration: bool,
 }
 
 impl Subject {
@@ -50,16 +48,7 @@ impl Subject {
         serve: Option<(Driver, &'static str)>,
         call: (Driver, &'static str),
     ) -> Self {
-        Self {
-            name,
-            serve,
-            call,
-            silos: 1,
-            actors: 1,
-            max_depth: usize::MAX,
-            quick: true,
-            is_calibration: false,
-        }
+        Self { name, serve, call, silos: 1, actors: 1, max_depth: usize::MAX, quick: true }
     }
     /// One program on both sides.
     const fn echo(name: &'static str, driver: Driver, serve: &'static str, call: &'static str) -> Self {
@@ -80,10 +69,6 @@ impl Subject {
     }
     const fn full_only(mut self) -> Self {
         self.quick = false;
-        self
-    }
-    const fn for_calibration(mut self) -> Self {
-        self.is_calibration = true;
         self
     }
 
@@ -205,8 +190,6 @@ pub(super) const RAY: &str = "Ray";
 pub(super) const XOSCAR: &str = "xoscar";
 pub(super) const TOKIO_TCP: &str = "tokio TCP + prost, a future per request";
 pub(super) const ASYNCIO_TCP: &str = "asyncio TCP";
-/// asyncio TCP, measured again in the same rounds as the subjects that it calibrates.
-pub(super) const ASYNCIO_CALIBRATION: &str = "asyncio TCP in these rounds";
 pub(super) const REDIS_PIPELINES: &str = "Redis, SETs in pipelines";
 pub(super) const MD5: &str = "MD5 of the key alone";
 
@@ -289,8 +272,6 @@ pub(super) const GROUPS: &[Group] = &[
             Subject::alone("own silo, C, batches", Driver::C, "local-batches"),
             Subject::alone("own silo, Python, def", Driver::Python, "quark-local"),
             Subject::alone("own silo, Python, async def", Driver::Python, "quark-local-async"),
-            MD5_ALONE.for_calibration(),
-            Subject::echo(ASYNCIO_CALIBRATION, Driver::Python, "tcp", "tcp").for_calibration(),
         ],
     },
     Group {

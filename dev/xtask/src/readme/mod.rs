@@ -1,51 +1,28 @@
-//! `readme`: runs the marked examples of the README and of docs/.
+//! Runs the marked examples of the README and of docs/.
 
 mod extract;
 mod run;
 
-use std::ffi::OsStr;
 use std::fs;
 
-use crate::args::Args;
 use crate::process::{self, Failure, Result, step};
 use crate::python::{Needs, Profile, Venv};
 use crate::redis;
-use extract::{Example, Language};
+use extract::Example;
 
-pub(crate) fn run(mut args: Args) -> Result<()> {
-    let inner = args.flag("--inner");
-    args.finish()?;
-    if inner { run_examples() } else { beside_redis() }
-}
-
-/// Runs the examples in an inner process with a Redis.
-pub(crate) fn beside_redis() -> Result<()> {
-    redis::run_self_beside(&Venv::ready(Needs::Build)?, &["readme", "--inner"])
-}
-
-/// Runs the Python examples of the README and of PYTHON.md with the packages of `venv` and this PATH.
-pub(crate) fn run_python_examples(venv: &Venv, path: &OsStr) -> Result<()> {
-    let mut examples = [marked(README)?, marked("docs/PYTHON.md")?].concat();
-    let is_python = |language| matches!(language, Language::Python | Language::File | Language::Console);
-    examples.retain(|(_, example)| is_python(example.language));
-    run_with(&run::Runner::new(venv)?.path(path), &examples)
-}
-
-fn run_examples() -> Result<()> {
+pub(crate) fn check() -> Result<()> {
     let mut examples = Vec::new();
     for page in pages()? {
         examples.extend(marked(&page)?);
     }
-    let has =
-        |languages: &[Language]| examples.iter().any(|(_, example)| languages.contains(&example.language));
-    let venv = Venv::ready(if has(&[Language::Pytest]) { Needs::Tests } else { Needs::Build })?;
-    if has(&[Language::Python, Language::Pytest, Language::Shell, Language::Console]) {
-        venv.install_wheel(Profile::Debug)?;
-    }
-    if has(&[Language::C, Language::Cpp, Language::Shell]) {
-        crate::test::programs_beside()?;
-    }
-    run_with(&run::Runner::new(&venv)?, &examples)
+    let venv = Venv::ready(Needs::Tests)?;
+    venv.install_wheel(Profile::Debug)?;
+    step("the library for C", || {
+        let mut build = process::cargo(&["build", "--locked", "--package", "quark-ffi"]);
+        process::run(build.args(["--features", &process::tokio_of_the_tests()]))
+    })?;
+    let redis = redis::start()?;
+    run_with(&run::Runner::new(&venv, redis.url())?, &examples)
 }
 
 /// The marked examples of a page, each with the page's name.

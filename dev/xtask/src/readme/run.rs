@@ -1,6 +1,6 @@
 //! Runs one example with a time limit and compares its output.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{Read as _, Seek as _};
 use std::path::{Path, PathBuf};
@@ -8,8 +8,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::extract::{Example, Language};
-use crate::process::{self, Failure, Result, cargo, root, target};
-use crate::python::{TOKIO_OF_THE_TESTS, Venv};
+use crate::process::{self, Failure, Result, TOKIO_OF_THE_TESTS, cargo, root, target};
+use crate::python::Venv;
 
 /// The Redis URL in the examples, which is replaced by the URL of the test Redis.
 const LOCAL_REDIS: &str = "redis://localhost";
@@ -35,9 +35,6 @@ tokio = {{ version = "1", features = ["macros", "rt-multi-thread", "time", "{tok
 [workspace]
 
 {profile}
-# quark-core is a member of that workspace, but a dependency here.
-[profile.dev.package.quark-core]
-debug = "line-tables-only"
 "#,
         root = root().display(),
         tokio = TOKIO_OF_THE_TESTS.join("\", \""),
@@ -60,33 +57,23 @@ fn sections(text: &str, heading: &str) -> String {
 pub(crate) struct Runner<'a> {
     venv: &'a Venv,
     folder: PathBuf,
-    redis: Option<String>,
+    redis: String,
     path: OsString,
 }
 
 impl<'a> Runner<'a> {
     /// Creates a runner. Examples find the Python of `venv` as `python` on the PATH.
-    pub(crate) fn new(venv: &'a Venv) -> Result<Self> {
+    pub(crate) fn new(venv: &'a Venv, redis: String) -> Result<Self> {
         let folder = target().join("readme");
-        let redis = std::env::var("QUARK_TEST_REDIS").ok();
         // Console examples must not see files from an earlier run.
         let _ = fs::remove_dir_all(folder.join("console"));
         fs::create_dir_all(folder.join("console")).map_err(|e| at(&folder, &e))?;
         Ok(Self { venv, folder, redis, path: venv.path()? })
     }
 
-    /// Sets the PATH of the Python and shell examples.
-    pub(crate) fn path(mut self, path: &OsStr) -> Self {
-        path.clone_into(&mut self.path);
-        self
-    }
-
     /// Builds and runs an example.
     pub(crate) fn run(&self, page: &str, example: &Example) -> Result<()> {
-        let code = match &self.redis {
-            Some(redis) => example.code.replace(LOCAL_REDIS, redis),
-            None => example.code.clone(),
-        };
+        let code = example.code.replace(LOCAL_REDIS, &self.redis);
         let mut program = match example.language {
             Language::Python => {
                 let mut python = process::command(self.venv.python());

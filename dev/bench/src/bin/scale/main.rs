@@ -1,9 +1,9 @@
 //! Measures the cost and speed of membership by cluster size, for `cargo xtask scale`.
 //!
-//! - `scale redis SERVER AGENTS FOREIGN SECONDS` starts a Redis with FOREIGN unrelated keys, and
+//! - `scale redis AGENTS FOREIGN SECONDS` starts a Redis with FOREIGN unrelated keys, and
 //!   AGENTS membership agents in this process.
 //! - `scale gossip AGENTS SECONDS` needs no server, but must run in its own network namespace.
-//! - `scale restarts SERVER SILOS SECONDS` restarts complete silos under load.
+//! - `scale restarts SILOS SECONDS` restarts complete silos under load.
 //!
 //! Each prints its progress to standard error, and finally one line of JSON to standard output.
 
@@ -34,15 +34,13 @@ fn main() -> ExitCode {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let measured = runtime.expect("a runtime").block_on(async {
         match words[..] {
-            ["redis", server, agents, foreign, seconds] => {
-                redis::run(server, agents.parse()?, foreign.parse()?, seconds.parse()?).await
+            ["redis", agents, foreign, seconds] => {
+                redis::run(agents.parse()?, foreign.parse()?, seconds.parse()?).await
             }
             ["gossip", agents, seconds] => gossip::run(agents.parse()?, seconds.parse()?).await,
-            ["restarts", server, silos, seconds] => {
-                restarts::run(server, silos.parse()?, seconds.parse()?).await
-            }
-            _ => Err("usage: scale redis SERVER AGENTS FOREIGN SECONDS | gossip AGENTS SECONDS | \
-                      restarts SERVER SILOS SECONDS"
+            ["restarts", silos, seconds] => restarts::run(silos.parse()?, seconds.parse()?).await,
+            _ => Err("usage: scale redis AGENTS FOREIGN SECONDS | gossip AGENTS SECONDS | \
+                      restarts SILOS SECONDS"
                 .into()),
         }
     });

@@ -21,10 +21,10 @@ const ORIGINAL_TTL: &str = "30";
 /// The interval at which such a silo writes its row.
 const ORIGINAL_HEARTBEAT: Duration = Duration::from_secs(10);
 
-pub(crate) async fn run(server: &str, count: usize, foreign: usize, seconds: u64) -> Result<Figures> {
+pub(crate) async fn run(count: usize, foreign: usize, seconds: u64) -> Result<Figures> {
     let mut figures = Figures::new();
     rest::ring(count, &mut figures)?;
-    let mut server = Server::start(server)?;
+    let mut server = Server::start()?;
     server.fill(foreign)?;
     let url: MembershipUrl = server.url().parse()?;
     let url = |_: &str| url.clone();

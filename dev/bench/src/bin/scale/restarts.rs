@@ -24,8 +24,8 @@ const LIMIT: Duration = Duration::from_secs(60);
 const CALL_PAUSE: Duration = Duration::from_millis(2);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(crate) async fn run(server: &str, count: usize, seconds: u64) -> Result<Figures> {
-    let server = Server::start(server)?;
+pub(crate) async fn run(count: usize, seconds: u64) -> Result<Figures> {
+    let server = Server::start()?;
     let site = Site { network: LoopbackNetwork::new(), url: server.url().parse()? };
     let mut figures = Figures::new();
     let mut silos = site.start(0..count).await?;

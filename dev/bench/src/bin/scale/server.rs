@@ -1,54 +1,31 @@
 //! A temporary Redis server and a minimal client for it.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::net::TcpStream;
+
+use quark_testbed::Redis;
 
 use crate::Result;
 use crate::info::Usage;
 
-const START_LIMIT: Duration = Duration::from_secs(20);
 /// The number of keys that one command writes.
 const KEYS_AT_ONCE: usize = 500;
 /// The number of commands that are sent before their replies are read.
 const COMMANDS_AT_ONCE: usize = 20;
 
 pub(crate) struct Server {
-    child: Child,
-    port: u16,
+    redis: Redis,
     connection: BufReader<TcpStream>,
 }
 
 impl Server {
-    pub(crate) fn start(program: &str) -> Result<Self> {
-        let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
-        let mut command = Command::new(program);
-        command.args([
-            "--port",
-            &port.to_string(),
-            "--bind",
-            "127.0.0.1",
-            "--save",
-            "",
-            "--appendonly",
-            "no",
-        ]);
-        command.args(["--loglevel", "warning", "--slowlog-log-slower-than", "5000"]);
-        let child = command.current_dir("/").stdin(Stdio::null()).stdout(Stdio::null()).spawn()?;
-        let began = Instant::now();
-        let connection = loop {
-            match TcpStream::connect(("127.0.0.1", port)) {
-                Ok(stream) => break stream,
-                Err(error) if began.elapsed() > START_LIMIT => return Err(error.into()),
-                Err(_) => std::thread::sleep(Duration::from_millis(20)),
-            }
-        };
-        Ok(Self { child, port, connection: BufReader::new(connection) })
+    pub(crate) fn start() -> Result<Self> {
+        let redis = Redis::start(&["--slowlog-log-slower-than", "5000"])?;
+        Ok(Self { connection: BufReader::new(redis.connect()?), redis })
     }
 
     pub(crate) fn url(&self) -> String {
-        format!("redis://127.0.0.1:{}", self.port)
+        self.redis.url()
     }
 
     /// Writes this many keys that do not belong to Quark.
@@ -109,12 +86,5 @@ impl Server {
             }
             _ => Err(format!("Redis said {line:?}").into()),
         }
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn test_store() -> impl super::store::StoreBackend {
 }
 
 fn seeds() -> Range<u64> {
-    let Ok(text) = std::env::var("QUARK_SIM_SEEDS") else { return 0..200 };
+    let Ok(text) = std::env::var("QUARK_SIM_SEEDS") else { return 0..20 };
     let (from, to) = text.split_once("..").expect("QUARK_SIM_SEEDS is from..to");
     from.parse().expect("a number")..to.parse().expect("a number")
 }

@@ -1,61 +1,65 @@
-//! The network of a run: a bridge in its own namespace, and a namespace with one address for each process.
+//! A network for tests: a bridge in its own namespace, and a namespace with one address for each process.
 //!
 //! To separate two processes, iptables drops packets in the receiver's namespace. To cut one off from all
 //! others, its port on the bridge is disabled. A slow link is a token bucket on the sender's device. Everything is
 //! removed when the network is dropped; after a killed run, the next run removes it.
 
 use std::cell::RefCell;
+use std::ffi::OsStr;
 use std::fs::File;
+use std::io::{Error, Result};
 use std::net::TcpStream;
 use std::os::fd::AsRawFd as _;
 use std::process::{Command, Stdio};
-
-use crate::Result;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The prefix of all namespace names. It is followed by the id of the creating process.
-const PREFIX: &str = "quark-chaos-";
-/// The address of the bridge, on which Redis listens.
-pub(crate) const HUB_ADDRESS: &str = "10.77.0.1";
+const PREFIX: &str = "quark-test-";
+/// The address of the bridge.
+pub const HUB_ADDRESS: &str = "10.77.0.1";
 
-/// The namespaces of one run.
-pub(crate) struct Network {
+/// Namespaces on one bridge, without a way out.
+pub struct Network {
     hub: String,
     places: RefCell<Vec<String>>,
 }
 
 /// The namespace and the address of a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
-    pub(crate) namespace: String,
-    pub(crate) address: String,
+pub struct Place {
+    namespace: String,
+    address: String,
 }
 
 impl Network {
-    pub(crate) fn new() -> Result<Self> {
+    /// Creates the bridge. Fails without root, iproute2 or iptables.
+    pub fn new() -> Result<Self> {
+        static COUNT: AtomicU32 = AtomicU32::new(0);
         remove_leftovers();
-        let hub = format!("{PREFIX}{}-hub", std::process::id());
-        let hint = "chaos needs network namespaces: run it as root, with `ip` (iproute2), `tc` and `iptables` installed";
+        let hub = format!("{PREFIX}{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
+        let needs = |error| {
+            Error::other(format!("no network namespaces (they need root, iproute2 and iptables): {error}"))
+        };
         // Created first, so that the namespaces are removed whichever step fails.
         let network = Self { hub: hub.clone(), places: RefCell::default() };
-        ip(&["netns", "add", &hub]).map_err(|error| format!("{error}\n  hint: {hint}"))?;
+        ip(&["netns", "add", &hub]).map_err(needs)?;
         ip(&["-n", &hub, "link", "add", "bridge0", "type", "bridge"])?;
         ip(&["-n", &hub, "addr", "add", &format!("{HUB_ADDRESS}/24"), "dev", "bridge0"])?;
         ip(&["-n", &hub, "link", "set", "bridge0", "up"])?;
         ip(&["-n", &hub, "link", "set", "lo", "up"])?;
-        run("ip", &["netns", "exec", &hub, "iptables", "-L", "-n"])
-            .map_err(|error| format!("{error}\n  hint: {hint}"))?;
+        ip(&["netns", "exec", &hub, "iptables", "-w", "-L", "-n"]).map_err(needs)?;
         Ok(network)
     }
 
     /// The namespace and the address of the bridge.
-    pub(crate) fn hub(&self) -> Place {
+    pub fn hub(&self) -> Place {
         Place { namespace: self.hub.clone(), address: HUB_ADDRESS.to_owned() }
     }
 
     /// Creates a namespace on the bridge.
-    pub(crate) fn add_place(&self) -> Result<Place> {
+    pub fn add_place(&self) -> Result<Place> {
         let number = self.places.borrow().len();
-        let namespace = format!("{PREFIX}{}-{number}", std::process::id());
+        let namespace = format!("{}-{number}", self.hub);
         let address = format!("10.77.0.{}", number + 11);
         let (hub, port) = (self.hub.as_str(), format!("port{number}"));
         self.places.borrow_mut().push(namespace.clone());
@@ -72,9 +76,9 @@ impl Network {
     ///
     /// A single command cuts all connections at the same moment. Packets are lost silently; with an iptables
     /// rule for outgoing packets, the sender would get an error.
-    pub(crate) fn cut_off(&self, place: &Place) -> Result<Undo> {
+    pub fn cut_off(&self, place: &Place) -> Result<Undo> {
         let number = self.places.borrow().iter().position(|namespace| *namespace == place.namespace);
-        let port = format!("port{}", number.ok_or("only a place on the bridge can be cut off")?);
+        let port = format!("port{}", number.ok_or_else(|| Error::other("the bridge cannot be cut off"))?);
         let set = |state| ["netns", "exec", &self.hub, "bridge", "link", "set", "dev", &port, "state", state];
         const DISABLED: &str = "0";
         const FORWARDING: &str = "3";
@@ -92,31 +96,36 @@ impl Drop for Network {
 }
 
 impl Place {
+    /// The address on the bridge.
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
     /// Creates a command that runs in this namespace. `ip` replaces itself with the program, so signals to the
     /// process reach the program.
-    pub(crate) fn command(&self, program: &str) -> Command {
+    pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.namespace, program]);
+        command.args(["netns", "exec", &self.namespace]).arg(program);
         command
     }
 
     /// Opens a connection from this namespace for use in this process.
-    pub(crate) fn connect(&self, address: &str) -> Result<TcpStream> {
+    pub fn connect(&self, address: &str) -> Result<TcpStream> {
         let (namespace, address) = (format!("/var/run/netns/{}", self.namespace), address.to_owned());
         // A socket stays in the namespace in which its thread created it. The thread ends afterwards.
         let dialling = std::thread::spawn(move || {
             let namespace = File::open(namespace)?;
             // SAFETY: the descriptor is open, and only this thread changes its namespace.
             if unsafe { libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNET) } != 0 {
-                return Err(std::io::Error::last_os_error());
+                return Err(Error::last_os_error());
             }
             TcpStream::connect(address)
         });
-        Ok(dialling.join().map_err(|_| "the thread that dialled has panicked")??)
+        dialling.join().map_err(|_| Error::other("the thread that dialled has panicked"))?
     }
 
     /// Drops all packets from `other`, until the result is dropped.
-    pub(crate) fn drop_packets_from(&self, other: &Self) -> Result<Undo> {
+    pub fn drop_packets_from(&self, other: &Self) -> Result<Undo> {
         let rule = |verb| {
             let words =
                 ["netns", "exec", &self.namespace, "iptables", "-w", verb, "INPUT", "-s", &other.address];
@@ -126,8 +135,20 @@ impl Place {
         Ok(Undo::by(&rule("-D")))
     }
 
+    /// Loses 1 % of the packets on loopback, until the result is dropped. There, packets of TCP and QUIC are as large
+    /// as the sender makes them, up to 64 KiB: data sent together is lost together.
+    pub fn lose_packets(&self) -> Result<Undo> {
+        let rule = |verb| {
+            let words = ["netns", "exec", &self.namespace, "iptables", "-w", verb, "INPUT", "-i", "lo"];
+            [&words[..], &["-m", "statistic", "--mode", "random", "--probability", "0.01", "-j", "DROP"]]
+                .concat()
+        };
+        ip(&rule("-A"))?;
+        Ok(Undo::by(&rule("-D")))
+    }
+
     /// Limits sending to 256 kbit/s, until the result is dropped.
-    pub(crate) fn slow_down(&self) -> Result<Undo> {
+    pub fn slow_down(&self) -> Result<Undo> {
         let device = ["netns", "exec", &self.namespace, "tc", "qdisc"];
         let bucket = ["tbf", "rate", "256kbit", "burst", "16kb", "latency", "2s"];
         ip(&[&device[..], &["add", "dev", "eth0", "root"], &bucket].concat())?;
@@ -137,7 +158,7 @@ impl Place {
 
 /// Ends a network fault on drop.
 #[must_use = "the fault ends when this is dropped"]
-pub(crate) struct Undo(Vec<String>);
+pub struct Undo(Vec<String>);
 
 impl Undo {
     fn by(words: &[&str]) -> Self {
@@ -166,18 +187,11 @@ fn remove_leftovers() {
 }
 
 fn ip(words: &[&str]) -> Result<()> {
-    run("ip", words)
-}
-
-fn run(program: &str, words: &[&str]) -> Result<()> {
-    let said = Command::new(program)
-        .args(words)
-        .stdin(Stdio::null())
-        .output()
-        .map_err(|error| format!("`{program}` cannot be run: {error}"))?;
+    let said = Command::new("ip").args(words).stdin(Stdio::null()).output();
+    let said = said.map_err(|error| Error::other(format!("`ip` cannot be run: {error}")))?;
     if said.status.success() {
         return Ok(());
     }
     let complaint = String::from_utf8_lossy(&said.stderr);
-    Err(format!("`{program} {}` failed: {}", words.join(" "), complaint.trim()).into())
+    Err(Error::other(format!("`ip {}` failed: {}", words.join(" "), complaint.trim())))
 }

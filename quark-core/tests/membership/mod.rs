@@ -3,22 +3,17 @@
 //!
 //! The Redis tests need `QUARK_TEST_REDIS` (a URL).
 
-#[allow(dead_code, reason = "other suites use the rest")]
-mod support;
-
 /// Draining and weight changes.
-#[path = "membership/drains.rs"]
 mod drains;
 
 /// Names and datagrams of gossip.
-#[path = "membership/gossip.rs"]
 mod gossip_names;
 
 /// The suite for every provider.
 mod contract {
     use quark_core::{ErrorKind, Health, MembershipEvent, Role, SiloStatus, View};
 
-    use crate::drains::*;
+    use super::drains::*;
     use crate::support::{Cluster, Kind, LIMIT, Member, ids, info, listener, sees, until};
 
     macro_rules! contract {

@@ -1,13 +1,12 @@
 //! Gossip with many participants, invalid datagrams, and names that DNS resolves late.
 
-use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use quark_core::{ErrorKind, Health, Membership, Role, SiloId, SiloInfo};
+use quark_testbed::{Folder, Network};
 
 use crate::support::{Cluster, Kind, LIMIT, Member, eventually, info, listener, sees, until};
 
@@ -331,36 +330,20 @@ impl ProbedEndpoint {
 
 /// Runs an ignored test in a namespace with `names` as its `/etc/hosts`. Skips the test if there are no namespaces.
 fn with_hosts(names: &str, test: &str) {
-    let hosts = std::env::temp_dir().join(format!("quark-hosts-{}-{test}", std::process::id()));
-    std::fs::write(&hosts, names).unwrap();
-    // Without a network, so that DNS fails immediately for other names.
-    let alone = "ip link set lo up && mount --bind \"$0\" /etc/hosts && exec \"$@\"";
-    let run = |program: &[&str]| {
-        let mut command = Command::new("unshare");
-        command
-            .args(["--mount", "--net", "sh", "-c", alone])
-            .arg(&hosts)
-            .args(program)
-            .env("QUARK_TEST_HOSTS", &hosts);
-        command.output().is_ok_and(|output| {
-            print!("{}", String::from_utf8_lossy(&output.stdout));
-            output.status.success()
-        })
+    let folder = Folder::new();
+    let hosts = folder.file("hosts", names);
+    // Without a way out, so that DNS fails immediately for other names.
+    let network = match Network::new() {
+        Ok(network) => network,
+        Err(why) => return quark_testbed::skip(&format!("{test}: {why}")),
     };
-    if run(&["true"]) {
-        let me = std::env::current_exe().unwrap();
-        let name = format!("gossip_names::{test}");
-        assert!(run(&[me.to_str().unwrap(), "--exact", &name, "--ignored", "--nocapture"]));
-    } else {
-        let what = format!("{test}: no mount namespaces (they need root and iproute2)");
-        eprintln!("NOT RUN: {what}");
-        if let Some(file) = std::env::var_os("QUARK_TEST_SKIPS") {
-            let file = std::fs::OpenOptions::new().append(true).create(true).open(file);
-            writeln!(file.expect("the file of skips can be opened"), "{what}")
-                .expect("the file of skips can be written");
-        }
-    }
-    std::fs::remove_file(hosts).unwrap();
+    let mut command = network.hub().command("unshare");
+    command.args(["--mount", "sh", "-c", "mount --bind \"$0\" /etc/hosts && exec \"$@\""]).arg(&hosts);
+    command.arg(std::env::current_exe().unwrap()).env("QUARK_TEST_HOSTS", &hosts);
+    let name = format!("membership::gossip_names::{test}");
+    let ended = command.args(["--exact", &name, "--ignored"]).output().unwrap();
+    let said = String::from_utf8_lossy(&ended.stdout);
+    assert!(said.contains("ok. 1 passed"), "{said}{}", String::from_utf8_lossy(&ended.stderr));
 }
 
 #[test]

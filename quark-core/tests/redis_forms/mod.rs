@@ -1,7 +1,7 @@
 //! Redis in all supported deployments: single servers that refuse commands, sentinels with failovers, clusters, TLS,
 //! and users with restricted rights. Numbered rows, as in `row_13_…`, are those of the table in docs/FAILURES.md.
 //!
-//! Each test starts its own servers with the binary `QUARK_TEST_REDIS_SERVER` or the `redis-server` on the PATH.
+//! Each test starts its own servers.
 
 mod acl;
 mod cluster;
@@ -9,16 +9,13 @@ mod credentials;
 mod refusals;
 mod sentinel;
 mod servers;
-#[path = "../support/mod.rs"]
-#[allow(dead_code, reason = "other suites use the rest")]
-mod support;
 mod tls;
 
 use std::time::{Duration, Instant};
 
 use quark_core::{Error, ErrorKind, Health, Membership, Role, SiloId};
 
-use self::support::{Cluster, LIMIT};
+use crate::support::{Cluster, LIMIT, info, listener};
 
 /// Waits until the silo's health is degraded and names this reason.
 async fn degraded(membership: &Membership, reason: &str) {
@@ -48,7 +45,7 @@ async fn refused_at_once(mut cluster: Cluster) -> Error {
 }
 
 async fn refused(mut cluster: Cluster) -> Error {
-    let info = support::info("refused", &support::listener()).0;
+    let info = info("refused", &listener()).0;
     let error = cluster.try_start(info).await.err().expect("the start is refused");
     assert_eq!(error.kind(), ErrorKind::MembershipUnavailable, "{error}");
     error

@@ -57,7 +57,7 @@ impl Attacked {
     fn start() -> Self {
         let this = std::env::current_exe().unwrap();
         let mut child = Command::new(this)
-            .args(["the_attacked_silo", "--exact", "--nocapture"])
+            .args(["hostile::the_attacked_silo", "--exact", "--nocapture"])
             .env(CHILD, "1")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -16,8 +16,8 @@ use quark_core::{Caller, Envelope, LoopbackNetwork};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::rules::{Call, Ending};
-use crate::world::{Log, SILOS, Settings, World};
+use self::rules::{Call, Ending};
+use self::world::{Log, SILOS, Settings, World};
 
 const ACTORS: usize = 12;
 /// Simulated time during which faults occur.
@@ -190,7 +190,7 @@ async fn fault(world: &mut World, random: &mut fastrand::Rng, leaving: &mut Vec<
 }
 
 fn seeds() -> std::ops::Range<u64> {
-    let Ok(text) = std::env::var("QUARK_SIM_SEEDS") else { return 0..200 };
+    let Ok(text) = std::env::var("QUARK_SIM_SEEDS") else { return 0..20 };
     let (from, to) = text.split_once("..").expect("QUARK_SIM_SEEDS is from..to");
     from.parse().expect("a number")..to.parse().expect("a number")
 }

@@ -1,0 +1,163 @@
+//! `test`: runs the tests in Rust, C, C++ and Python side by side, with one Redis, and prints their counts in the last
+//! line.
+//!
+//! `rust` and `python` make the jobs, `pool` runs them, and `counts` reads their output.
+
+mod counts;
+mod pool;
+mod python;
+mod rust;
+
+use std::fs;
+use std::time::Duration;
+
+use counts::Counts;
+use pool::{Ended, Job, Pool};
+use rust::Program;
+
+use crate::args::Args;
+use crate::process::{self, Failure, Result, step, target};
+use crate::python::{Needs, Profile, Venv};
+use crate::{dist, dist_wheel, redis};
+
+/// Failed jobs are run a second time only if there are at most this many.
+const MAX_RETRIES: usize = 8;
+/// A job that takes longer hangs.
+const LIMIT: Duration = Duration::from_secs(400);
+const DEEP_LIMIT: Duration = Duration::from_secs(4 * 3600);
+/// The exit code of pytest if no test matches.
+const NOTHING_MATCHES: i32 = 5;
+
+/// The variables of `--deep`, unless the caller has set them.
+const DEEP: [(&str, &str); 4] = [
+    ("QUARK_TEST_DEEP", "1"),
+    ("QUARK_TEST_ENDS", "500"),
+    ("QUARK_TEST_CLIENTS", "50000"),
+    ("QUARK_SIM_SEEDS", "0..1000"),
+];
+
+/// The tests to run.
+struct Selection {
+    /// `rust`, `c` or `python`; `None` for all.
+    part: Option<String>,
+    filter: Option<String>,
+    /// Tests the artifacts in `dist/` instead of the debug build.
+    dist: bool,
+    deep: bool,
+}
+
+pub(crate) fn run(mut args: Args) -> Result<()> {
+    let [only_build, dist, deep] = ["--no-run", "--dist", "--deep"].map(|name| args.flag(name));
+    let part = args.one_of(&["rust", "c", "python"]);
+    let selection = Selection { part, filter: args.word(), dist, deep };
+    args.finish()?;
+    let mut jobs = selection.jobs()?;
+    if only_build {
+        return Ok(());
+    }
+    let redis = redis::start()?;
+    let url = std::env::var("QUARK_TEST_REDIS").unwrap_or_else(|_| redis.url());
+    let depth = DEEP.into_iter().filter(|(name, _)| deep && std::env::var_os(name).is_none());
+    for job in &mut jobs {
+        job.command.env("QUARK_TEST_REDIS", &url).envs(depth.clone());
+    }
+    let name = if dist { "dist-test" } else { "test" };
+    let mut pool =
+        Pool::new(target().join(format!("{name}-times.txt")), if deep { DEEP_LIMIT } else { LIMIT });
+    let mut counts = step("tests", || run_jobs(&mut pool, jobs))?;
+    counts.check_skips()?;
+    println!("\n{counts}");
+    let summary = target().join(format!("{name}-summary.txt"));
+    fs::write(&summary, format!("{counts}\n"))
+        .map_err(|e| Failure::new(format!("{}: {e}", summary.display())))?;
+    match (counts.passed(), counts.failed()) {
+        (_, 1..) => Err(Failure::new("there were failures")),
+        (0, _) => Err(Failure::new("no test was run").hint("check the filter")),
+        _ => Ok(()),
+    }
+}
+
+impl Selection {
+    fn has(&self, part: &str) -> bool {
+        self.part.as_deref().is_none_or(|only| only == part)
+    }
+
+    /// Builds what the tests need, and returns their jobs, the slow kinds first.
+    fn jobs(&self) -> Result<Vec<Job>> {
+        let filter = self.filter.as_deref();
+        let tree = (self.dist && self.has("c")).then(dist::tree).transpose()?;
+        let venv = self.has("python").then(|| Venv::ready(Needs::Tests)).transpose()?;
+        let programs = Program::build_all()?;
+        let mut jobs = Vec::new();
+        if self.has("rust") && !self.dist {
+            jobs.push(rust::doc_job(filter));
+        }
+        for program in programs.iter().rev().filter(|program| self.includes(program)) {
+            jobs.extend(program.jobs(filter)?);
+        }
+        for job in &mut jobs {
+            job.command.envs(tree.iter().map(|tree| ("QUARK_TEST_TREE", tree)));
+        }
+        if let Some(venv) = venv {
+            let wheel = if self.dist { dist_wheel::built()? } else { venv.wheel(Profile::Debug)? };
+            if self.dist && filter.is_none() {
+                step("installation of the source distribution", dist_wheel::install_sources)?;
+            }
+            step("installation of the wheel", || venv.install_built(&wheel))?;
+            if self.dist || self.deep {
+                jobs.splice(..0, python::jobs_of_other_versions(&wheel, self.deep, filter)?);
+            }
+            jobs.splice(..0, python::jobs(&venv, filter)?);
+        }
+        Ok(jobs)
+    }
+
+    fn includes(&self, program: &Program) -> bool {
+        let fits = if self.dist { program.uses_the_library() } else { !program.needs_the_tree() };
+        fits && self.has(if program.is_of_c() { "c" } else { "rust" })
+    }
+}
+
+/// Runs the jobs, and the failed ones again, each alone: tests with timeouts and killed processes can fail on a busy
+/// machine. One that passes only then is reported, but does not fail the run.
+fn run_jobs(pool: &mut Pool, jobs: Vec<Job>) -> Result<Counts> {
+    let (mut all, mut failed) = (Counts::default(), Vec::new());
+    let (total, mut done) = (jobs.len(), 0);
+    pool.run(jobs, |ended| {
+        done += 1;
+        let counts = count(&ended);
+        if counts.failed() > 0 {
+            return failed.push((ended, counts));
+        }
+        if ended.took.as_secs() >= 5 || done % 100 == 0 {
+            println!("   {done:>4}/{total} {:>5.1} s  {}", ended.took.as_secs_f64(), ended.job.name);
+        }
+        all.add(counts);
+    })?;
+    let retries = failed.len() <= MAX_RETRIES;
+    for (Ended { job, output, .. }, mut counts) in failed {
+        let name = job.name.clone();
+        if retries && !Counts::has_password(&output) {
+            pool.run(vec![job], |ended| counts = count(&ended))?;
+        }
+        let verdict =
+            if counts.failed() > 0 { "FAILED" } else { "UNSTABLE, failed at first and passed alone" };
+        println!("{verdict}: {name}");
+        all.add(counts);
+    }
+    Ok(all)
+}
+
+/// Counts the tests of a job, and shows its output if one has failed.
+fn count(ended: &Ended) -> Counts {
+    let Ended { job, status, output, took } = ended;
+    let counts = Counts::of(output, status.success() || status.code() == Some(NOTHING_MATCHES));
+    if counts.failed() > 0 {
+        println!("\n-- {} ended with {status} after {} s", job.name, took.as_secs());
+        println!("-- {}\n{output}", process::shown(&job.command));
+        if Counts::has_password(output) {
+            println!("-- it has printed a password");
+        }
+    }
+    counts
+}

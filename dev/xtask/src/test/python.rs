@@ -1,0 +1,57 @@
+//! Makes jobs of the Python tests: a process of pytest for each file.
+
+use std::fs;
+use std::path::Path;
+
+use super::pool::Job;
+use crate::interpreter::Interpreter;
+use crate::process::{self, Failure, Result, root, target};
+use crate::python::{Needs, Venv};
+
+/// Tests of exits, forks and interpreters, which depend on the version of CPython and on how the wheel was linked.
+const OF_PROCESSES: [&str; 4] =
+    ["test_exits.py", "test_loop_exits.py", "test_forks.py", "test_interpreters.py"];
+
+/// Returns the jobs of all tests that match `filter`, with the wheel in `venv`.
+pub(super) fn jobs(venv: &Venv, filter: Option<&str>) -> Result<Vec<Job>> {
+    Ok(files(filter)?.iter().map(|file| job(venv, "python", file, filter)).collect())
+}
+
+/// Returns the jobs for every other CPython of this machine: the tests of processes, or with `all` every test that is
+/// not marked `one_python`.
+pub(super) fn jobs_of_other_versions(wheel: &Path, all: bool, filter: Option<&str>) -> Result<Vec<Job>> {
+    let base = Interpreter::find()?;
+    let files = if all { files(filter)? } else { OF_PROCESSES.map(str::to_owned).into() };
+    let mut jobs = Vec::new();
+    for python in Interpreter::all().iter().filter(|one| !one.free_threaded && one.minor != base.minor) {
+        let venv = Venv::at(target().join(format!("pythons/3.{}", python.minor)), python)?;
+        venv.fill(if all { Needs::Tests } else { Needs::Pytest })?;
+        venv.install_built(wheel)?;
+        for file in &files {
+            let mut job = job(&venv, &format!("python3.{}", python.minor), file, filter);
+            job.command.args(["-m", "not one_python"]);
+            jobs.push(job);
+        }
+    }
+    Ok(jobs)
+}
+
+/// The files of tests. With a filter it is their folder, because few tests match and each process takes a second.
+fn files(filter: Option<&str>) -> Result<Vec<String>> {
+    if filter.is_some() {
+        return Ok(vec![String::new()]);
+    }
+    let entries =
+        fs::read_dir(root().join("python-tests")).map_err(|e| Failure::new(format!("python-tests: {e}")))?;
+    let names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
+    let mut files: Vec<_> = names.filter(|name| name.starts_with("test_") && name.ends_with(".py")).collect();
+    files.sort();
+    Ok(files)
+}
+
+fn job(venv: &Venv, python: &str, file: &str, filter: Option<&str>) -> Job {
+    let mut command = process::command(venv.python());
+    command.args(["-m", "pytest", "-q", "-p", "no:cacheprovider"]).arg(format!("python-tests/{file}"));
+    command.args(filter.into_iter().flat_map(|filter| ["-k", filter]));
+    Job { name: format!("{python} python-tests/{file}"), command }
+}
