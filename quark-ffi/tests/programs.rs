@@ -1,5 +1,5 @@
 //! C and C++ programs linked with the built library, and run with the sanitizers. With the published library, and with
-//! `--deep`, they also run without them: optimized, directly and under valgrind.
+//! `--deep`, they also run without them, directly and under valgrind.
 
 mod support;
 

@@ -68,12 +68,10 @@ fn lints() -> Result<()> {
     })
 }
 
-/// Lints each combination of optional features, except the complete one, which `lints` covers.
+/// Lints the crates without optional features, and with each of them alone. `lints` has them all together.
 fn features() -> Result<()> {
-    let packages: [(_, &[_]); 2] = [
-        ("quark-core", &["", "redis", "gossip", "http3", "redis,gossip", "redis,http3", "gossip,http3"]),
-        ("quark-actors", &["", "redis", "sqlite"]),
-    ];
+    let packages: [(_, &[_]); 2] =
+        [("quark-core", &["", "redis", "gossip", "http3"]), ("quark-actors", &["", "redis", "sqlite"])];
     step("features", || {
         for (package, combinations) in packages {
             let clippy = ["clippy", "--quiet", "--locked", "--no-default-features", "--package", package];

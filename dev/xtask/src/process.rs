@@ -16,11 +16,8 @@ pub(crate) const WORKSPACE: [&str; 6] =
 
 /// The features of tokio that the tests enable in addition to the library's. With them, a debug build of a few packages
 /// shares its compiled dependencies with the tests.
-pub(crate) const TOKIO_OF_THE_TESTS: [&str; 3] = ["process", "signal", "test-util"];
-
-/// [`TOKIO_OF_THE_TESTS`] as the value of `--features`.
 pub(crate) fn tokio_of_the_tests() -> String {
-    TOKIO_OF_THE_TESTS.map(|feature| format!("tokio/{feature}")).join(",")
+    "tokio/process,tokio/signal,tokio/test-util".to_owned()
 }
 
 /// An error message, with an optional hint on how to fix the problem.

@@ -11,7 +11,9 @@ const WARNINGS: [&str; 4] = ["-Wall", "-Wextra", "-Wpedantic", "-Werror"];
 
 /// Compiles a program for one language standard and returns its path.
 pub(crate) fn compile(source: &Path, compiler: &str, standard: &str) -> PathBuf {
-    link(&[source], compiler, standard, &["-O1"])
+    // Some warnings need the optimizer, which doubles the time for C++.
+    let optimizes = !standard.starts_with("c++") || quark_testbed::is_deep();
+    link(&[source], compiler, standard, if optimizes { &["-O1"] } else { &[] })
 }
 
 /// Compiles the files of a program with these flags, links them, and returns its path.

@@ -17,10 +17,6 @@ pub(crate) fn check() -> Result<()> {
     }
     let venv = Venv::ready(Needs::Tests)?;
     venv.install_wheel(Profile::Debug)?;
-    step("the library for C", || {
-        let mut build = process::cargo(&["build", "--locked", "--package", "quark-ffi"]);
-        process::run(build.args(["--features", &process::tokio_of_the_tests()]))
-    })?;
     let redis = redis::start()?;
     run_with(&run::Runner::new(&venv, redis.url())?, &examples)
 }

@@ -8,50 +8,30 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::extract::{Example, Language};
-use crate::process::{self, Failure, Result, TOKIO_OF_THE_TESTS, cargo, root, target};
+use crate::process::{self, Failure, Result, cargo, target};
 use crate::python::Venv;
 
 /// The Redis URL in the examples, which is replaced by the URL of the test Redis.
 const LOCAL_REDIS: &str = "redis://localhost";
 
-/// The manifest of the Rust examples. It uses the workspace's profile and the tokio features of its tests only to
-/// reuse compiled dependencies. With other settings, the examples would take longer to compile.
-fn rust_manifest() -> Result<String> {
-    let workspace = root().join("Cargo.toml");
-    let text = fs::read_to_string(&workspace).map_err(|e| at(&workspace, &e))?;
-    Ok(format!(
-        r#"[package]
-name = "readme-rust"
-version = "0.0.0"
-edition = "2024"
-publish = false
+/// The crates that Rust examples may use.
+const CRATES: [&str; 4] = ["quark_actors", "quark_core", "serde", "tokio"];
 
-[dependencies]
-quark-actors = {{ path = "{root}/quark-actors" }}
-quark-core = {{ path = "{root}/quark-core" }}
-serde = {{ version = "1", features = ["derive"] }}
-tokio = {{ version = "1", features = ["macros", "rt-multi-thread", "time", "{tokio}"] }}
-
-[workspace]
-
-{profile}
-"#,
-        root = root().display(),
-        tokio = TOKIO_OF_THE_TESTS.join("\", \""),
-        profile = sections(&text, "[profile.dev"),
-    ))
-}
-
-/// Returns the sections of a TOML file whose headings start with `heading`.
-fn sections(text: &str, heading: &str) -> String {
-    let mut is_wanted = false;
-    let of_wanted = |line: &&str| {
-        if line.starts_with('[') {
-            is_wanted = line.starts_with(heading);
-        }
-        is_wanted
-    };
-    text.lines().filter(of_wanted).flat_map(|line| [line, "\n"]).collect()
+/// Builds the library for C, and returns the arguments with which rustc finds the [`CRATES`] of that build. A package
+/// of examples would compile Quark again.
+fn build_libraries() -> Result<Vec<String>> {
+    let mut build = cargo(&["build", "--locked", "--package", "quark-ffi"]);
+    build.args(["--message-format=json-render-diagnostics", "--features", &process::tokio_of_the_tests()]);
+    let output = process::step("the libraries of the examples", || process::run_quietly(&mut build))?;
+    let messages = String::from_utf8_lossy(&output.stdout);
+    let mut arguments = vec![format!("-Ldependency={}", target().join("debug/deps").display())];
+    for name in CRATES {
+        let stem = format!("/lib{name}-");
+        let file = messages.split('"').find(|text| text.contains(&stem) && text.ends_with(".rlib"));
+        let file = file.ok_or_else(|| Failure::new(format!("cargo has not built {name}")))?;
+        arguments.push(format!("--extern={name}={file}"));
+    }
+    Ok(arguments)
 }
 
 pub(crate) struct Runner<'a> {
@@ -59,6 +39,8 @@ pub(crate) struct Runner<'a> {
     folder: PathBuf,
     redis: String,
     path: OsString,
+    /// The result of [`build_libraries`].
+    crates: Vec<String>,
 }
 
 impl<'a> Runner<'a> {
@@ -68,7 +50,7 @@ impl<'a> Runner<'a> {
         // Console examples must not see files from an earlier run.
         let _ = fs::remove_dir_all(folder.join("console"));
         fs::create_dir_all(folder.join("console")).map_err(|e| at(&folder, &e))?;
-        Ok(Self { venv, folder, redis, path: venv.path()? })
+        Ok(Self { venv, folder, redis, path: venv.path()?, crates: build_libraries()? })
     }
 
     /// Builds and runs an example.
@@ -153,15 +135,11 @@ impl<'a> Runner<'a> {
     }
 
     fn rust(&self, name: &str, code: &str) -> Result<Command> {
-        self.write("rust/Cargo.toml", &rust_manifest()?)?;
-        self.write(&format!("rust/src/bin/{name}.rs"), code)?;
-        // Uses the dependency versions of the workspace.
-        let lock = self.folder.join("rust/Cargo.lock");
-        fs::copy(root().join("Cargo.lock"), &lock).map_err(|e| at(&lock, &e))?;
-        let mut build = cargo(&["build", "--quiet", "--bin", name, "--manifest-path"]);
-        build.arg(self.folder.join("rust/Cargo.toml")).env("CARGO_TARGET_DIR", target());
-        process::run(&mut build)?;
-        Ok(process::command(target().join("debug").join(name)))
+        let source = self.write(&format!("{name}.rs"), code)?;
+        let program = source.with_extension("program");
+        let mut rustc = process::command("rustc");
+        process::run(rustc.arg("--edition=2024").args(&self.crates).arg(&source).arg("-o").arg(&program))?;
+        Ok(process::command(program))
     }
 }
 
@@ -248,12 +226,6 @@ mod tests {
         assert!(matches("first\n...\nlast\n", "first\n1\n2\nlast\n"));
         assert!(!matches("first...last", "first"));
         assert!(!matches("aa...aa", "aaa"));
-    }
-
-    #[test]
-    fn sections_are_found_by_their_headings() {
-        let text = "[a]\nx = 1\n[b]\ny = 2\n[a.c]\nz = 3\n";
-        assert_eq!(sections(text, "[a"), "[a]\nx = 1\n[a.c]\nz = 3\n");
     }
 
     #[test]

@@ -107,7 +107,7 @@ impl Selection {
             if self.dist || self.deep {
                 jobs.splice(..0, python::jobs_of_other_versions(&wheel, self.deep, filter)?);
             }
-            jobs.splice(..0, python::jobs(&venv, filter)?);
+            jobs.splice(..0, python::jobs(&venv, self.deep || !self.dist, filter)?);
         }
         Ok(jobs)
     }

@@ -12,9 +12,22 @@ use crate::python::{Needs, Venv};
 const OF_PROCESSES: [&str; 4] =
     ["test_exits.py", "test_loop_exits.py", "test_forks.py", "test_interpreters.py"];
 
-/// Returns the jobs of all tests that match `filter`, with the wheel in `venv`.
-pub(super) fn jobs(venv: &Venv, filter: Option<&str>) -> Result<Vec<Job>> {
-    Ok(files(filter)?.iter().map(|file| job(venv, "python", file, filter)).collect())
+/// Tests that use the C code in the wheel, or the package as a whole.
+const OF_THE_WHEEL: [&str; 6] = [
+    "test_actor_storage.py",
+    "test_actors.py",
+    "test_examples.py",
+    "test_signals.py",
+    "test_silo.py",
+    "test_tls.py",
+];
+
+/// Returns the jobs of the tests that match `filter`, with the wheel in `venv`. Without `all`, only of those that depend
+/// on how the wheel was built.
+pub(super) fn jobs(venv: &Venv, all: bool, filter: Option<&str>) -> Result<Vec<Job>> {
+    let few = || OF_THE_WHEEL.into_iter().chain(OF_PROCESSES).map(str::to_owned).collect();
+    let files: Vec<String> = if all { files(filter)? } else { few() };
+    Ok(files.iter().map(|file| job(venv, "python", file, filter)).collect())
 }
 
 /// Returns the jobs for every other CPython of this machine: the tests of processes, or with `all` every test that is
