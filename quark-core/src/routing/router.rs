@@ -752,7 +752,7 @@ impl RequestReceiver for Router {
         let owner = owner.and_then(|owner| routes.peer(&self.engine, owner.as_str()));
         match owner {
             Some(owner) if request.envelope().hop_count == 0 => {
-                forward_call(&self.engine, request, owner, routes.view.version())
+                forward_call(&self.engine, request, owner, routes.view.version());
             }
             _ => {
                 let refusal = self.not_owner(request.envelope(), &routes.view);
