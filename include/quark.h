@@ -179,12 +179,14 @@
 #define QUARK_CREDENTIAL_BYTES 4096
 
 /**
- * After a failed turn, the next request starts the actor again from its stored state.
+ * After a failed turn, the next request starts the actor again from its stored state. After
+ * `quark_turn_fail_unchanged`, the actor goes on.
  */
 #define QUARK_ON_FAILURE_RESUME 0
 
 /**
- * As `QUARK_ON_FAILURE_RESUME`, but with a backoff of 1 s to 30 s after three failures within a minute.
+ * Every failed turn ends the actor. It starts again with a backoff of 1 s to 30 s after three failures within
+ * a minute.
  */
 #define QUARK_ON_FAILURE_RESTART 1
 
@@ -468,9 +470,10 @@ typedef struct quark_transport_t quark_transport_t;
 
 /**
  * A turn of an actor, or its start or end. Its owner must end it exactly once, with `quark_turn_reply`,
- * `quark_turn_activated`, `quark_turn_refuse`, `quark_turn_reject`, `quark_turn_fail` or `quark_turn_free`,
- * and must not use it afterwards. It may be passed to another thread, but only one thread may use it at a
- * time. Everything obtained from it is valid until it has ended.
+ * `quark_turn_activated`, `quark_turn_refuse`, `quark_turn_pass_on`, `quark_turn_reject`, `quark_turn_fail`,
+ * `quark_turn_fail_unchanged` or `quark_turn_free`, and must not use it afterwards. It may be passed to another
+ * thread, but only one thread may use it at a time.
+ * Everything obtained from it is valid until it has ended.
  */
 typedef struct quark_turn_t quark_turn_t;
 
@@ -875,6 +878,12 @@ uint64_t quark_error_view_version(const quark_error_t *error);
 quark_bytes_view_t quark_error_data(const quark_error_t *error);
 
 /**
+ * Returns the error of the call that made an actor's method fail, also through further actors. You own it. NULL if
+ * there is none.
+ */
+quark_error_t *quark_error_inner(const quark_error_t *error);
+
+/**
  * Frees an error. NULL is allowed.
  */
 void quark_error_free(quark_error_t *error);
@@ -1194,13 +1203,21 @@ quark_status_t quark_config_set_actor_idle_ms(quark_config_t *config,
                                               uint64_t idle_ms);
 
 /**
- * Sets how long a turn may take, in milliseconds. Default 5 minutes. If calls wait for the actor, the turn
- * is abandoned a few seconds after the timeout. It is also abandoned when its silo leaves. The next request
- * then starts the actor again; later changes and the reply of the abandoned turn are discarded.
+ * Sets how long a turn may take, in milliseconds. Default 5 minutes. The turn then fails and is abandoned, as
+ * when the time for its silo's stop is over. The next request starts the actor again; later changes and the
+ * reply of the abandoned turn are discarded.
  */
 quark_status_t quark_config_set_actor_turn_timeout_ms(quark_config_t *config,
                                                       const char *actor_type,
                                                       uint64_t timeout_ms);
+
+/**
+ * Sets how long an answer in parts may be silent after its activation has ended, in milliseconds. It then fails
+ * with `QUARK_CONNECTION_LOST`, because it may be waiting for that activation. Default 10 s.
+ */
+quark_status_t quark_config_set_actor_silence_timeout_ms(quark_config_t *config,
+                                                         const char *actor_type,
+                                                         uint64_t timeout_ms);
 
 /**
  * Defers saves: replies are sent at once, and the state is stored after `interval_ms` milliseconds or on
@@ -1248,7 +1265,7 @@ quark_status_t quark_config_set_actor_default_state(quark_config_t *config,
  *
  * With `interleaved`, requests for the method neither take nor wait for a turn: the request function runs
  * concurrently with other functions of the same actor, so shared data needs a lock. The method sees the last
- * stored state and cannot set it.
+ * stored state, and changes it with `quark_turn_ask`.
  */
 quark_status_t quark_config_set_actor_method(quark_config_t *config,
                                              const char *actor_type,
@@ -1554,7 +1571,13 @@ void quark_request_free(quark_request_t *request);
 const char *quark_turn_actor_id(const quark_turn_t *turn);
 
 /**
- * Returns the method that a request, timer or reminder calls; an empty string for the start and end of an actor;
+ * Returns the silo that runs the actor, for calls and queries; NULL for NULL. It is valid as long as the turn, and as
+ * long as the actor's data. It is not the pointer from `quark_silo_start`: it cannot be stopped, drained or freed.
+ */
+const quark_silo_t *quark_turn_silo(const quark_turn_t *turn);
+
+/**
+ * Returns the method that a request, timer or reminder calls; an empty string for other turns;
  * NULL for NULL. Only timers and reminders call methods whose names begin with `_`.
  */
 const char *quark_turn_method_name(const quark_turn_t *turn);
@@ -1584,6 +1607,36 @@ const char *quark_turn_reminder(const quark_turn_t *turn,
  * sets another state.
  */
 bool quark_turn_state(const quark_turn_t *turn, quark_bytes_view_t *state, uint32_t *schema);
+
+/**
+ * Lets an interleaved method change its actor: waits for a turn, wherever the actor is now. `function` gets
+ * `user_data` and that turn, on a thread of the type, and ends it like any other. Blocks until the changes are
+ * stored. See `quark_turn_is_loan`.
+ *
+ * Errors: `QUARK_HANDLER_FAILED` if the turn was refused, failed or took too long; `QUARK_ACTIVATION_FAILED` if the
+ * actor gives no turn, as after its deletion; `QUARK_REENTRANT`, `QUARK_CONFLICT`, `QUARK_STORAGE_UNAVAILABLE`,
+ * `QUARK_PAYLOAD_TOO_LARGE`; those of a call if the actor has moved; and `QUARK_INVALID_ARGUMENT` if `turn` is not
+ * that of an interleaved method.
+ */
+quark_status_t quark_turn_ask(quark_turn_t *turn,
+                              quark_turn_fn function,
+                              void *user_data,
+                              quark_error_t **error);
+
+/**
+ * The same as `quark_turn_ask`, without waiting. `callback` gets `user_data` too, with the payload that `function`
+ * gave to `quark_turn_reply`, or the error. Do not use or end `turn` until `callback` is called.
+ */
+quark_status_t quark_turn_ask_async(quark_turn_t *turn,
+                                    quark_turn_fn function,
+                                    quark_reply_fn callback,
+                                    void *user_data);
+
+/**
+ * Returns whether this is a turn from `quark_turn_ask` for a method whose activation has ended. The actor's data is
+ * then out of date: the turn must begin with `quark_turn_state`. False for NULL.
+ */
+bool quark_turn_is_loan(const quark_turn_t *turn);
 
 /**
  * Sets the state, which is stored before the reply is sent; that of an activation before the first method
@@ -1685,6 +1738,15 @@ quark_status_t quark_turn_reply(quark_turn_t *turn,
 quark_status_t quark_turn_refuse(quark_turn_t *turn, const char *message, quark_bytes_view_t data);
 
 /**
+ * Ends a turn with a refusal, because a call that it made has failed with `cause`, which stays yours. The caller
+ * gets `QUARK_HANDLER_FAILED` with the same message. It can read the code with `quark_error_inner`; the data of a
+ * refusal reaches it unchanged. Any thread; never blocks.
+ *
+ * Errors: as `quark_turn_refuse`.
+ */
+quark_status_t quark_turn_pass_on(quark_turn_t *turn, const quark_error_t *cause);
+
+/**
  * Ends a turn because the method does not exist or its arguments are wrong. The turn must not have changed
  * the actor's data. The caller gets `QUARK_INVALID_ARGUMENT` with this message, which is copied. Any thread;
  * never blocks.
@@ -1701,6 +1763,14 @@ quark_status_t quark_turn_reject(quark_turn_t *turn, const char *message);
  */
 quark_status_t quark_turn_fail(quark_turn_t *turn,
                                const char *message);
+
+/**
+ * The same as `quark_turn_fail`, for a turn that has left the actor's data unchanged. With
+ * `QUARK_ON_FAILURE_RESUME`, the actor goes on.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`; the turn has failed even then.
+ */
+quark_status_t quark_turn_fail_unchanged(quark_turn_t *turn, const char *message);
 
 /**
  * Frees a turn without ending it, which counts as a failure. NULL is allowed.

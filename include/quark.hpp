@@ -144,16 +144,15 @@ private:
 /// An error reported by Quark.
 class Error : public std::exception {
 public:
-    /// Copies a C error and frees it.
+    /// Takes ownership of a C error.
     explicit Error(quark_error_t *error)
         : code_(quark_error_code(error)),
           delivered_(quark_error_delivered(error)),
           retryable_(quark_error_retryable(error)),
           view_version_(quark_error_view_version(error)),
           message_(error == nullptr ? quark_status_name(code_) : quark_error_message(error)),
-          data_(BytesView(quark_error_data(error)).str()) {
-        quark_error_free(error);
-    }
+          data_(BytesView(quark_error_data(error)).str()),
+          source_(error, quark_error_free) {}
 
     /// Creates an error; the message defaults to the name of the code. If a handler returns the error, its caller gets
     /// QUARK_HANDLER_FAILED with the message.
@@ -175,6 +174,10 @@ public:
     /// Machine-readable data that an actor attached; usually empty.
     BytesView data() const noexcept QUARK_HPP_BORROWED { return data_; }
     const char *what() const noexcept override { return message_.c_str(); }
+    /// The error of the call that made an actor's method fail, also through further actors.
+    std::optional<Error> inner() const;
+    /// The C error; nullptr if the program has created this one.
+    const quark_error_t *get() const noexcept { return source_.get(); }
 
 private:
     quark_status_t code_;
@@ -182,7 +185,13 @@ private:
     bool retryable_ = false;
     std::uint64_t view_version_ = 0;
     std::string message_, data_;
+    std::shared_ptr<quark_error_t> source_;
 };
+
+inline std::optional<Error> Error::inner() const {
+    quark_error_t *const inner = quark_error_inner(get());
+    return inner == nullptr ? std::nullopt : std::optional<Error>(Error(inner));
+}
 
 template <class Traits>
 std::basic_ostream<char, Traits> &operator<<(std::basic_ostream<char, Traits> &out, const Error &error) {

@@ -520,6 +520,36 @@ private:
     }
 };
 
+/// Returns the error with which a method refuses for a reason that callers can read: `throw quark::refusal(OutOfStock{2})`.
+/// The struct has a `type_name` and, unless it is empty, `fields()`. Callers in Python get the `quark.ActorError` of that name.
+template <class T>
+Error refusal(const T &reason) {
+    const std::string name = T::type_name;
+    Json::Value fields = Json::Value::object();
+    if constexpr (!std::is_empty_v<T>) {
+        detail::json::Problem problem;
+        if (!detail::json::write(reason, fields, problem)) return problem.at(name), Error(QUARK_HANDLER_FAILED, problem.error().message());
+    }
+    static_cast<void>(reason);
+    std::string text;
+    for (const auto &field : fields.items()) text += (text.empty() ? "" : ", ") + field.key() + '=' + field.value().dump();
+    const Json::Value data = {{"type", name}, {"class", name}, {"text", text}, {"fields", fields}};
+    return Error(QUARK_HANDLER_FAILED, text.empty() ? name : name + ": " + text, data.dump());
+}
+
+/// Returns the refusal of type T in the error of a call; no value if that has another reason.
+template <class T>
+std::optional<T> refusal_of(const Error &error) {
+    Json::Value data;
+    if (!Json::decode(error.data(), data) || !data.is_object() || data["type"] != T::type_name) return std::nullopt;
+    T reason{};
+    if constexpr (!std::is_empty_v<T>) {
+        detail::json::Problem problem;
+        if (!detail::json::read(data["fields"], reason, problem)) return std::nullopt;
+    }
+    return reason;
+}
+
 }  // namespace quark
 
 #endif

@@ -117,9 +117,11 @@ def inherited(detail: str, scope: str) -> Iterator[str]:
 
 
 def main(header: Path) -> None:
+    # The folder with the name of a header has its parts.
+    files = [header, *sorted(header.with_suffix("").glob("*.hpp"))]
     # Strips comments but skips literals, which may contain `//`, as URLs do.
     pattern = re.compile(r"""("(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])')|/\*.*?\*/|//[^\n]*""", re.DOTALL)
-    source = pattern.sub(lambda found: found[1] or " ", header.read_text())
+    source = pattern.sub(lambda found: found[1] or " ", "".join(file.read_text() for file in files))
     source = source.replace("\\\n", " ")
     print("\n".join(macros(source)))
     print("\n".join(facts(re.sub(r"^[ \t]*#.*", "", source, flags=re.MULTILINE))))

@@ -21,8 +21,6 @@ public:
                               quark::method("give", &Cart::give, "to", "item"), quark::method("where", &Cart::where));
     }
 
-    explicit Cart(const std::optional<quark::Silo> &silo) : silo_(silo) {}
-
     long add(std::string item, long quantity) {
         const long before = state().items[item];
         std::this_thread::sleep_for(1ms);
@@ -34,12 +32,9 @@ public:
     }
     long give(std::string to, std::string item) {
         take(item);
-        return quark::ActorRef<Cart>(*silo_, to).call(&Cart::add, item, 1);
+        return quark::ActorRef<Cart>(own_silo(), to).call(&Cart::add, item, 1);
     }
-    std::string where() const { return std::string(silo_->id()); }
-
-private:
-    const std::optional<quark::Silo> &silo_;
+    std::string where() const { return std::string(own_silo().id()); }
 };
 
 struct Sample {
@@ -64,17 +59,15 @@ struct Locker : quark::Actor<Sample, quark::Json> {
 
 int main(int argc, char **argv) try {
     if (argc != 5) return 2;
-    std::optional<quark::Silo> silo;
     quark::Config config(argv[1]);
     config.membership(argv[2]).cluster(argv[3]).storage(argv[4]);
-    quark::add_actor<Cart>(config, [&](std::string_view) { return std::make_unique<Cart>(silo); });
+    quark::add_actor<Cart>(config);
     quark::add_actor<Locker>(config);
-    silo.emplace(config);
+    quark::Silo silo(config);
     std::cout << "ready" << std::endl;
     while (std::cin.get() != std::istream::traits_type::eof()) {
     }
-    silo->stop(10s);
-    silo.reset();
+    silo.stop(10s);
     return 0;
 } catch (const quark::Error &error) {
     std::cerr << error.what() << '\n';

@@ -1,11 +1,11 @@
 //! The cart that README.md in this folder describes, in Rust.
 
+mod probe;
+
 use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::time::Duration;
 
-use quark_actors::host::Options;
-use quark_actors::storage::open;
 use quark_actors::{Error, ErrorKind, Result, Silo, Turn, WithActors as _, actor};
 
 #[derive(Default, serde::Serialize, serde::Deserialize)]
@@ -72,11 +72,14 @@ impl Locker {
 #[tokio::main]
 async fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
+    if let [mode, membership, storage] = &arguments[..]
+        && mode == "probe"
+    {
+        return probe::serve(membership, storage).await;
+    }
     let [id, membership, cluster, storage] = &arguments[..] else { std::process::exit(2) };
-    let options = Options { store: Some(open(&storage.parse()?, cluster)?), ..Options::default() };
-    let builder = Silo::builder(id).membership(membership.parse()?).cluster(cluster);
-    let silo =
-        builder.actor_with(options.clone(), |_id| Cart).actor_with(options, |_id| Locker).start().await?;
+    let builder = Silo::builder(id).membership(membership.parse()?).cluster(cluster).storage(storage);
+    let silo = builder.actor(|_id| Cart).actor(|_id| Locker).start().await?;
     println!("ready");
     tokio::task::spawn_blocking(|| std::io::stdin().read_to_end(&mut Vec::new())).await.ok();
     silo.stop(Duration::from_secs(10)).await;

@@ -1,8 +1,9 @@
 //! The attribute `#[actor]`, which makes the async methods of an `impl` block remotely callable.
 
 use proc_macro::TokenStream;
-use quote::{format_ident, quote};
+use quote::{format_ident, quote, quote_spanned};
 use syn::ext::IdentExt as _;
+use syn::spanned::Spanned as _;
 use syn::{
     Attribute, FnArg, Ident, ImplItem, ImplItemFn, ItemImpl, Pat, ReturnType, Signature, Type,
     parse_macro_input,
@@ -23,11 +24,11 @@ use syn::{
 /// call an `async fn _name` if it takes a `&mut Turn`.
 #[proc_macro_attribute]
 pub fn actor(arguments: TokenStream, item: TokenStream) -> TokenStream {
-    let mut state: Type = syn::parse_quote!(());
+    let mut state = None;
     let mut name = None;
     let parser = syn::meta::parser(|meta| {
         if meta.path.is_ident("state") {
-            state = meta.value()?.parse()?;
+            state = Some(meta.value()?.parse()?);
         } else if meta.path.is_ident("name") {
             name = Some(meta.value()?.parse::<syn::LitStr>()?);
         } else {
@@ -37,7 +38,28 @@ pub fn actor(arguments: TokenStream, item: TokenStream) -> TokenStream {
     });
     parse_macro_input!(arguments with parser);
     let block = parse_macro_input!(item as ItemImpl);
-    expand(&state, name, block).unwrap_or_else(|error| error.to_compile_error()).into()
+    expand(state, name, block).unwrap_or_else(|error| error.to_compile_error()).into()
+}
+
+/// Implements `Refusal` for a struct or an enum, and converts it to an `Error`, so that methods can return it.
+#[proc_macro_derive(Refusal)]
+pub fn derive_refusal(item: TokenStream) -> TokenStream {
+    let syn::DeriveInput { ident, generics, data, .. } = parse_macro_input!(item as syn::DeriveInput);
+    let (parameters, arguments, bounds) = generics.split_for_impl();
+    let own = name_of(&ident);
+    let name = if let syn::Data::Enum(_) = data { quote!(None) } else { quote!(Some(#own)) };
+    let expanded = quote! {
+        impl #parameters ::quark_actors::Refusal for #ident #arguments #bounds {
+            const NAME: ::std::option::Option<&'static str> = ::std::option::Option::#name;
+        }
+
+        impl #parameters ::std::convert::From<#ident #arguments> for ::quark_actors::Error #bounds {
+            fn from(refusal: #ident #arguments) -> Self {
+                ::quark_actors::Refusal::to_error(&refusal)
+            }
+        }
+    };
+    expanded.into()
 }
 
 /// An actor method, parsed from the `impl` block.
@@ -49,7 +71,7 @@ struct Method {
 }
 
 fn expand(
-    state: &Type,
+    state: Option<Type>,
     name: Option<syn::LitStr>,
     mut block: ItemImpl,
 ) -> syn::Result<proc_macro2::TokenStream> {
@@ -59,6 +81,7 @@ fn expand(
     let Some(ident) = path.path.segments.last().map(|segment| segment.ident.clone()) else {
         return Err(syn::Error::new_spanned(path, "an actor is a type of its own"));
     };
+    let (state, state_check) = state.map_or_else(|| unnamed_state(&block), |state| (state, quote!()));
     let this = &block.self_ty;
     let name = name.unwrap_or_else(|| syn::LitStr::new(&ident.to_string(), ident.span()));
     let (mut methods, mut private, mut hooks) = (Vec::new(), Vec::new(), Vec::new());
@@ -135,6 +158,8 @@ fn expand(
     Ok(quote! {
         #block
 
+        #state_check
+
         impl ::quark_actors::Actor for #this {
             type State = #state;
             const NAME: &'static str = #name;
@@ -198,12 +223,37 @@ fn expand(
     })
 }
 
+/// Returns the state that the methods take, with code that compiles only if that is `()`. So a forgotten `state =` causes
+/// one error, which names it.
+fn unnamed_state(block: &ItemImpl) -> (Type, proc_macro2::TokenStream) {
+    let taken = block.items.iter().find_map(|item| {
+        let ImplItem::Fn(function) = item else { return None };
+        let (name, _) = access(function).filter(|_| function.sig.asyncness.is_some())?;
+        let syn::PathArguments::AngleBracketed(arguments) = &name.arguments else { return None };
+        let syn::GenericArgument::Type(state) = arguments.args.first()? else { return None };
+        let is_plain =
+            function.sig.generics.params.is_empty() && !quote!(#state).to_string().contains("Self");
+        (is_plain && (name.ident == "Turn" || name.ident == "Beside")).then(|| state.clone())
+    });
+    let Some(state) = taken else { return (syn::parse_quote!(()), quote!()) };
+    let check = quote_spanned!(state.span()=> const _: () = ::quark_actors::assert_no_state::<#state>(););
+    (state, check)
+}
+
+/// Returns the name of the second parameter's type, and whether it is behind `&mut`.
+fn access(function: &ImplItemFn) -> Option<(&syn::PathSegment, bool)> {
+    let FnArg::Typed(second) = function.sig.inputs.iter().nth(1)? else { return None };
+    let (kind, is_mutable) = match &*second.ty {
+        Type::Reference(reference) => (&*reference.elem, reference.mutability.is_some()),
+        other => (other, false),
+    };
+    let Type::Path(path) = kind else { return None };
+    Some((path.path.segments.last()?, is_mutable))
+}
+
 /// Returns true if the second parameter is a `&mut Turn`.
 fn takes_turn(function: &ImplItemFn) -> bool {
-    let Some(FnArg::Typed(second)) = function.sig.inputs.iter().nth(1) else { return false };
-    let Type::Reference(reference) = &*second.ty else { return false };
-    let Type::Path(path) = &*reference.elem else { return false };
-    reference.mutability.is_some() && path.path.segments.last().is_some_and(|last| last.ident == "Turn")
+    access(function).is_some_and(|(name, is_mutable)| is_mutable && name.ident == "Turn")
 }
 
 /// Reads a method and removes the attribute `#[interleaved]`.
@@ -220,6 +270,15 @@ fn method(function: &mut ImplItemFn) -> syn::Result<Method> {
             "the second parameter is `&mut Turn<State>` or, if interleaved, `Beside<State>`",
         ));
     }
+    let is_interleaved = function.attrs.len() < before;
+    if !is_interleaved && access(function).is_some_and(|(name, _)| name.ident == "Beside") {
+        return Err(refused("a method that takes `Beside` needs the attribute `#[interleaved]`"));
+    }
+    if is_interleaved && takes_turn(function) {
+        return Err(refused(
+            "an `#[interleaved]` method takes `Beside<State>`, and changes the state with `in_turn`",
+        ));
+    }
     let parameters = inputs.map(|input| match input {
         FnArg::Typed(typed) => match &*typed.pat {
             Pat::Ident(name) => Ok((name.ident.clone(), (*typed.ty).clone())),
@@ -228,7 +287,7 @@ fn method(function: &mut ImplItemFn) -> syn::Result<Method> {
         FnArg::Receiver(_) => Err(refused("`self` comes first")),
     });
     Ok(Method {
-        is_interleaved: function.attrs.len() < before,
+        is_interleaved,
         documentation: function.attrs.iter().filter(|one| one.path().is_ident("doc")).cloned().collect(),
         parameters: parameters.collect::<syn::Result<_>>()?,
         signature: function.sig.clone(),
@@ -272,15 +331,18 @@ fn arm(this: &Type, method: &Method) -> proc_macro2::TokenStream {
     let texts = names.iter().map(name_of);
     // By position, because a parameter's name could shadow a variable of the generated code.
     let positions = (0..names.len()).map(syn::Index::from);
-    let ended = match result(&method.signature.output).1 {
-        true => quote!(ended.map_err(::quark_actors::Error::from)?),
-        false => quote!(ended),
+    let check = match result(&method.signature.output).1 {
+        true => quote!(let ended = ended.map_err(::quark_actors::IntoMethodError::into_method_error)?;),
+        false if method.is_interleaved => quote!(),
+        // The type may be a `Result` under another name.
+        false => quote!(access.__returned(&ended);),
     };
     quote! {
         #name => {
             let _arguments: (#(#types,)*) = ::quark_actors::arguments(#name, &[#(#texts),*], payload)?;
             let ended = <#this>::#ident(self, access, #(_arguments.#positions),*).await;
-            ::std::result::Result::Ok(::quark_actors::encode(#name, &#ended)?)
+            #check
+            ::std::result::Result::Ok(::quark_actors::encode(#name, &ended)?)
         }
     }
 }
@@ -296,5 +358,25 @@ fn call(method: &Method) -> proc_macro2::TokenStream {
         pub async fn #ident(&self, #(#names: #types),*) -> ::quark_actors::Result<#returned> {
             self.0.call(#name, (#(#names,)*)).await
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use syn::parse_quote;
+
+    fn expanded(block: syn::ItemImpl) -> String {
+        super::expand(None, None, block).map_or_else(|error| error.to_string(), |code| code.to_string())
+    }
+
+    #[test]
+    fn the_usual_mistakes_are_named() {
+        let forgotten = parse_quote!(impl Cart { async fn total(&self, basket: Beside<()>) {} });
+        assert!(expanded(forgotten).contains("needs the attribute `#[interleaved]`"));
+        let with_turn =
+            parse_quote!(impl Cart { #[interleaved] async fn add(&self, basket: &mut Turn<()>) {} });
+        assert!(expanded(with_turn).contains("takes `Beside<State>`"));
+        let no_state = parse_quote!(impl Cart { async fn add(&self, basket: &mut Turn<Basket>) {} });
+        assert!(expanded(no_state).contains("assert_no_state :: < Basket >"));
     }
 }

@@ -40,6 +40,7 @@ mod handover;
 pub mod host;
 mod options;
 mod persist;
+mod refusal;
 mod rust_actors;
 mod schedule;
 mod simulated_network;
@@ -54,13 +55,18 @@ pub use clock::Clock;
 pub use codec::{decode, encode};
 pub use directory::ActorType;
 pub use options::OnFailure;
-pub use quark_actors_macros::actor;
+pub use quark_actors_macros::{Refusal, actor};
 pub use quark_core::*;
+pub use refusal::Refusal;
 pub use rust_actors::WithActors;
 pub use rust_actors::actor_trait::Actor;
+#[doc(hidden)]
+pub use rust_actors::actor_trait::assert_no_state;
 pub use rust_actors::interleaved_methods::Beside;
 #[doc(hidden)]
 pub use rust_actors::method_arguments::arguments;
+#[doc(hidden)]
+pub use rust_actors::method_errors::IntoMethodError;
 pub use rust_actors::method_errors::MethodError;
 pub use rust_actors::turn::Turn;
 pub use schedule::Schedule;

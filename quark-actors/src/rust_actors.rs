@@ -17,8 +17,8 @@ use std::task::{Context, Waker};
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use quark_core::host::{RequestScope, Starters};
-use quark_core::{Caller, Error, ErrorKind, Request, Result, SiloBuilder, Text};
+use quark_core::host::{RequestScope, Starters, store_of};
+use quark_core::{Caller, Error, ErrorKind, Request, Result, SiloBuilder, SiloConfig, Text};
 
 use self::activate_and_deactivate_hooks::{activate, deactivate, load};
 use self::actor_trait::Actor;
@@ -28,7 +28,7 @@ use self::method_errors::{panicked, until_cancelled};
 use self::turn::{Saves, Turn};
 use self::unknown_fields::UnknownFields;
 use crate::directory::ActorType;
-use crate::host::{Failure, Host, Job, Options, StoredState, TurnChanges, Work};
+use crate::host::{Failure, Host, Job, Options, StoredState, TurnChanges, Work, open_store};
 
 /// Adds actors to a silo.
 pub trait WithActors: Sized {
@@ -49,6 +49,10 @@ impl WithActors for SiloBuilder {
         mut options: Options,
         new: impl Fn(&str) -> A + Send + Sync + 'static,
     ) -> Self {
+        let max_state = options.max_state;
+        let open = |url: &str, config: &mut SiloConfig| open_store(&url.parse()?, max_state, config);
+        let (silo, store) = if options.store.is_none() { store_of(self, open) } else { (self, None) };
+        options.store = options.store.or(store);
         options.interleaved = A::INTERLEAVED.iter().map(|name| Text::from(*name)).collect();
         options.methods = A::METHODS
             .iter()
@@ -63,7 +67,7 @@ impl WithActors for SiloBuilder {
             schema: options.schema,
             default_state: options.default_state.clone(),
         });
-        let silo = ActorType::new(A::NAME, options, RustHost(shared.clone())).join(self);
+        let silo = ActorType::new(A::NAME, options, RustHost(shared.clone())).join(silo);
         silo.before_requests(move |caller| {
             let _ = shared.caller.set(caller.clone());
             let this = Arc::downgrade(&shared);
@@ -105,6 +109,7 @@ impl<A: Actor> Shared<A> {
             saves: Saves { saver: job.saver(), before, is_unsure: false, error: None },
             is_turn: is_turn::<A>,
             reminder: job.due_call().cloned(),
+            is_refused: false,
         })
     }
 
@@ -187,7 +192,7 @@ type RustJob<A> = Job<RustHost<A>>;
 async fn run<A: Actor>(shared: &Shared<A>, mut job: RustJob<A>) -> Option<RustJob<A>> {
     match (job.take_work()?, job.object().cloned()) {
         (Work::Start, _) => Box::pin(activate(shared, job)).await,
-        (Work::Turn(request), Some(live)) => {
+        (Work::Turn(mut request), Some(live)) => {
             let mut turn = live.begin_turn(shared, &job)?;
             let ended = {
                 let (method, arguments) = (request.method_name(), request.payload());
@@ -197,6 +202,7 @@ async fn run<A: Actor>(shared: &Shared<A>, mut job: RustJob<A>) -> Option<RustJo
                 }));
                 until_cancelled(&mut job, run).await
             };
+            quark_core::host::end_turn(&mut request);
             end_turn(job, &live, turn, ended, |ended| answer(request, ended))
         }
         (Work::Granted(change), Some(live)) => granted(shared, job, &live, change),

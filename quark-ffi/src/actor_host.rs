@@ -1,8 +1,7 @@
 //! Runs the actors of a type written in C: dispatches their turns to callbacks and owns their data.
 
-use std::convert::Infallible;
 use std::ffi::c_void;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use bytes::Bytes;
 use quark_actors::host::{Failure, Host, Job, Work};
@@ -13,7 +12,12 @@ use crate::callback_batches::CallbackTask;
 use crate::callback_types::UserDataPointer;
 use crate::callbacks_and_finalizers::{CallbackExecutor, CallbackHost, CallbackToken, run_callback};
 use crate::config_actors::ActorSettings;
+use crate::silo::quark_silo_t;
 use crate::turn::{TurnKind, quark_turn_t};
+use crate::turn_asking::TurnTicket;
+
+/// The silo as its actors see it; set before the first request.
+pub(crate) type OwnSilo = Arc<OnceLock<quark_silo_t>>;
 
 pub(crate) struct ActorHost {
     functions: quark_actor_functions_t,
@@ -22,10 +26,11 @@ pub(crate) struct ActorHost {
     pub(crate) schema: u32,
     callbacks: Arc<CallbackHost>,
     executor: CallbackExecutor,
+    silo: OwnSilo,
 }
 
 impl ActorHost {
-    pub(crate) fn new(callbacks: &Arc<CallbackHost>, settings: &ActorSettings) -> Self {
+    pub(crate) fn new(callbacks: &Arc<CallbackHost>, settings: &ActorSettings, silo: OwnSilo) -> Self {
         callbacks.keep(settings.data.clone());
         Self {
             functions: settings.functions,
@@ -33,7 +38,16 @@ impl ActorHost {
             schema: settings.options.schema,
             callbacks: callbacks.clone(),
             executor: callbacks.request_executor(settings.threads),
+            silo,
         }
+    }
+
+    pub(crate) fn callbacks(&self) -> &Arc<CallbackHost> {
+        &self.callbacks
+    }
+
+    pub(crate) fn silo(&self) -> Option<&quark_silo_t> {
+        self.silo.get()
     }
 
     /// Wraps the data pointer of a newly activated actor.
@@ -49,7 +63,9 @@ impl ActorHost {
 
 impl Host for ActorHost {
     type Object = ActorData;
-    type Ticket = Infallible;
+    type Ticket = TurnTicket;
+
+    const TAKES_LOANS: bool = true;
 
     fn run(&self, mut job: Job<Self>) {
         // A loop, because a mailbox may be full of such calls.
@@ -84,8 +100,8 @@ impl Host for ActorHost {
         }
     }
 
-    fn refuse(&self, ticket: Infallible, _error: Error) {
-        match ticket {}
+    fn refuse(&self, ticket: TurnTicket, error: Error) {
+        ticket.answer(Err(error));
     }
 
     fn add_stuck(&self, change: isize) {
@@ -106,7 +122,10 @@ pub(crate) fn run_turn(
     if token.is_closed() && !matches!(turn.kind, TurnKind::End(_)) {
         return drop(turn);
     }
-    let data = turn.object().map_or(std::ptr::null_mut(), |object| object.pointer.0);
+    let (request, data) = match &turn.kind {
+        TurnKind::Granted(ticket) => (Some(ticket.function), ticket.user_data.0),
+        _ => (functions.request, turn.object().map_or(std::ptr::null_mut(), |object| object.pointer.0)),
+    };
     turn.job.set_running(true);
     let scope = turn.take_scope();
     let reason = if let TurnKind::End(reason) = turn.kind { Some(reason) } else { None };
@@ -123,7 +142,7 @@ pub(crate) fn run_turn(
                 (None, quark_actor_functions_t { activate: Some(start), .. }) if is_start => {
                     start(user_data.0, turn);
                 }
-                (None, quark_actor_functions_t { request: Some(request), .. }) => request(data, turn),
+                (None, _) => request.into_iter().for_each(|request| request(data, turn)),
                 _ => {}
             }
         }
@@ -152,10 +171,6 @@ struct DataUsage {
 }
 
 impl ActorData {
-    pub(crate) fn callbacks(&self) -> &Arc<CallbackHost> {
-        &self.callbacks
-    }
-
     fn uses(&self) -> MutexGuard<'_, DataUsage> {
         self.uses.lock().expect("no panic while locked")
     }

@@ -83,7 +83,7 @@ struct FinalizerState {
     /// The number of threads that run finalizers. A token that comes after the close starts a second run.
     runs: usize,
     finished: bool,
-    user_data: Vec<Arc<UserData>>,
+    user_data: Vec<Arc<dyn Send + Sync>>,
     waiters: Vec<Box<dyn FnOnce(Result<()>) + Send>>,
 }
 
@@ -137,7 +137,8 @@ impl CallbackHost {
         crate::fork::install_fork_handler();
         let threads = config.callback_threads;
         let on_endings = config.on_endings.as_ref();
-        let user_data = on_endings.map(Callback::data).into_iter().collect();
+        let user_data =
+            on_endings.map(|callback| -> Arc<dyn Send + Sync> { callback.data() }).into_iter().collect();
         Ok(Arc::new(Self {
             origin: ProcessGeneration::current(),
             executor: CallbackExecutor::for_callbacks(threads, config.event_loop.as_ref())?,
@@ -241,7 +242,7 @@ impl CallbackHost {
     }
 
     /// Keeps `user_data` until the finalizers run.
-    pub(crate) fn keep(&self, user_data: Arc<UserData>) {
+    pub(crate) fn keep(&self, user_data: Arc<impl Send + Sync + 'static>) {
         self.finalizers().user_data.push(user_data);
     }
 

@@ -16,9 +16,11 @@ use crate::config::{apply_setting, apply_setting_for, duration, quark_config_t};
 use crate::pointer;
 use crate::status::quark_status_t;
 
-/// After a failed turn, the next request starts the actor again from its stored state.
+/// After a failed turn, the next request starts the actor again from its stored state. After
+/// `quark_turn_fail_unchanged`, the actor goes on.
 pub const QUARK_ON_FAILURE_RESUME: i32 = 0;
-/// As `QUARK_ON_FAILURE_RESUME`, but with a backoff of 1 s to 30 s after three failures within a minute.
+/// Every failed turn ends the actor. It starts again with a backoff of 1 s to 30 s after three failures within
+/// a minute.
 pub const QUARK_ON_FAILURE_RESTART: i32 = 1;
 /// After a failed turn, queued requests are refused. The next request starts the actor again from its stored
 /// state.
@@ -106,9 +108,9 @@ pub unsafe extern "C" fn quark_config_set_actor_idle_ms(
     }
 }
 
-/// Sets how long a turn may take, in milliseconds. Default 5 minutes. If calls wait for the actor, the turn
-/// is abandoned a few seconds after the timeout. It is also abandoned when its silo leaves. The next request
-/// then starts the actor again; later changes and the reply of the abandoned turn are discarded.
+/// Sets how long a turn may take, in milliseconds. Default 5 minutes. The turn then fails and is abandoned, as
+/// when the time for its silo's stop is over. The next request starts the actor again; later changes and the
+/// reply of the abandoned turn are discarded.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_actor_turn_timeout_ms(
     config: *mut quark_config_t,
@@ -119,6 +121,23 @@ pub unsafe extern "C" fn quark_config_set_actor_turn_timeout_ms(
     unsafe {
         set(config, "actor_turn_timeout", actor_type, |actors| {
             actors.options.turn_timeout = duration(timeout_ms, Options::default().turn_timeout);
+            Ok(())
+        })
+    }
+}
+
+/// Sets how long an answer in parts may be silent after its activation has ended, in milliseconds. It then fails
+/// with `QUARK_CONNECTION_LOST`, because it may be waiting for that activation. Default 10 s.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_actor_silence_timeout_ms(
+    config: *mut quark_config_t,
+    actor_type: *const c_char,
+    timeout_ms: u64,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
+    unsafe {
+        set(config, "actor_silence_timeout", actor_type, |actors| {
+            actors.options.silence_timeout = duration(timeout_ms, Options::default().silence_timeout);
             Ok(())
         })
     }
@@ -227,7 +246,7 @@ pub unsafe extern "C" fn quark_config_set_actor_default_state(
 ///
 /// With `interleaved`, requests for the method neither take nor wait for a turn: the request function runs
 /// concurrently with other functions of the same actor, so shared data needs a lock. The method sees the last
-/// stored state and cannot set it.
+/// stored state, and changes it with `quark_turn_ask`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_actor_method(
     config: *mut quark_config_t,

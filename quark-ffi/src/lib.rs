@@ -38,6 +38,7 @@ pub mod placement;
 pub mod ranges;
 pub mod request;
 pub mod turn;
+pub mod turn_asking;
 pub mod turn_changes;
 pub mod turn_endings;
 

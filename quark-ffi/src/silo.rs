@@ -2,13 +2,14 @@
 
 use std::ffi::{CString, c_char, c_void};
 use std::ptr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quark_actors::ActorType;
 use quark_actors::host::{SimulatedNetwork, open_store};
-use quark_core::{Caller, Silo, host};
+use quark_core::{Caller, Error, ErrorKind, Silo, host};
 
-use crate::actor_host::ActorHost;
+use crate::actor_host::{ActorHost, OwnSilo};
 use crate::boundary;
 use crate::byte_buffers::{quark_bytes_t, quark_bytes_view_t};
 use crate::callback_types::quark_reply_fn;
@@ -28,7 +29,8 @@ use crate::strings::c_string;
 /// A member of a cluster: runs handlers, owns a part of the ring and calls actors. Thread-safe until
 /// `quark_silo_free`.
 pub struct quark_silo_t {
-    pub(crate) handle: CoreHandle<Silo>,
+    /// `None` in the silo of a turn.
+    handle: Option<CoreHandle<Silo>>,
     pub(crate) calls: CallOperations,
     id: CString,
     endpoint: CString,
@@ -36,6 +38,21 @@ pub struct quark_silo_t {
 }
 
 impl quark_silo_t {
+    fn without_handle(silo: &Silo, host: &Arc<CallbackHost>) -> Self {
+        Self {
+            handle: None,
+            calls: CallOperations { caller: silo.caller().clone(), host: host.clone() },
+            id: c_string(silo.id().as_str()),
+            endpoint: c_string(&silo.endpoint().to_string()),
+            http_endpoint: silo.http_endpoint().map(|endpoint| c_string(&endpoint.to_string())),
+        }
+    }
+
+    pub(crate) fn handle(&self) -> quark_core::Result<&CoreHandle<Silo>> {
+        let problem = "silo: is that of a turn, which only makes calls and queries";
+        self.handle.as_ref().ok_or_else(|| Error::new(ErrorKind::InvalidArgument, problem))
+    }
+
     pub(crate) fn calls(&self) -> &CallOperations {
         &self.calls
     }
@@ -79,11 +96,13 @@ fn start(config: &quark_config_t) -> quark_core::Result<(quark_silo_t, impl FnOn
     let store = host.close_on_error(config.storage.as_ref().map(open).transpose())?;
     let simulated = SimulatedNetwork::of(&mut settings);
     let mut builder = Silo::from_config(settings);
+    let own_silo = OwnSilo::default();
     for (actor_type, actors) in &config.actors {
         let mut options = actors.options.clone();
         (options.store, options.max_state) = (store.clone(), config.max_state);
         options.clock = simulated.as_ref().map(|simulated| simulated.clock.clone()).unwrap_or_default();
-        let actors = ActorType::new(actor_type.as_str(), options, ActorHost::new(&host, actors));
+        let actors =
+            ActorType::new(actor_type.as_str(), options, ActorHost::new(&host, actors, own_silo.clone()));
         builder = actors.join(builder);
     }
     if let Some(simulated) = &simulated {
@@ -106,12 +125,13 @@ fn start(config: &quark_config_t) -> quark_core::Result<(quark_silo_t, impl FnOn
         let watch = host.close_on_error(silo.watch_ownership(actor_type.as_deref()))?;
         ownership::forward_changes(&host, callback, watch)?;
     }
-    let calls = CallOperations { caller: silo.caller().clone(), host: host.clone() };
-    let (id, endpoint) = (c_string(silo.id().as_str()), c_string(&silo.endpoint().to_string()));
-    let http_endpoint = silo.http_endpoint().map(|endpoint| c_string(&endpoint.to_string()));
-    let open = silo.opener();
-    let handle = CoreHandle::new(silo, host);
-    Ok((quark_silo_t { handle, calls, id, endpoint, http_endpoint }, open))
+    if !config.actors.is_empty() {
+        let _ = own_silo.set(quark_silo_t::without_handle(&silo, &host));
+        host.keep(own_silo);
+    }
+    let (mut started, open) = (quark_silo_t::without_handle(&silo, &host), silo.opener());
+    started.handle = Some(CoreHandle::new(silo, host));
+    Ok((started, open))
 }
 
 /// Leaves the cluster: notifies the others, answers received requests, and waits for running callbacks,
@@ -130,7 +150,7 @@ pub unsafe extern "C" fn quark_silo_stop(
     // SAFETY: quark.h requires NULL or valid pointers.
     unsafe {
         boundary::status_and_error(error, || {
-            pointer::borrow(silo, "silo")?.handle.stop(Duration::from_millis(drain_ms))
+            pointer::borrow(silo, "silo")?.handle()?.stop(Duration::from_millis(drain_ms))
         })
     }
 }
@@ -146,7 +166,7 @@ pub unsafe extern "C" fn quark_silo_free(silo: *mut quark_silo_t) {
         if let Some(silo) = taken() {
             let quark_silo_t { handle, calls, .. } = *silo;
             drop(calls);
-            handle.free();
+            handle.into_iter().for_each(CoreHandle::free);
         }
     });
 }

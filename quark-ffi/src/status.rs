@@ -83,7 +83,6 @@ impl quark_error_t {
         Box::into_raw(Box::new(Self { error, message }))
     }
 
-    #[cfg(test)]
     pub(crate) fn error(&self) -> &Error {
         &self.error
     }
@@ -142,6 +141,17 @@ pub unsafe extern "C" fn quark_error_data(error: *const quark_error_t) -> quark_
         // SAFETY: quark.h requires NULL or a live error.
         unsafe { error.as_ref() }
             .map_or(quark_bytes_view_t::EMPTY, |error| quark_bytes_view_t::of(error.error.data()))
+    })
+}
+
+/// Returns the error of the call that made an actor's method fail, also through further actors. You own it. NULL if
+/// there is none.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_error_inner(error: *const quark_error_t) -> *mut quark_error_t {
+    boundary::value_or(std::ptr::null_mut(), || {
+        // SAFETY: quark.h requires NULL or a live error.
+        let inner = unsafe { error.as_ref() }.and_then(|error| error.error.inner());
+        inner.map_or(std::ptr::null_mut(), quark_error_t::new)
     })
 }
 

@@ -16,12 +16,15 @@ use crate::boundary;
 use crate::byte_buffers::quark_bytes_view_t;
 use crate::pointer::Out;
 use crate::request::quark_request_t;
+use crate::silo::quark_silo_t;
 use crate::strings::LazyCString;
+use crate::turn_asking::TurnTicket;
 
 /// A turn of an actor, or its start or end. Its owner must end it exactly once, with `quark_turn_reply`,
-/// `quark_turn_activated`, `quark_turn_refuse`, `quark_turn_reject`, `quark_turn_fail` or `quark_turn_free`,
-/// and must not use it afterwards. It may be passed to another thread, but only one thread may use it at a
-/// time. Everything obtained from it is valid until it has ended.
+/// `quark_turn_activated`, `quark_turn_refuse`, `quark_turn_pass_on`, `quark_turn_reject`, `quark_turn_fail`,
+/// `quark_turn_fail_unchanged` or `quark_turn_free`, and must not use it afterwards. It may be passed to another
+/// thread, but only one thread may use it at a time.
+/// Everything obtained from it is valid until it has ended.
 pub struct quark_turn_t {
     pub(crate) job: Job<ActorHost>,
     pub(crate) kind: TurnKind,
@@ -43,8 +46,13 @@ pub struct quark_turn_t {
 /// The kind of work that the program has to do.
 pub(crate) enum TurnKind {
     Start,
-    Request { request: quark_request_t, interleaved: bool },
+    Request {
+        request: quark_request_t,
+        interleaved: bool,
+    },
     Timer(Text),
+    /// The turn for which an interleaved method has asked.
+    Granted(Box<TurnTicket>),
     End(i32),
 }
 
@@ -61,7 +69,7 @@ impl quark_turn_t {
             }
             Work::Timer(method) => TurnKind::Timer(method),
             Work::End(reason) => TurnKind::End(crate::actor_callback_types::end_reason(reason)),
-            Work::Granted(never) => match never {},
+            Work::Granted(ticket) => TurnKind::Granted(Box::new(ticket)),
         };
         Some(Box::new(Self {
             job,
@@ -82,6 +90,7 @@ impl quark_turn_t {
     pub(crate) fn take_scope(&mut self) -> Option<RequestScope> {
         match &self.kind {
             TurnKind::Request { request, .. } => Some(RequestScope::of(&request.request)),
+            TurnKind::Granted(ticket) => self.job.take_scope().map(|own| own.inside(&ticket.scope)),
             _ => self.job.take_scope(),
         }
     }
@@ -126,7 +135,15 @@ pub unsafe extern "C" fn quark_turn_actor_id(turn: *const quark_turn_t) -> *cons
     unsafe { read(turn, ptr::null(), |turn| Some(turn.actor_id.get_or_init(turn.job.actor_id()))) }
 }
 
-/// Returns the method that a request, timer or reminder calls; an empty string for the start and end of an actor;
+/// Returns the silo that runs the actor, for calls and queries; NULL for NULL. It is valid as long as the turn, and as
+/// long as the actor's data. It is not the pointer from `quark_silo_start`: it cannot be stopped, drained or freed.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_silo(turn: *const quark_turn_t) -> *const quark_silo_t {
+    // SAFETY: quark.h requires NULL or a live turn.
+    unsafe { read(turn, ptr::null(), |turn| turn.job.host().silo().map(ptr::from_ref)) }
+}
+
+/// Returns the method that a request, timer or reminder calls; an empty string for other turns;
 /// NULL for NULL. Only timers and reminders call methods whose names begin with `_`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_method_name(turn: *const quark_turn_t) -> *const c_char {
@@ -138,7 +155,7 @@ pub unsafe extern "C" fn quark_turn_method_name(turn: *const quark_turn_t) -> *c
                     turn.method_name.get_or_init(request.request.method_name())
                 }
                 TurnKind::Timer(method) => turn.method_name.get_or_init(method),
-                TurnKind::Start | TurnKind::End(_) => c"".as_ptr(),
+                TurnKind::Start | TurnKind::End(_) | TurnKind::Granted(_) => c"".as_ptr(),
             })
         })
     }

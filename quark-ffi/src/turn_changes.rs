@@ -23,8 +23,10 @@ impl quark_turn_t {
     /// `INVALID_ARGUMENT` in an activation, a deactivation or an interleaved method.
     fn check_changeable(&self, function: &str) -> Result<()> {
         let problem = match self.kind {
-            TurnKind::Request { interleaved: false, .. } | TurnKind::Timer(_) => return Ok(()),
-            TurnKind::Request { .. } => "is that of an interleaved method",
+            TurnKind::Request { interleaved: false, .. } | TurnKind::Timer(_) | TurnKind::Granted(_) => {
+                return Ok(());
+            }
+            TurnKind::Request { .. } => "is that of an interleaved method (see quark_turn_ask)",
             TurnKind::Start => "is the start of an actor",
             TurnKind::End(_) => "is the end of an actor",
         };
@@ -142,9 +144,8 @@ pub unsafe extern "C" fn quark_turn_save_async(
     unsafe {
         change(turn, ptr::null_mut(), |turn| {
             turn.check_changeable("quark_turn_save_async")?;
-            let object = turn.object().ok_or_else(|| pointer::null_error("turn"))?;
             let runtime = host::handle()?;
-            let completion = object.callbacks().completion(callback, user_data)?;
+            let completion = turn.job.host().callbacks().completion(callback, user_data)?;
             let outcome = Arc::new(OnceLock::new());
             let shared_outcome = outcome.clone();
             let (sender, receiver) = oneshot::channel();

@@ -10,13 +10,19 @@ use crate::actor_host::{ActorData, ActorHost};
 use crate::boundary;
 use crate::byte_buffers::quark_bytes_view_t;
 use crate::pointer;
-use crate::status::quark_status_t;
+use crate::status::{quark_error_t, quark_status_t};
 use crate::turn::{TurnKind, quark_turn_t};
 
 impl quark_turn_t {
     /// Ends a successful turn.
     pub(crate) fn reply(mut self: Box<Self>, payload: Bytes) {
         self.apply_save();
+        if self.job.is_loan() && self.saved.is_none() {
+            // A state that comes back ends the present object, which is needless if it is the same.
+            let schema = self.job.host().schema;
+            let lent = self.stored().filter(|lent| lent.schema == schema).map(|lent| lent.data.clone());
+            self.state.take_if(|state| lent.as_ref() == Some(&*state));
+        }
         let Self { job, kind, state, changes, data_use, .. } = *self;
         drop(data_use);
         let next = match kind {
@@ -26,11 +32,15 @@ impl quark_turn_t {
                 job.failed(drop, Failure::new(error, true))
             }
             TurnKind::Request { mut request, .. } => {
+                host::end_turn(&mut request.request);
                 let answer = move |stored: Result<()>| match stored {
                     Ok(()) => drop(request.request.reply(payload)),
                     Err(error) => request.request.refuse(error),
                 };
                 job.done(answer, state, changes)
+            }
+            TurnKind::Granted(ticket) => {
+                job.done(move |stored| ticket.answer(stored.map(|()| payload)), state, changes)
             }
             TurnKind::Timer(_) => job.done(drop, state, changes),
             TurnKind::End(_) => job.ended(state, changes),
@@ -41,8 +51,10 @@ impl quark_turn_t {
     /// Fails a turn for which no thread can be started, and answers its request, if any, with `error`.
     pub(crate) fn refuse(self: Box<Self>, error: Error) {
         let Self { job, kind, .. } = *self;
-        if let TurnKind::Request { request, .. } = kind {
-            host::refuse(request.request, error);
+        match kind {
+            TurnKind::Request { request, .. } => host::refuse(request.request, error),
+            TurnKind::Granted(ticket) => ticket.answer(Err(error)),
+            TurnKind::Timer(_) | TurnKind::Start | TurnKind::End(_) => {}
         }
         drop(job);
     }
@@ -56,7 +68,12 @@ impl quark_turn_t {
     pub(crate) fn fail(self: Box<Self>, failure: Failure) {
         let Self { job, kind, data_use, .. } = *self;
         drop(data_use);
+        if let TurnKind::End(_) = kind {
+            let (actor_id, error) = (job.actor_id(), &failure.error);
+            tracing::warn!(target: quark_core::HANDLER, %actor_id, %error, "a deactivation failed, and its changes are not stored");
+        }
         let answer = move |error| match kind {
+            TurnKind::Granted(ticket) => ticket.answer(Err(error)),
             TurnKind::Request { request, .. } => request.request.refuse(error),
             TurnKind::Timer(_) | TurnKind::Start | TurnKind::End(_) => {}
         };
@@ -144,6 +161,26 @@ pub unsafe extern "C" fn quark_turn_refuse(
     unsafe { end_with(turn, message, |error| Ok(Failure::refusal(error.with_data(data.copy("data")?)))) }
 }
 
+/// Ends a turn with a refusal, because a call that it made has failed with `cause`, which stays yours. The caller
+/// gets `QUARK_HANDLER_FAILED` with the same message. It can read the code with `quark_error_inner`; the data of a
+/// refusal reaches it unchanged. Any thread; never blocks.
+///
+/// Errors: as `quark_turn_refuse`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_pass_on(
+    turn: *mut quark_turn_t,
+    cause: *const quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live turn that is not used again, and NULL or a live error.
+    unsafe {
+        end_with(turn, c"".as_ptr(), |_| {
+            let cause = pointer::borrow(cause, "cause")?.error();
+            let data = cause.clone().uncaught().data().clone();
+            Ok(Failure::refusal(Error::new(ErrorKind::HandlerFailed, cause.message()).with_data(data)))
+        })
+    }
+}
+
 /// Ends a turn because the method does not exist or its arguments are wrong. The turn must not have changed
 /// the actor's data. The caller gets `QUARK_INVALID_ARGUMENT` with this message, which is copied. Any thread;
 /// never blocks.
@@ -170,6 +207,19 @@ pub unsafe extern "C" fn quark_turn_reject(
 pub unsafe extern "C" fn quark_turn_fail(turn: *mut quark_turn_t, message: *const c_char) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live turn that is not used again, and NULL or a string.
     unsafe { end_with(turn, message, |error| Ok(Failure::new(error, true))) }
+}
+
+/// The same as `quark_turn_fail`, for a turn that has left the actor's data unchanged. With
+/// `QUARK_ON_FAILURE_RESUME`, the actor goes on.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT`; the turn has failed even then.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_fail_unchanged(
+    turn: *mut quark_turn_t,
+    message: *const c_char,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live turn that is not used again, and NULL or a string.
+    unsafe { end_with(turn, message, |error| Ok(Failure::new(error, false))) }
 }
 
 /// # Safety

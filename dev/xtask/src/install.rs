@@ -19,10 +19,15 @@ const TEMPLATES: [(&str, &str); 5] = [
 ];
 
 /// Files that are installed unchanged, except for links in Markdown pages.
-const FILES: [(&str, &str); 25] = [
+const FILES: [(&str, &str); 30] = [
     ("include/quark.h", "include/quark.h"),
     ("include/quark.hpp", "include/quark.hpp"),
     ("include/quark_actors.hpp", "include/quark_actors.hpp"),
+    ("include/quark_actors/actor.hpp", "include/quark_actors/actor.hpp"),
+    ("include/quark_actors/actor_ref.hpp", "include/quark_actors/actor_ref.hpp"),
+    ("include/quark_actors/methods.hpp", "include/quark_actors/methods.hpp"),
+    ("include/quark_actors/reply.hpp", "include/quark_actors/reply.hpp"),
+    ("include/quark_actors/running.hpp", "include/quark_actors/running.hpp"),
     ("include/quark_json.hpp", "include/quark_json.hpp"),
     ("include/quark_otel.hpp", "include/quark_otel.hpp"),
     ("quark-ffi/cmake/CMakeLists.txt", "CMakeLists.txt"),

@@ -72,3 +72,16 @@ pub trait Actor: Send + Sync + 'static {
         std::future::ready(())
     }
 }
+
+#[doc(hidden)]
+#[diagnostic::on_unimplemented(
+    message = "the methods take the state `{Self}`, but `#[actor]` names none",
+    label = "write `#[actor(state = {Self})]`"
+)]
+pub trait NoState {}
+
+impl NoState for () {}
+
+/// Makes the compiler name a forgotten `state =`.
+#[doc(hidden)]
+pub const fn assert_no_state<S: NoState>() {}

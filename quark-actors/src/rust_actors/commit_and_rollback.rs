@@ -1,7 +1,7 @@
 //! Ends the turn of a Rust actor: reports its changed state, or rolls it back.
 
 use bytes::Bytes;
-use quark_core::Result;
+use quark_core::{Error, Result};
 
 use super::actor_trait::Actor;
 use super::method_errors::{MethodError, caller_error};
@@ -17,7 +17,14 @@ pub(super) fn end_turn<A: Actor>(
     answer: impl FnOnce(Result<Bytes>) + Send + 'static,
 ) -> Option<RustJob<A>> {
     let encoded = turn.unknown_fields.encode(&turn.state);
+    let mut value = None;
     let (error, is_failure, encoded) = match (ended, encoded) {
+        (Ok(reply), encoded) if turn.is_refused => {
+            let error = Error::from("the turn returned `Err`");
+            // A reminder is repeated after an error.
+            value = turn.reminder.is_none().then(|| (error.clone(), reply));
+            (error, false, encoded.ok())
+        }
         (Ok(reply), Ok(encoded)) => {
             let changed = turn.saves.changed(encoded);
             live.keep(turn.state, changed.clone().unwrap_or(turn.saves.before));
@@ -39,5 +46,7 @@ pub(super) fn end_turn<A: Actor>(
         }
         Err(unreadable) => Failure::new(unreadable, true),
     };
-    job.failed(|error| answer(Err(error)), failure)
+    // A timeout replaces the refusal.
+    let outcome = |error: Error| value.filter(|(own, _)| *own == error).map(|(_, reply)| reply).ok_or(error);
+    job.failed(|error| answer(outcome(error)), failure)
 }

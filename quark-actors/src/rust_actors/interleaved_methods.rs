@@ -68,7 +68,8 @@ impl<S: Send + 'static> Beside<S> {
         self.parts.as_ref().map_err(Clone::clone)?.send(encode("the part", &part)?).await
     }
 
-    /// Waits for a turn and changes the state in it. Returns what `change` returns, after the new state is stored.
+    /// Waits for a turn and changes the state in it. Returns what `change` returns, after the new state is stored. If
+    /// that is an `Err`, the turn is refused and stores nothing.
     ///
     /// # Errors
     /// `ACTIVATION_FAILED` if the turn is denied; `HANDLER_FAILED` if `change` panics; the error of the save if the new state
@@ -79,6 +80,11 @@ impl<S: Send + 'static> Beside<S> {
     ) -> Result<T> {
         let ((sender, receiver), not_stored) = (oneshot::channel(), self.not_stored.clone());
         self.turns.take(Box::new(move |turn| {
+            let change = |turn: &mut Turn<S>| {
+                let value = change(&mut *turn);
+                turn.__returned(&value);
+                value
+            };
             let changed = match std::panic::catch_unwind(AssertUnwindSafe(|| turn.map(change))) {
                 Ok(changed) => changed,
                 Err(panic) => {

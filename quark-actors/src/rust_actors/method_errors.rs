@@ -1,5 +1,8 @@
 //! Turns the errors, panics and timeouts of Rust methods into the errors that their callers see.
 
+use std::any::type_name;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::mem::discriminant;
 use std::panic::AssertUnwindSafe;
 use std::task::Poll;
 
@@ -8,14 +11,14 @@ use quark_core::{Error, ErrorKind, Result};
 
 use crate::host::{Host, Job};
 
-/// The reason why a method gave no reply.
+/// The reason why a method gave no reply. A method may return it, to choose between a refusal and a failure.
 #[derive(Debug)]
 pub enum MethodError {
     /// There is no such method, or it does not take these arguments. Nothing ran.
     Rejected(Error),
-    /// The method returned an error.
+    /// The method declined the request. Any other error that a method returns means this.
     Refused(Error),
-    /// The method panicked or took too long.
+    /// The method panicked, took too long, or says that it has failed. `on_failure` applies, and the supervisor is told.
     Failed(Error),
 }
 
@@ -30,6 +33,41 @@ impl From<Error> for MethodError {
     fn from(error: Error) -> Self {
         Self::Refused(error)
     }
+}
+
+/// The errors that methods can return.
+#[doc(hidden)]
+#[diagnostic::on_unimplemented(
+    message = "an actor's method cannot return the error `{Self}`",
+    note = "give it `#[derive(Refusal)]`, or implement `From<{Self}>` for `quark_actors::Error`"
+)]
+pub trait IntoMethodError {
+    /// Converts the error.
+    fn into_method_error(self) -> MethodError;
+}
+
+#[diagnostic::do_not_recommend]
+impl<E> IntoMethodError for E
+where
+    Error: From<E>,
+{
+    fn into_method_error(self) -> MethodError {
+        MethodError::Refused(Error::from(self))
+    }
+}
+
+impl IntoMethodError for MethodError {
+    fn into_method_error(self) -> MethodError {
+        self
+    }
+}
+
+/// Returns true for the `Err` of any `Result`. A bound on `T` could say this, but would exclude all other types.
+pub(super) fn is_err<T>(value: &T) -> bool {
+    let path = |name: &'static str| name.split('<').next();
+    let hasher = BuildHasherDefault::<DefaultHasher>::new();
+    path(type_name::<T>()) == path(type_name::<Result<(), ()>>())
+        && hasher.hash_one(discriminant(value)) == hasher.hash_one(discriminant(&Err::<(), ()>(())))
 }
 
 /// Runs a method until the silo cancels its job. A panic is a failure.
@@ -71,5 +109,17 @@ pub(super) fn caller_error(error: MethodError, not_stored: Option<&Error>) -> Er
         MethodError::Rejected(error) => error,
         MethodError::Refused(error) | MethodError::Failed(error) if not_stored == Some(&error) => error,
         MethodError::Refused(error) | MethodError::Failed(error) => error.uncaught(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_err;
+
+    #[test]
+    fn only_the_err_of_a_result_is_one() {
+        assert!(is_err(&Err::<String, ()>(())) && is_err(&Err::<u8, Box<str>>("no".into())));
+        assert!(!is_err(&Ok::<String, ()>(String::new())) && !is_err(&Ok::<_, ()>(Err::<(), ()>(()))));
+        assert!(!is_err(&Some(1)) && !is_err(&None::<u8>) && !is_err(&1) && !is_err(&(Err::<(), ()>(()), 1)));
     }
 }

@@ -7,6 +7,7 @@ use quark_core::{Caller, Delivered, Error, ErrorKind, Result, Text};
 use serde::Serialize;
 use tokio::sync::oneshot;
 
+use super::method_errors::is_err;
 use super::unknown_fields::UnknownFields;
 use crate::directory::Saver;
 use crate::host::{DueCall, Then};
@@ -25,6 +26,8 @@ pub struct Turn<S> {
     /// Returns true for a method that timers and reminders can call.
     pub(crate) is_turn: fn(&str) -> bool,
     pub(crate) reminder: Option<DueCall>,
+    /// The turn has returned an `Err` as its value. Its caller gets that, but nothing is stored.
+    pub(crate) is_refused: bool,
 }
 
 /// Lets a turn save its state before it ends.
@@ -125,6 +128,12 @@ impl<S> Turn<S> {
     #[must_use]
     pub fn reminder(&self) -> Option<&DueCall> {
         self.reminder.as_ref()
+    }
+
+    /// Notes the value that the turn returns.
+    #[doc(hidden)]
+    pub fn __returned<T>(&mut self, value: &T) {
+        self.is_refused = is_err(value);
     }
 
     fn check_turn(&self, method: &str) -> Result<()> {

@@ -35,6 +35,12 @@ impl RequestScope {
         Self(self.0.within(request))
     }
 
+    /// Same as [`within`](Self::within), given the request's context.
+    #[must_use]
+    pub fn inside(&self, outer: &Self) -> Self {
+        Self(self.0.inside(outer.0.clone()))
+    }
+
     /// Returns the context `this` with another trace. `None` stands for an empty context.
     ///
     /// # Errors

@@ -76,7 +76,12 @@ impl RequestContext {
 
     /// Returns the context of `request`, with the turn of `self`.
     pub(crate) fn within(&self, request: &Request) -> Self {
-        Self::of(request).with_turn(self.lineage.as_ref().and_then(|lineage| lineage.turn.clone()))
+        self.inside(Self::of(request))
+    }
+
+    /// Returns `outer` with the turn of `self`.
+    pub(crate) fn inside(&self, outer: Self) -> Self {
+        outer.with_turn(self.lineage.as_ref().and_then(|lineage| lineage.turn.clone()))
     }
 
     fn with_turn(mut self, turn: Option<Turn>) -> Self {

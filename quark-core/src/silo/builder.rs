@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::storage_setting::{StorageSetting, too_late};
 use crate::caller::Caller;
 use crate::inspection;
 use crate::membership::MembershipUrl;
@@ -30,6 +31,7 @@ pub struct SiloBuilder {
     pub(super) config: Result<SiloConfig>,
     pub(super) handlers: Handlers,
     pub(super) network: Option<LoopbackNetwork>,
+    pub(super) storage: Option<StorageSetting>,
     pub(super) storage_ids: Vec<StorageId>,
     pub(super) before_requests: Vec<BeforeRequests>,
     pub(super) tracer: Option<Arc<dyn Tracer>>,
@@ -51,6 +53,7 @@ impl SiloBuilder {
             config,
             handlers: Handlers::default(),
             network: None,
+            storage: None,
             storage_ids: Vec::new(),
             before_requests: Vec::new(),
             tracer: None,
@@ -123,6 +126,16 @@ impl SiloBuilder {
     /// Uses an in-process network instead of a real one, for tests and simulations.
     pub fn network(mut self, network: &LoopbackNetwork) -> Self {
         self.network = Some(network.clone());
+        self
+    }
+
+    /// Sets the store for the states and reminders of actors: `sqlite:PATH`, `redis://HOST` or `memory://NAME`. This and
+    /// [`cluster`](Self::cluster) come before the actor types.
+    pub fn storage(mut self, url: impl Into<String>) -> Self {
+        if !self.handlers.actors.is_empty() {
+            self.config = self.config.and(Err(too_late("storage")));
+        }
+        self.storage = Some(StorageSetting::new(url.into()));
         self
     }
 

@@ -40,6 +40,7 @@ impl SiloBuilder {
     pub async fn start_closed(self) -> Result<Silo> {
         let config = self.config?;
         config.validate()?;
+        self.storage.map_or(Ok(()), |storage| storage.check(&config))?;
         if let Some(placed) = self.handlers.actors.iter().find(|name| config.placement.contains_key(*name)) {
             return Err(Error::invalid("placement", placed, "is an actor type, which the ring alone places"));
         }

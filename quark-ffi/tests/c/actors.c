@@ -54,6 +54,30 @@ static void *store_later(void *turn) {
     return NULL;
 }
 
+/* An interleaved method that has asked for a turn. */
+typedef struct asking {
+    counter_t *counter;
+    quark_turn_t *turn;
+} asking_t;
+
+static void on_granted(void *user_data, quark_turn_t *turn) {
+    counter_t *counter = ((asking_t *)user_data)->counter;
+    quark_error_t *error = NULL;
+    FAILS(quark_turn_ask(turn, on_granted, NULL, &error), QUARK_INVALID_ARGUMENT, "only interleaved");
+    FAILS(quark_silo_stop((quark_silo_t *)quark_turn_silo(turn), 0, &error), QUARK_INVALID_ARGUMENT, "of a turn");
+    CHECK(!quark_turn_is_loan(turn));
+    counter->value += 7;
+    store(counter, turn);
+}
+
+static void on_stored(void *user_data, quark_bytes_t *reply, quark_error_t *error) {
+    quark_turn_t *turn = ((asking_t *)user_data)->turn;
+    free(user_data);
+    CHECK(error == NULL);
+    quark_turn_reply(turn, quark_bytes_view(reply));
+    quark_bytes_free(reply);
+}
+
 static void on_request(void *actor, quark_turn_t *turn) {
     counter_t *counter = actor;
     quark_error_t *error = NULL;
@@ -83,6 +107,10 @@ static void on_request(void *actor, quark_turn_t *turn) {
         FAILS(quark_turn_set_timer(turn, "add", 1000, false, &error), QUARK_INVALID_ARGUMENT, "interleaved");
         CHECK(quark_turn_delete(turn) == QUARK_INVALID_ARGUMENT);
         quark_turn_reply(turn, state);
+    } else if (strcmp(method, "ask") == 0) {
+        asking_t *asking = malloc(sizeof *asking);
+        *asking = (asking_t){counter, turn};
+        CHECK(quark_turn_ask_async(turn, on_granted, on_stored, asking) == QUARK_OK);
     } else if (strcmp(method, "fail") == 0) {
         counter->value = 1000;
         quark_turn_fail(turn, "broken");
@@ -154,6 +182,7 @@ static quark_silo_t *start(const char *id, const char *network, const char *stor
     CHECK(quark_config_set_actor(config, "Counter", &functions, "counters", finalize) == QUARK_OK);
     CHECK(quark_config_set_actor_encoding(config, "Counter", "raw", 3) == QUARK_OK);
     CHECK(quark_config_set_actor_method(config, "Counter", "peek", "()", true) == QUARK_OK);
+    CHECK(quark_config_set_actor_method(config, "Counter", "ask", "()", true) == QUARK_OK);
     CHECK(storage == NULL || quark_config_set_storage(config, storage) == QUARK_OK);
     quark_error_t *error = NULL;
     quark_silo_t *silo = NULL;
@@ -201,6 +230,11 @@ static void turns_of_one_actor_follow_each_other(quark_silo_t *silo) {
     wait_for(&ended, 50);
     replies(silo, "ann", "peek", "50");
     CHECK(counted(&activated) == 1);
+}
+
+static void an_interleaved_method_asks_for_a_turn_without_waiting(quark_silo_t *silo) {
+    replies(silo, "asker", "ask", "7");
+    replies(silo, "asker", "peek", "7");
 }
 
 static void turns_of_different_actors_overlap(quark_silo_t *silo) {
@@ -311,6 +345,7 @@ int main(void) {
     a_turn_may_end_later_and_others_wait_for_it(silo);
     a_failed_turn_changes_nothing(silo);
     actors_end_and_begin_again_with_their_state(silo);
+    an_interleaved_method_asks_for_a_turn_without_waiting(silo);
     stop(silo);
     CHECK(counted(&freed) == counted(&activated) && counted(&finalized) == 1);
     timers_and_reminders_call_their_methods(network);

@@ -199,7 +199,7 @@ static void activate(void *user_data, quark_turn_t *turn) {
 
 static void on_turn(void *actor, quark_turn_t *turn) {
     (void)actor;
-    if (strcmp(quark_turn_method_name(turn), "keep") == 0 && !keeps_start(turn)) {
+    if (strncmp(quark_turn_method_name(turn), "keep", 4) == 0 && !keeps_start(turn)) {
         keep_turn(turn);
     } else {
         quark_turn_reply(turn, quark_turn_arguments(turn));
@@ -351,27 +351,30 @@ static quark_request_t *make_request(void) {
 
 static quark_silo_t *actors_silo;
 
-static quark_turn_t *make_turn_of(const char *kind) {
+static quark_turn_t *make_turn_of(const char *kind, const char *method) {
     if (actors_silo == NULL) {
         quark_error_t *error = NULL;
         quark_config_t *config = make_actors_config();
         CHECK(quark_config_set_membership(config, "memory://sweep-actors") == QUARK_OK);
         CHECK(quark_config_set_storage(config, "memory://sweep-actors") == QUARK_OK);
+        CHECK(quark_config_set_actor_method(config, "T", "keep_beside", "()", true) == QUARK_OK);
         OK(quark_silo_start(config, &actors_silo, &error));
         quark_config_free(config);
     }
     static int wanted, number;
     char id[32];
     snprintf(id, sizeof id, "%s-%d", kind, ++number);
-    CHECK(quark_silo_notify(actors_silo, "T", id, "keep", QUARK_BYTES("x"), 60000, NULL) == QUARK_OK);
+    CHECK(quark_silo_notify(actors_silo, "T", id, method, QUARK_BYTES("x"), 60000, NULL) == QUARK_OK);
     wait_for(&turns, ++wanted);
     return kept_turn;
 }
 
-static quark_turn_t *make_turn(void) { return make_turn_of("turn"); }
+static quark_turn_t *make_turn(void) { return make_turn_of("turn", "keep"); }
+
+static quark_turn_t *make_interleaved(void) { return make_turn_of("turn", "keep_beside"); }
 
 /* The start of an actor, whose first request is then echoed. */
-static quark_turn_t *make_start(void) { return make_turn_of("start"); }
+static quark_turn_t *make_start(void) { return make_turn_of("start", "keep"); }
 
 static quark_context_t *make_context(void) {
     quark_turn_free(make_turn());

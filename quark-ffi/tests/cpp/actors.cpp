@@ -15,6 +15,13 @@ struct Basket {
     static auto fields() { return quark::fields(quark::field("items", &Basket::items), quark::field("note", &Basket::note)); }
 };
 
+struct TooMany {
+    static constexpr const char *type_name = "TooMany";
+    int total = 0;
+
+    static auto fields() { return quark::fields(quark::field("total", &TooMany::total)); }
+};
+
 class Cart : public quark::Actor<Basket, quark::Json> {
 public:
     static constexpr const char *type_name = "Cart";
@@ -23,7 +30,8 @@ public:
                               quark::method("take", &Cart::take), quark::method("fail", &Cart::fail),
                               quark::method("later", &Cart::later), quark::method("_close", &Cart::close),
                               quark::method("close_in", &Cart::close_in), quark::method("clear", &Cart::clear),
-                              quark::interleaved("peek", &Cart::peek), quark::interleaved("list", &Cart::list));
+                              quark::interleaved("peek", &Cart::peek), quark::interleaved("list", &Cart::list),
+                              quark::interleaved("gift", &Cart::gift), quark::method("misspell", &Cart::misspell));
     }
 
     int add(std::string item, std::optional<int> quantity) {
@@ -54,7 +62,15 @@ public:
             reply(item + " came");
         }).detach();
     }
-    void close_in(std::int64_t ms) { remind("_close", std::chrono::milliseconds(ms), std::string("closed")); }
+    void close_in(std::int64_t ms) { remind(&Cart::close, std::chrono::milliseconds(ms), "closed"); }
+    void misspell(bool is_timer) { is_timer ? set_timer("close", 1s) : remind("close", 1s); }
+    static quark::Result<int> gift(quark::Beside<Cart> beside, int quantity) {
+        return beside.try_in_turn([&](Cart &cart) -> quark::Result<int> {
+            const int total = cart.add("gift for " + std::string(beside.id()), quantity);
+            if (total > 2) return quark::refusal(TooMany{total});
+            return total;
+        });
+    }
     void close(std::string note) {
         state().note = std::move(note);
         state().items.clear();
@@ -83,17 +99,12 @@ public:
     static constexpr const char *type_name = "Shop";
     static auto methods() { return quark::methods(quark::method("sell", &Shop::sell)); }
 
-    explicit Shop(const quark::Silo *&silo) : silo_(silo) {}
-
     quark::Task<int> sell(std::string to, std::string item) {
-        const quark::ActorRef<Cart> cart(*silo_, to);
+        const quark::ActorRef<Cart> cart(own_silo(), to);
         const quark::Result<int> before = co_await cart.async(&Cart::add, item, 1);
         if (!before) co_return before;
         co_return co_await cart.async(&Cart::add, item, 1);
     }
-
-private:
-    const quark::Silo *&silo_;
 };
 #endif
 
@@ -166,6 +177,7 @@ static void actors_are_gone_when_their_silo_is() {
             CHECK(fine(one.try_call(&Player::look)) == "new");
             CHECK(fine(one.try_call(&Player::visit, "2")) == "new");
             says(one.try_call(&Player::visit, "1"), QUARK_HANDLER_FAILED, "Player/1");
+            CHECK(one.try_call(&Player::visit, "1").error().inner()->code() == QUARK_REENTRANT);
             CHECK(fine(one.try_call(&Player::twice)) == "first");
             CHECK(fine(one.try_call(&Player::look)) == "new");
 #if QUARK_HPP_EXCEPTIONS
@@ -259,8 +271,7 @@ int main() {
     config.membership(network.url()).storage("memory://actors-in-cpp");
     quark::add_actor<Cart>(config);
 #if QUARK_HPP_COROUTINES
-    const quark::Silo *shop_silo = nullptr;
-    quark::add_actor<Shop>(config, [&](std::string_view) { return std::make_unique<Shop>(shop_silo); });
+    quark::add_actor<Shop>(config);
 #endif
     quark::Silo silo = fine(quark::Silo::start(config));
     const quark::ActorRef<Cart> ann(silo, "ann");
@@ -310,13 +321,21 @@ int main() {
     CHECK(seen == 10);
     says(silo.try_call("Cart", "ann", "list", "[1]"), QUARK_HANDLER_FAILED, "Cart.list answers in parts");
 
+    // An interleaved method takes turns.
+    const quark::ActorRef<Cart> eve(silo, "eve");
+    CHECK(fine(eve.try_call(&Cart::gift, 2)) == 2);
+    const quark::Result<int> too_many = eve.try_call(&Cart::gift, 1);
+    says(too_many, QUARK_HANDLER_FAILED, "TooMany: total=3");
+    CHECK(quark::refusal_of<TooMany>(too_many.error())->total == 3 && !quark::refusal_of<TooMany>(refused.error()));
+    CHECK(fine(eve.try_call(&Cart::peek, "gift for eve")) == "2");
+
     // Reminders.
+    for (bool is_timer : {true, false}) says(ann.try_call(&Cart::misspell, is_timer), QUARK_HANDLER_FAILED, "method=\"close\"");
     CHECK(ann.try_call(&Cart::close_in, 3'600'000));
     CHECK(network.advance(2h));
     CHECK(fine(ann.try_call(&Cart::peek, "apple")) == "closed");
 
 #if QUARK_HPP_COROUTINES
-    shop_silo = &silo;
     CHECK(fine(quark::ActorRef<Shop>(silo, "corner").try_call(&Shop::sell, "bob", "apple")) == 2);
 #endif
 

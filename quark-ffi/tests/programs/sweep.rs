@@ -266,6 +266,10 @@ fn wants_new(function: &Function) -> bool {
         "_cancel",
         "_refuse",
         "_reject",
+        "_pass_on",
+        "_fail_unchanged",
+        "_ask",
+        "_ask_async",
         "_activated",
         "_save_async",
         "_next_async",
@@ -301,6 +305,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
             "make_request_for_parts()"
         }
         ("quark_turn_t *", _) if function.name == "quark_turn_activated" => "make_start()",
+        ("quark_turn_t *", _) if function.name.starts_with("quark_turn_ask") => "make_interleaved()",
         // Nothing runs the callbacks of an event loop here; event_loop.c tests those.
         ("const quark_loop_t *", "event_loop") if setter == "loop" => "NULL",
         ("const quark_message_t *", _) => {
@@ -393,6 +398,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         ("bool", _) => "true",
         ("void *", "user_data") => "&token",
         ("void *", "actor") => "NULL",
+        ("quark_turn_fn", _) => "on_turn",
         ("quark_work_fn", _) => "let_go_on",
         ("quark_reply_fn", _) if !is_async(function) => "on_saved",
         ("quark_finalizer_fn", _) => "let_go",
@@ -451,7 +457,8 @@ fn call(
         let given = if value.starts_with("make_") && !function.name.ends_with("_free") {
             let object = object(kind);
             writeln!(text, "        quark_{object}_t *made = {value};").expect("a string");
-            let consumes = ["_reply", "_fail", "_refuse", "_reject", "_activated"];
+            let consumes =
+                ["_reply", "_fail", "_refuse", "_reject", "_pass_on", "_fail_unchanged", "_activated"];
             let is_consumed = consumes.iter().any(|end| function.name.ends_with(end));
             if let Some(setting) = function.name.strip_prefix("quark_config_set_") {
                 let setting = setting.trim_end_matches("_ms");

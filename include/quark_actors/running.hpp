@@ -1,0 +1,329 @@
+/// @file
+/// Runs the objects of an actor class: their turns and their interleaved methods. A part of quark_actors.hpp.
+#ifndef QUARK_ACTORS_RUNNING_HPP
+#define QUARK_ACTORS_RUNNING_HPP
+
+#include <functional>
+
+#include "reply.hpp"
+
+namespace quark {
+
+/// The first parameter of an interleaved method of class A: the actor's id, its state, and a way to take turns. Valid until
+/// the method returns.
+template <class A>
+class Beside {
+public:
+    /// The actor's id.
+    std::string_view id() const noexcept { return detail::view(quark_turn_actor_id(turn_)); }
+    /// The state as it was stored when the method began.
+    const auto &state() const noexcept { return *static_cast<const typename A::StateType *>(state_); }
+    /// The silo that runs the method.
+    const OwnSilo &own_silo() const noexcept { return *silo_; }
+
+    /// Waits for a turn, wherever the actor is now, and runs a member function in it, or a callable that takes an `A &`:
+    /// `beside.in_turn(&Cart::add, "ribbon", 1)`. Returns its result when the state is stored. It refuses and fails as methods
+    /// do, and may run on another thread. See quark_turn_ask.
+    template <class F, class... Given>
+    auto try_in_turn(F &&function, Given &&...arguments) const {
+        const auto call = [&](A &actor) { return std::invoke(function, actor, std::forward<Given>(arguments)...); };
+        return detail::ActorFunctions<A>::ask(*actor_, turn_, call);
+    }
+#if QUARK_HPP_EXCEPTIONS
+    template <class F, class... Given>
+    auto in_turn(F &&function, Given &&...arguments) const {
+        return try_in_turn(std::forward<F>(function), std::forward<Given>(arguments)...).value();
+    }
+#endif
+
+private:
+    friend struct detail::ActorFunctions<A>;
+
+    Beside(A &actor, const OwnSilo &silo, quark_turn_t *turn, const void *state) noexcept
+        : actor_(&actor), silo_(&silo), turn_(turn), state_(state) {}
+
+    A *actor_;
+    const OwnSilo *silo_;
+    quark_turn_t *turn_;
+    /// Untyped, because A is incomplete where its methods are declared.
+    const void *state_;
+};
+
+namespace detail {
+
+template <class T>
+struct IsTask : std::false_type {};
+#if QUARK_HPP_COROUTINES
+template <class T>
+struct IsTask<Task<T>> : std::true_type {};
+#endif
+
+/// The functions that Quark calls for actors of class A.
+template <class A>
+struct ActorFunctions {
+    using State = typename A::StateType;
+    using Encoding = typename A::EncodingType;
+
+    std::function<std::unique_ptr<A>(std::string_view)> create;
+    ActorKind kind;
+
+    static bool has_method(std::string_view name) {
+        return std::apply([&](const auto &...methods) { return ((methods.name == name) || ...); }, A::methods());
+    }
+
+    static A &of(void *actor) noexcept { return *static_cast<A *>(actor); }
+
+    static void activate(void *user_data, quark_turn_t *turn) noexcept {
+        auto &self = callable<ActorFunctions>(user_data);
+        Turn owned(turn);
+        guarded(owned, [&] {
+            std::unique_ptr<A> actor = self.create(view(quark_turn_actor_id(turn)));
+            if (actor == nullptr) return static_cast<void>(quark_turn_fail(owned.release(), "the function for new actors returned nullptr"));
+            Actor<State, Encoding> &base = *actor;
+            base.id_ = view(quark_turn_actor_id(turn));
+            base.own_silo_ = OwnSilo(turn);
+            base.actor_kind_ = &self.kind;
+            if (Result<void> read = base.load(turn); !read) {
+                return static_cast<void>(quark_turn_fail(owned.release(), read.error().message().c_str()));
+            }
+            base.turn_ = turn;
+            base.on_activate();
+            base.turn_ = nullptr;
+            if (Result<void> stored = base.store(turn); !stored) base.keep_problem(stored.error());
+            if (base.problem_) return static_cast<void>(quark_turn_fail(owned.release(), base.problem_->message().c_str()));
+            quark_turn_activated(owned.release(), actor.release());
+        });
+    }
+
+    static void request(void *actor, quark_turn_t *turn) noexcept {
+        const std::string_view name = view(quark_turn_method_name(turn));
+        const auto call = [&](const auto &method) { return method.name == name && (run(of(actor), turn, method), true); };
+        const auto find = [&](const auto &...methods) { return (call(methods) || ...); };
+        if (std::apply(find, A::methods())) return;
+        std::string names;
+        const auto list = [&](std::string_view known) {
+            if (known[0] != '_') names.append(names.empty() ? "" : ", ").append(known);
+        };
+        std::apply([&](const auto &...methods) { (list(methods.name), ...); }, A::methods());
+        const std::string message = std::string(A::type_name) + " has no method " + std::string(name) + "; it has " + names;
+        quark_turn_reject(turn, message.c_str());
+    }
+
+    static void deactivate(void *actor, quark_turn_t *turn, std::int32_t reason) noexcept {
+        Actor<State, Encoding> &base = of(actor);
+        Turn owned(turn);
+        guarded(owned, [&] {
+            // The object may still hold changes made by a failed method.
+            const bool stores = reason == QUARK_END_FAILED ? base.load(turn).has_value() : reason != QUARK_END_DELETED;
+            base.turn_ = turn;
+            Reply<void> reply(owned.release(), &base, encoder<void>(), stores);
+            ending_on_throw(reply, [&] { base.on_deactivate(static_cast<EndReason>(reason)), reply(); });
+        });
+    }
+
+    static void destroy(void *actor) noexcept { delete &of(actor); }
+
+    /// Runs `call` in a turn for the interleaved method that has `beside`.
+    template <class F>
+    static auto ask(A &actor, quark_turn_t *beside, const F &call) {
+        using Returned = std::invoke_result_t<const F &, A &>;
+        using Value = typename Plain<Returned>::type;
+        static_assert(!IsTask<Returned>::value, "a coroutine cannot run in in_turn()");
+        std::optional<Result<Value>> result;
+        auto granted = [&](quark_turn_t *turn) {
+            run_granted(actor, turn, [&]() -> Result<void> {
+                if constexpr (std::is_void_v<Returned>) {
+                    call(actor), result.emplace();
+                } else {
+                    result.emplace(call(actor));
+                }
+                return *result ? Result<void>() : result->error();
+            });
+        };
+        const quark_turn_fn enter = [](void *user_data, quark_turn_t *turn) { callable<decltype(granted)>(user_data)(turn); };
+        const Result<void> stored = checked([&](auto **error) { return quark_turn_ask(beside, enter, &granted, error); });
+        return stored ? *std::move(result) : Result<Value>(stored.error());
+    }
+
+private:
+    /// Runs the program's code. An exception fails the turn.
+    template <class F>
+    static void guarded(Turn &turn, F &&function) noexcept {
+#if QUARK_HPP_EXCEPTIONS
+        try {
+            function();
+        } catch (const std::exception &error) {
+            if (turn) quark_turn_fail(turn.release(), error.what());
+        } catch (...) {
+            if (turn) quark_turn_fail(turn.release(), "an exception of unknown type");
+        }
+#else
+        static_cast<void>(turn);
+        function();
+#endif
+    }
+
+    /// Returns the result of `function`, or the `Error` that it throws.
+    template <class Value, class F>
+    static Result<Value> result_or_thrown(F &&function) {
+#if QUARK_HPP_EXCEPTIONS
+        try {
+            return function();
+        } catch (const Error &error) {
+            return Result<Value>(error);
+        }
+#else
+        return function();
+#endif
+    }
+
+    /// Runs a method. What it throws ends its turn.
+    template <class Value, class F>
+    static void ending_on_throw(Reply<Value> &reply, F &&method) noexcept {
+#if QUARK_HPP_EXCEPTIONS
+        try {
+            method();
+        } catch (const Error &error) {
+            reply(Result<Value>(error));
+        } catch (const std::exception &error) {
+            reply.fail(error.what());
+        } catch (...) {
+            reply.fail("an exception of unknown type");
+        }
+#else
+        static_cast<void>(reply);
+        method();
+#endif
+    }
+
+    /// Runs the turn of an interleaved method, on the object on which that has begun.
+    template <class F>
+    static void run_granted(A &actor, quark_turn_t *turn, F &&change) noexcept {
+        Actor<State, Encoding> &base = actor;
+        if (quark_turn_t *none = nullptr; !base.turn_.compare_exchange_strong(none, turn)) {
+            return refuse_turn(turn, Error(QUARK_HANDLER_FAILED, "a turn that took too long still uses the object of this method"));
+        }
+        Reply<void> reply(turn, &base, encoder<void>(), true);
+        ending_on_throw(reply, [&] {
+            const Result<void> read = quark_turn_is_loan(turn) ? base.load(turn) : Result<void>();
+            reply(read ? change() : read);
+        });
+    }
+
+    template <class M>
+    static void run(A &actor, quark_turn_t *turn, const M &method) noexcept {
+        using Signature = SignatureOf<decltype(method.function)>;
+        using Parameters = typename Signature::Parameters;
+        using Value = typename Signature::Value;
+        constexpr bool has_only_bytes = (std::is_same_v<Parameters, std::tuple<>> || std::is_same_v<Parameters, std::tuple<std::string>>) &&
+                                        (std::is_void_v<Value> || std::is_convertible_v<Value, std::string>);
+        static_assert(has_only_bytes || !std::is_same_v<Encoding, Raw>,
+                      "this method needs an encoding: include quark_json.hpp, and derive from quark::Actor<State, quark::Json>");
+        Parameters arguments{};
+        const BytesView given = quark_turn_arguments(turn);
+        Result<void> taken = Encoding::decode_arguments(given, arguments, method.parameters.data(), method.parameters.size());
+        if (!taken) {
+            const std::string where = std::string(A::type_name) + "." + std::string(method.name) + ": ";
+            quark_turn_reject(turn, (where + taken.error().message()).c_str());
+            return;
+        }
+        if constexpr (std::is_member_function_pointer_v<decltype(method.function)>) {
+            run_turn<Signature>(actor, turn, method.function, std::move(arguments));
+        } else {
+            run_beside<Signature>(actor, turn, method.function, std::move(arguments));
+        }
+    }
+
+    template <class Signature, class F>
+    static void run_turn(A &actor, quark_turn_t *turn, F function, typename Signature::Parameters arguments) noexcept {
+        using Value = typename Signature::Value;
+        constexpr bool stores = !Signature::is_const;
+        Actor<State, Encoding> &base = actor;
+        base.turn_ = turn;
+        base.span_ = span_of(turn);
+        Reply<Value> reply(turn, &base, encoder<Value>(), stores);
+        Reply<Value> of_method(reply);
+        const auto call = [&](auto &&...first) {
+            return std::apply([&](auto &&...given) { return (actor.*function)(std::move(first)..., std::move(given)...); }, std::move(arguments));
+        };
+        const auto invoke = [&] {
+            if constexpr (Signature::answers_later) {
+                call(std::move(of_method));
+            } else if constexpr (IsTask<typename Signature::Returned>::value) {
+                call().start(std::move(of_method));
+            } else if constexpr (std::is_void_v<typename Signature::Returned>) {
+                call();
+                reply();
+            } else {
+                reply(Result<Value>(call()));
+            }
+        };
+        ending_on_throw(reply, [&] { base.span_.run(invoke); });
+    }
+
+    template <class Signature, class F>
+    static void run_beside(A &actor, quark_turn_t *turn, F function, typename Signature::Parameters arguments) noexcept {
+        using Value = typename Signature::Value;
+        Turn owned(turn);
+        OpenSpan span = span_of(turn);
+        guarded(owned, [&] {
+            State stored{};
+            typename Encoding::Rest rest;
+            Actor<State, Encoding> &base = actor;
+            if (Result<void> read = base.read(turn, stored, rest); !read) {
+                span.end_with(read);
+                return static_cast<void>(quark_turn_refuse(owned.release(), read.error().message().c_str(), {nullptr, 0}));
+            }
+            const Beside<A> beside(actor, base.own_silo_, turn, &stored);
+            const auto &seen = std::get<TakesBeside<F>::value ? 1 : 0>(std::tie(std::as_const(stored), beside));
+            const auto call = [&](auto &&...given) -> Result<Value> {
+                using Part = typename Signature::Part;
+                if constexpr (!std::is_void_v<Part>) {
+                    std::optional<Error> problem;
+                    function(seen, PartSender<Part>(quark_turn_request(turn), encoder<Part>(), &problem), std::move(given)...);
+                    return problem ? Result<void>(*std::move(problem)) : Result<void>();
+                } else if constexpr (std::is_void_v<typename Signature::Returned>) {
+                    return function(seen, std::move(given)...), Result<void>();
+                } else {
+                    return function(seen, std::move(given)...);
+                }
+            };
+            std::optional<Result<Value>> ended;
+            span.run([&] { ended.emplace(result_or_thrown<Value>([&] { return std::apply(call, std::move(arguments)); })); });
+            Result<Value> &result = *ended;
+            Result<std::string> encoded = std::string();
+            if (!result) {
+                encoded = result.error();
+            } else if constexpr (!std::is_void_v<Value>) {
+                encoded = encoder<Value>()(*result);
+            } else if constexpr (std::is_void_v<typename Signature::Part>) {
+                encoded = encoder<Value>()(NoState());
+            }
+            span.end_with(encoded);
+            if (encoded) {
+                quark_turn_reply(owned.release(), BytesView(*encoded).get());
+            } else {
+                refuse_turn(owned.release(), encoded.error());
+            }
+        });
+        // The span is still open only if the method has thrown.
+        if (span) span.end_with(Result<void>(Error(QUARK_HANDLER_FAILED, "the method threw an exception")));
+    }
+
+    template <class Value>
+    static constexpr auto encoder() noexcept {
+        using Given = std::conditional_t<std::is_void_v<Value>, NoState, Value>;
+        using Encode = Result<std::string> (*)(const Given &);
+        if constexpr (std::is_void_v<Value>) {
+            return Encode([](const Given &) { return Result<std::string>(std::string(Nothing<Encoding>::reply)); });
+        } else {
+            return Encode([](const Given &value) { return Result<std::string>(Encoding::encode(value)); });
+        }
+    }
+};
+
+}  // namespace detail
+
+}  // namespace quark
+
+#endif

@@ -1,0 +1,196 @@
+/* The probe that README.md in this folder describes, in C. It reads JSON only in the form in which the test writes it. */
+#define _POSIX_C_SOURCE 200809L
+#include <quark.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+enum { TEXT = 1024, SILOS = 8 };
+
+typedef struct tally {
+    long count, token;
+} tally_t;
+
+typedef struct probe {
+    tally_t tally;
+    long number;
+    uint32_t schema;
+} probe_t;
+
+/* A script that is being carried out. */
+typedef struct script {
+    probe_t *probe;
+    char *rest;
+    bool is_interleaved;
+} script_t;
+
+static atomic_long numbers;
+
+static bool is(const char *one, const char *other) { return strcmp(one, other) == 0; }
+
+static quark_bytes_view_t view_of(const char *text) { return (quark_bytes_view_t){(const uint8_t *)text, strlen(text)}; }
+
+static void copy(char *text, quark_bytes_view_t bytes) { snprintf(text, TEXT, "%.*s", (int)bytes.len, bytes.len ? (const char *)bytes.data : ""); }
+
+static tally_t stored(const probe_t *probe, const quark_turn_t *turn) {
+    tally_t tally = {0, 0};
+    quark_bytes_view_t state;
+    uint32_t schema;
+    char text[TEXT];
+    if (!quark_turn_state(turn, &state, &schema)) return tally;
+    copy(text, state);
+    if (sscanf(text, "{\"count\":%ld,\"token\":%ld}", &tally.count, &tally.token) != 2) abort();
+    if (schema != probe->schema) tally.count *= 1000;
+    return tally;
+}
+
+static void add(probe_t *probe, quark_turn_t *turn, long amount) {
+    char text[TEXT];
+    snprintf(text, TEXT, "{\"count\":%ld,\"token\":%ld}", probe->tally.count += amount, probe->tally.token);
+    quark_turn_set_state(turn, view_of(text), NULL);
+}
+
+static void remind(quark_turn_t *turn) { quark_turn_remind(turn, "_tick", QUARK_BYTES(""), 0, 0, NULL, NULL); }
+
+static void activate(void *schema, quark_turn_t *turn) {
+    probe_t *probe = calloc(1, sizeof *probe);
+    probe->schema = (uint32_t)(uintptr_t)schema;
+    probe->number = ++numbers;
+    probe->tally = stored(probe, turn);
+    if (probe->tally.token == 0) probe->tally.token = ++numbers, add(probe, turn, 0);
+    if (is(quark_turn_actor_id(turn), "eager")) add(probe, turn, 10), remind(turn);
+    quark_turn_activated(turn, probe);
+}
+
+static void deactivate(void *actor, quark_turn_t *turn, int32_t reason) {
+    probe_t *probe = actor;
+    if (is(quark_turn_actor_id(turn), "noting") && reason == QUARK_END_FAILED) probe->tally = stored(probe, turn), add(probe, turn, 100);
+    quark_turn_reply(turn, QUARK_BYTES(""));
+}
+
+/* Waits for a file, or for a call with the rest of the script. */
+static void wait_for(script_t *script, quark_turn_t *turn, char *word, quark_error_t **error) {
+    char text[TEXT];
+    if (word[0] == '/') {
+        snprintf(text, TEXT, "%s.reached", word);
+        fclose(fopen(text, "w"));
+        while (access(word, F_OK) != 0) nanosleep(&(struct timespec){0, 5000000}, NULL);
+        return;
+    }
+    char *other = strchr(word, ':');
+    *other++ = '\0';
+    quark_bytes_t *reply = NULL;
+    snprintf(text, TEXT, "[\"%s\"]", script->rest);
+    *script->rest = '\0';
+    quark_silo_call(quark_turn_silo(turn), "Probe", other, word, view_of(text), 0, &reply, error);
+    quark_bytes_free(reply);
+}
+
+/* Carries out a script, and ends the turn. */
+static void follow(void *user_data, quark_turn_t *turn) {
+    script_t *script = user_data;
+    probe_t *probe = script->probe;
+    if (quark_turn_is_loan(turn)) probe->tally = stored(probe, turn);
+    tally_t before = script->is_interleaved ? stored(probe, turn) : probe->tally;
+    quark_error_t *error = NULL;
+    char text[TEXT], *word;
+    while (error == NULL && (word = strtok_r(script->rest, " ", &script->rest)) != NULL) {
+        if (is(word, "refuse")) {
+            snprintf(text, TEXT, "{\"type\":\"Declined\",\"text\":\"\",\"fields\":{\"count\":%ld}}", probe->tally.count);
+            probe->tally = before;
+            quark_turn_refuse(turn, "Declined", view_of(text));
+            return;
+        } else if (is(word, "fail")) {
+            (probe->tally.count == before.count ? quark_turn_fail_unchanged : quark_turn_fail)(turn, "broken");
+            return;
+        } else if (is(word, "turn")) {
+            quark_turn_ask(turn, follow, &(script_t){probe, script->rest, false}, &error);
+            *script->rest = '\0';
+        } else if (is(word, "part")) {
+            snprintf(text, TEXT, "%ld", before.count);
+            quark_request_send_part(quark_turn_request(turn), view_of(text), &error);
+        } else if (is(word, "save")) quark_turn_save(turn, &error), before = probe->tally;
+        else if (is(word, "add")) add(probe, turn, 1);
+        else if (is(word, "timer")) quark_turn_set_timer(turn, "_tick", 20000, false, &error);
+        else if (is(word, "bad_timer")) quark_turn_set_timer(turn, "_fail", 20000, false, &error);
+        else if (is(word, "remind")) remind(turn);
+        else if (is(word, "deactivate")) quark_turn_deactivate(turn);
+        else if (is(word, "delete")) quark_turn_delete(turn);
+        else wait_for(script, turn, word, &error);
+    }
+    if (error != NULL) {
+        if (!script->is_interleaved) probe->tally = before;
+        quark_turn_pass_on(turn, error);
+        quark_error_free(error);
+        return;
+    }
+    const tally_t seen = script->is_interleaved ? before : probe->tally;
+    snprintf(text, TEXT, "[%ld,%ld,%ld]", seen.count, seen.token, script->is_interleaved ? 0 : probe->number);
+    quark_turn_reply(turn, view_of(is(quark_turn_method_name(turn), "parts") ? "" : text));
+}
+
+static void on_request(void *probe, quark_turn_t *turn) {
+    const char *method = quark_turn_method_name(turn);
+    const bool is_interleaved = is(method, "beside") || is(method, "parts");
+    char arguments[TEXT], words[TEXT] = "";
+    copy(arguments, quark_turn_arguments(turn));
+    if (is_interleaved || is(method, "run")) {
+        sscanf(arguments, "[\"%1023[^\"]", words);
+    } else {
+        strcpy(words, is(method, "_fail") ? "add fail" : "add");
+    }
+    follow(&(script_t){probe, words, is_interleaved}, turn);
+}
+
+static void on_log(void *user_data, int32_t level, const char *target, const char *message) {
+    (void)user_data, (void)level;
+    fprintf(stderr, "%s: %s\n", target, message);
+}
+
+static quark_silo_t *start(const char *id, const char *membership, const char *storage) {
+    const quark_actor_functions_t functions = {activate, on_request, deactivate, free};
+    char cluster[128], on_failure[16];
+    unsigned timeout, save_every, schema;
+    if (scanf("%127s %15s %u %u %u", cluster, on_failure, &timeout, &save_every, &schema) != 5) exit(2);
+    quark_config_t *config = quark_config_new(id);
+    quark_config_set_membership(config, membership);
+    quark_config_set_cluster(config, cluster);
+    quark_config_set_storage(config, storage);
+    quark_config_set_actor(config, "Probe", &functions, (void *)(uintptr_t)schema, NULL);
+    quark_config_set_actor_encoding(config, "Probe", "json", schema);
+    quark_config_set_actor_method(config, "Probe", "beside", "(script)", true);
+    quark_config_set_actor_method(config, "Probe", "parts", "(script)", true);
+    quark_config_set_actor_supervisor(config, "Probe", "Probe", "boss");
+    quark_config_set_actor_turn_timeout_ms(config, "Probe", timeout);
+    quark_config_set_actor_silence_timeout_ms(config, "Probe", timeout);
+    quark_config_set_actor_save_every_ms(config, "Probe", save_every);
+    if (is(on_failure, "restart")) quark_config_set_actor_on_failure(config, "Probe", QUARK_ON_FAILURE_RESTART);
+    if (is(on_failure, "stop")) quark_config_set_actor_on_failure(config, "Probe", QUARK_ON_FAILURE_STOP);
+    quark_silo_t *silo = NULL;
+    quark_error_t *error = NULL;
+    if (quark_silo_start(config, &silo, &error) != QUARK_OK) fprintf(stderr, "%s\n", quark_error_message(error)), exit(1);
+    quark_config_free(config);
+    return silo;
+}
+
+int main(int argc, char **argv) {
+    if (argc != 3) return 2;
+    quark_set_log_callback(on_log, NULL, NULL, QUARK_LOG_WARN);
+    quark_silo_t *silos[SILOS] = {NULL};
+    for (char command[16], id[64]; scanf("%15s %63s", command, id) == 2; puts("done"), fflush(stdout)) {
+        int at = 0;
+        if (is(command, "start")) {
+            while (silos[at] != NULL) ++at;
+            silos[at] = start(id, argv[1], argv[2]);
+        } else {
+            while (silos[at] == NULL || !is(quark_silo_id(silos[at]), id)) ++at;
+            quark_silo_stop(silos[at], 10000, NULL);
+            quark_silo_free(silos[at]);
+            silos[at] = NULL;
+        }
+    }
+    return 0;
+}

@@ -1,0 +1,124 @@
+// The probe that README.md in this folder describes, in C++.
+#include <quark_json.hpp>
+
+#include <fstream>
+#include <iostream>
+#include <sstream>
+#include <thread>
+
+using namespace std::chrono_literals;
+
+static std::atomic<long> numbers;
+
+struct Tally {
+    long count = 0, token = ++numbers;
+
+    static auto fields() { return quark::fields(quark::field("count", &Tally::count), quark::field("token", &Tally::token)); }
+};
+
+struct Declined {
+    static constexpr const char *type_name = "Declined";
+    long count = 0;
+
+    static auto fields() { return quark::fields(quark::field("count", &Declined::count)); }
+};
+
+class Probe : public quark::Actor<Tally, quark::Json> {
+public:
+    static constexpr const char *type_name = "Probe";
+    static auto methods() {
+        return quark::methods(quark::method("run", &Probe::run), quark::interleaved("beside", &Probe::beside),
+                              quark::interleaved("parts", &Probe::parts), quark::method("on_child_failure", &Probe::on_child_failure),
+                              quark::method("_tick", &Probe::tick), quark::method("_fail", &Probe::failing_tick));
+    }
+
+private:
+    using Seen = std::array<long, 3>;
+
+    void on_activate() override {
+        if (id() == "eager") state().count += 10, run("remind");
+    }
+    void on_deactivate(quark::EndReason reason) override {
+        if (id() == "noting" && reason == quark::EndReason::failed) state().count += 100;
+    }
+    std::optional<Tally> upgrade(std::uint32_t, quark::BytesView stored) override {
+        Tally old;
+        quark::Json::decode(stored, old).value();
+        return Tally{old.count * 1000, old.token};
+    }
+
+    Seen run(std::string script) {
+        std::istringstream words(script);
+        for (std::string word; words >> word;) {
+            if (word == "add") ++state().count;
+            else if (word == "refuse") throw quark::refusal(Declined{state().count});
+            else if (word == "fail") throw std::runtime_error("broken");
+            else if (word == "save") save();
+            else if (word == "timer") set_timer(&Probe::tick, 20ms);
+            else if (word == "bad_timer") set_timer(&Probe::failing_tick, 20ms);
+            else if (word == "remind") remind(&Probe::tick, 0ms);
+            else if (word == "deactivate") deactivate();
+            else if (word == "delete") delete_all();
+            else wait(own_silo(), word, words);
+        }
+        return {state().count, state().token, number_};
+    }
+
+    static Seen beside(quark::Beside<Probe> probe, std::string script) {
+        std::istringstream words(script);
+        for (std::string word; words >> word;) {
+            if (word == "turn") probe.in_turn(&Probe::run, rest_of(words));
+            else wait(probe.own_silo(), word, words);
+        }
+        return {probe.state().count, probe.state().token, 0};
+    }
+
+    static void parts(quark::Beside<Probe> probe, quark::PartSender<long> sender, std::string script) {
+        std::istringstream words(script);
+        for (std::string word; words >> word;) word == "part" ? sender.send(probe.state().count) : wait(probe.own_silo(), word, words);
+    }
+
+    void on_child_failure(std::string, std::string) { run("add"); }
+    void tick() { run("add"); }
+    void failing_tick() { run("add fail"); }
+
+    static std::string rest_of(std::istream &words) {
+        std::string rest;
+        return std::getline(words, rest), rest;
+    }
+
+    /// Waits for a file, or for a call.
+    static void wait(const quark::OwnSilo &silo, const std::string &word, std::istream &words) {
+        if (word[0] != '/') {
+            const quark::ActorRef<Probe> other(silo, word.substr(word.find(':') + 1));
+            word[0] == 'r' ? other.call(&Probe::run, rest_of(words)) : other.call(&Probe::beside, rest_of(words));
+            return;
+        }
+        std::ofstream(word + ".reached").close();
+        while (!std::ifstream(word)) std::this_thread::sleep_for(5ms);
+    }
+
+    const long number_ = ++numbers;
+};
+
+int main(int argc, char **argv) {
+    if (argc != 3) return 2;
+    quark::log_to([](std::int32_t, std::string_view, std::string_view message) { std::cerr << message << '\n'; }, QUARK_LOG_WARN);
+    std::map<std::string, quark::Silo> silos;
+    for (std::string command, id; std::cin >> command >> id; std::cout << "done" << std::endl) {
+        if (command == "stop") {
+            silos.extract(id).mapped().stop(10s);
+            continue;
+        }
+        std::string cluster, on_failure;
+        long timeout = 0, save_every = 0;
+        quark::ActorOptions options;
+        std::cin >> cluster >> on_failure >> timeout >> save_every >> options.schema;
+        if (on_failure != "resume") options.on_failure = on_failure == "stop" ? quark::OnFailure::stop : quark::OnFailure::restart;
+        options.turn_timeout = options.silence_timeout = timeout * 1ms;
+        if (save_every > 0) options.save_every = save_every * 1ms;
+        options.supervisor_type = "Probe", options.supervisor_id = "boss";
+        quark::Config config(id);
+        silos.emplace(id, quark::Silo(quark::add_actor<Probe>(config.membership(argv[1]).cluster(cluster).storage(argv[2]), options)));
+    }
+}

@@ -1,0 +1,182 @@
+"""The probe that README.md in this folder describes, in Python."""
+
+import asyncio
+import dataclasses
+import itertools
+import pathlib
+import sys
+import time
+from typing import Any, AsyncIterator, Iterator, List
+
+import quark
+from quark import blocking
+
+NUMBERS = itertools.count(1)
+
+
+@dataclasses.dataclass
+class Tally:
+    count: int = 0
+    token: int = dataclasses.field(default_factory=lambda: next(NUMBERS))
+
+
+class Declined(quark.ActorError):
+    count: int
+
+
+class Base(quark.Actor[Tally]):
+    @staticmethod
+    def supervisor(actor_id: str) -> Any:
+        return "Probe", "boss"
+
+    def upgrade(self, schema: int, data: Any) -> Any:
+        return {**data, "count": data["count"] * 1000}
+
+    def _activate(self) -> None:
+        self._number = next(NUMBERS)
+        if self.id == "eager":
+            self.state.count += 10
+            self._do("remind")
+
+    def _deactivate(self, reason: str) -> None:
+        if (self.id, reason) == ("noting", "failed"):
+            self.state.count += 100
+
+    def _do(self, word: str) -> None:
+        if word == "add":
+            self.state.count += 1
+        elif word == "refuse":
+            raise Declined(self.state.count)
+        elif word == "fail":
+            raise RuntimeError("broken")
+        elif word in ("timer", "bad_timer"):
+            self.set_timer("_tick" if word == "timer" else "_fail", 0.02)
+        elif word == "remind":
+            self.remind("_tick", after=0)
+        else:
+            {"deactivate": self.deactivate, "delete": self.delete}[word]()
+
+
+def is_open(gate: str) -> bool:
+    pathlib.Path(f"{gate}.reached").touch()
+    return pathlib.Path(gate).exists()
+
+
+class Async(Base):
+    async def on_activate(self) -> None:
+        self._activate()
+
+    async def on_deactivate(self, reason: str) -> None:
+        self._deactivate(reason)
+
+    async def run(self, script: str) -> List[int]:
+        await self._follow(iter(script.split()))
+        return [self.state.count, self.state.token, self._number]
+
+    @quark.interleaved
+    async def beside(self, script: str) -> List[int]:
+        seen = [self.state.count, self.state.token, 0]
+        await self._follow(iter(script.split()))
+        return seen
+
+    async def parts(self, script: str) -> AsyncIterator[int]:
+        for word in script.split():
+            if word == "part":
+                yield self.state.count
+            else:
+                await self._follow(iter([word]))
+
+    async def on_child_failure(self, child: str, error: str) -> None:
+        self._do("add")
+
+    async def _tick(self) -> None:
+        self._do("add")
+
+    async def _fail(self) -> None:
+        await self.run("add fail")
+
+    async def _follow(self, words: Iterator[str]) -> None:
+        for word in words:
+            if word.startswith("/"):
+                while not is_open(word):
+                    await asyncio.sleep(0.005)
+            elif ":" in word:
+                method, other = word.split(":")
+                await getattr(self.silo.actor("Probe", other), method)(" ".join(words))
+            elif word == "turn":
+                async with self.turn():
+                    await self._follow(words)
+            elif word == "save":
+                await self.save()
+            else:
+                self._do(word)
+
+
+class Def(Base):
+    def on_activate(self) -> None:
+        self._activate()
+
+    def on_deactivate(self, reason: str) -> None:
+        self._deactivate(reason)
+
+    def run(self, script: str) -> List[int]:
+        self._follow(iter(script.split()))
+        return [self.state.count, self.state.token, self._number]
+
+    @quark.interleaved
+    def beside(self, script: str) -> List[int]:
+        seen = [self.state.count, self.state.token, 0]
+        self._follow(iter(script.split()))
+        return seen
+
+    def parts(self, script: str) -> Iterator[int]:
+        for word in script.split():
+            if word == "part":
+                yield self.state.count
+            else:
+                self._follow(iter([word]))
+
+    def on_child_failure(self, child: str, error: str) -> None:
+        self._do("add")
+
+    def _tick(self) -> None:
+        self._do("add")
+
+    def _fail(self) -> None:
+        self.run("add fail")
+
+    def _follow(self, words: Iterator[str]) -> None:
+        for word in words:
+            if word.startswith("/"):
+                while not is_open(word):
+                    time.sleep(0.005)
+            elif ":" in word:
+                method, other = word.split(":")
+                getattr(self.silo.actor("Probe", other), method)(" ".join(words))
+            elif word == "turn":
+                with self.turn():
+                    self._follow(words)
+            elif word == "save":
+                self.save()
+            else:
+                self._do(word)
+
+
+async def main() -> None:
+    membership, storage, kind = sys.argv[1:]
+    silos = {}
+    while line := await asyncio.to_thread(sys.stdin.readline):
+        command, silo_id, *rest = line.split()
+        if command == "start":
+            cluster, on_failure, timeout, save_every, schema = rest
+            settings = {"type_name": "Probe", "on_failure": on_failure, "schema": int(schema)}
+            settings.update(turn_timeout=int(timeout) / 1000, silence_timeout=int(timeout) / 1000)
+            probe = type("Probe", (Async if kind == "async" else Def,), {**settings, "save_every": int(save_every) / 1000 or None})
+            new = quark.Silo if kind == "async" else blocking.Silo
+            silos[silo_id] = new(silo_id, membership=membership, cluster=cluster, storage=storage, actors=[probe])
+        step = silos[silo_id].start if command == "start" else silos.pop(silo_id).stop
+        await (step() if kind == "async" else asyncio.to_thread(step))
+        print("done", flush=True)
+
+
+asyncio.run(main())

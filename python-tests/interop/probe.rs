@@ -1,0 +1,191 @@
+//! The probe that README.md in this folder describes, in Rust.
+
+use std::collections::HashMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use quark_actors::host::Options;
+use quark_actors::{
+    ActorRef, Beside, Caller, EndReason, MethodError, OnFailure, Refusal, Result, Silo, Turn,
+    WithActors as _, actor,
+};
+use serde::{Deserialize, Serialize};
+use tracing::span;
+
+fn next_number() -> i64 {
+    static NEXT: AtomicI64 = AtomicI64::new(1);
+    NEXT.fetch_add(1, Ordering::Relaxed)
+}
+
+#[derive(Serialize, Deserialize)]
+struct Tally {
+    count: i64,
+    token: i64,
+}
+
+impl Default for Tally {
+    fn default() -> Self {
+        Self { count: 0, token: next_number() }
+    }
+}
+
+#[derive(Refusal, Serialize, Deserialize)]
+struct Declined {
+    count: i64,
+}
+
+struct Probe(i64);
+
+#[actor(state = Tally)]
+impl Probe {
+    async fn on_activate(&self, tally: &mut Turn<Tally>) -> Result<()> {
+        if tally.id() == "eager" {
+            tally.count += 10;
+            change(tally, "remind")?;
+        }
+        Ok(())
+    }
+
+    async fn on_deactivate(&self, tally: &mut Turn<Tally>, reason: EndReason) {
+        if (tally.id(), reason) == ("noting", EndReason::Failed) {
+            tally.count += 100;
+        }
+    }
+
+    fn upgrade(&self, _schema: u32, old: Tally) -> Option<Tally> {
+        Some(Tally { count: old.count * 1000, ..old })
+    }
+
+    async fn run(&self, tally: &mut Turn<Tally>, script: String) -> Result<[i64; 3], MethodError> {
+        let mut words = script.split_whitespace();
+        while let Some(word) = words.next() {
+            match word {
+                "save" => tally.save().await?,
+                "fail" => return Err(MethodError::Failed("broken".into())),
+                _ if word.contains(['/', ':']) => wait(tally.silo(), word, &mut words).await?,
+                _ => change(tally, word)?,
+            }
+        }
+        Ok([tally.count, tally.token, self.0])
+    }
+
+    #[interleaved]
+    async fn beside(&self, tally: Beside<Tally>, script: String) -> Result<[i64; 3]> {
+        follow(&tally, &script).await.map(|()| [tally.count, tally.token, 0])
+    }
+
+    #[interleaved]
+    async fn parts(&self, tally: Beside<Tally>, script: String) -> Result<()> {
+        follow(&tally, &script).await
+    }
+
+    async fn on_child_failure(&self, tally: &mut Turn<Tally>, _child: String, _error: String) {
+        tally.count += 1;
+    }
+
+    async fn _tick(&self, tally: &mut Turn<Tally>) {
+        tally.count += 1;
+    }
+
+    async fn _fail(&self, tally: &mut Turn<Tally>) -> Result<()> {
+        tally.count += 1;
+        change(tally, "fail")
+    }
+}
+
+async fn follow(tally: &Beside<Tally>, script: &str) -> Result<()> {
+    let mut words = script.split_whitespace();
+    while let Some(word) = words.next() {
+        match word {
+            "part" => tally.send(tally.count).await?,
+            "turn" => {
+                let rest: Vec<_> = words.by_ref().map(str::to_owned).collect();
+                tally.in_turn(move |tally| rest.iter().try_for_each(|word| change(tally, word))).await??;
+            }
+            _ => wait(tally.silo(), word, &mut words).await?,
+        }
+    }
+    Ok(())
+}
+
+fn change(tally: &mut Turn<Tally>, word: &str) -> Result<()> {
+    match word {
+        "add" => tally.count += 1,
+        "refuse" => return Err(Declined { count: tally.count }.into()),
+        "timer" => tally.set_timer("_tick", Duration::from_millis(20))?,
+        "bad_timer" => tally.set_timer("_fail", Duration::from_millis(20))?,
+        "remind" => tally.remind("_tick", Duration::ZERO)?,
+        "deactivate" => tally.deactivate(),
+        "delete" => tally.delete(),
+        _ => panic!("broken"),
+    }
+    Ok(())
+}
+
+/// Waits for a file, or for a call.
+async fn wait(silo: &Caller, word: &str, rest: &mut std::str::SplitWhitespace<'_>) -> Result<()> {
+    if let Some((method, other)) = word.split_once(':') {
+        let script = rest.collect::<Vec<_>>().join(" ");
+        return ActorRef::new(silo, "Probe", other).call::<[i64; 3]>(method, (script,)).await.map(drop);
+    }
+    std::fs::write(format!("{word}.reached"), "").expect("the test's folder exists");
+    while !Path::new(word).exists() {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    Ok(())
+}
+
+/// Prints warnings and errors.
+struct Log;
+
+impl tracing::Subscriber for Log {
+    fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {
+        *metadata.level() <= tracing::Level::WARN
+    }
+    fn event(&self, event: &tracing::Event<'_>) {
+        eprintln!("{event:?}");
+    }
+    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
+        span::Id::from_u64(1)
+    }
+    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
+    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
+    fn enter(&self, _: &span::Id) {}
+    fn exit(&self, _: &span::Id) {}
+}
+
+pub(crate) async fn serve(membership: &str, storage: &str) -> Result<()> {
+    tracing::subscriber::set_global_default(Log).expect("there is no other");
+    let number = |text: &str| text.parse::<u32>().expect("a number");
+    let ms = |text: &str| Duration::from_millis(number(text).into());
+    let mut silos = HashMap::new();
+    while let Ok(Some(Ok(line))) = tokio::task::spawn_blocking(|| std::io::stdin().lines().next()).await {
+        match line.split(' ').collect::<Vec<_>>()[..] {
+            ["start", id, cluster, on_failure, timeout, save_every, schema] => {
+                let options = Options {
+                    on_failure: match on_failure {
+                        "restart" => OnFailure::Restart,
+                        "stop" => OnFailure::Stop,
+                        _ => OnFailure::Resume,
+                    },
+                    turn_timeout: ms(timeout),
+                    silence_timeout: ms(timeout),
+                    save_every: Some(ms(save_every)).filter(|delay| !delay.is_zero()),
+                    schema: number(schema),
+                    supervisor: Some(Arc::new(|_: &str| Some(("Probe".into(), "boss".into())))),
+                    ..Options::default()
+                };
+                let silo =
+                    Silo::builder(id).membership(membership.parse()?).cluster(cluster).storage(storage);
+                silos
+                    .insert(id.to_owned(), silo.actor_with(options, |_| Probe(next_number())).start().await?);
+            }
+            ["stop", id] => silos.remove(id).expect("it was started").stop(Duration::from_secs(10)).await,
+            _ => return Err(line.clone().into()),
+        }
+        println!("done");
+    }
+    Ok(())
+}

@@ -1,0 +1,392 @@
+"""One table of behaviour: each scenario runs against the same actor in every language. interop/README.md describes it."""
+
+import asyncio
+import collections
+import contextlib
+import json
+import os
+import subprocess
+import sys
+import traceback
+
+import pytest
+import quark
+from support import LIMIT, ROOT, until
+
+# The first test waits for the C++ compiler.
+pytestmark = [pytest.mark.one_python, pytest.mark.timeout(300)]
+
+FOLDER = ROOT / "python-tests" / "interop"
+BUILT = ROOT / "target" / "debug"
+#: A timeout that ordinary turns do not reach, even on a loaded machine, in milliseconds.
+SHORT = 1000
+SCENARIOS = []
+
+Seen = collections.namedtuple("Seen", "count token object")
+
+
+class Declined(quark.ActorError):
+    count: int
+
+
+class Host:
+    """A process that starts and stops silos."""
+
+    def __init__(self, name, command, folder):
+        self.name, self.log = name, folder / f"{name}.log"
+        with self.log.open("w") as log:
+            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
+
+    async def tell(self, *words):
+        print(*words, file=self.process.stdin, flush=True)
+        answer = await asyncio.wait_for(asyncio.to_thread(self.process.stdout.readline), LIMIT)
+        assert answer == "done\n", self.log.read_text()[-2000:]
+
+
+def compile_probe(compiler, standard, source, folder):
+    command = [compiler, f"-std={standard}", "-Wall", "-Wextra", "-Werror", f"-I{ROOT / 'include'}", str(FOLDER / source)]
+    command += ["-o", str(folder / source), f"-L{BUILT}", "-lquark", "-pthread", f"-Wl,-rpath,{BUILT}"]
+    subprocess.run(command, check=True, timeout=300)
+    return str(folder / source)
+
+
+@pytest.fixture(scope="module")
+def hosts(tmp_path_factory, redis_url):
+    folder = tmp_path_factory.mktemp("probes")
+    urls, python = [redis_url, redis_url], [sys.executable, str(FOLDER / "probe.py")]
+    commands = {
+        "async": [*python, *urls, "async"],
+        "def": [*python, *urls, "def"],
+        "rust": [str(BUILT / "examples" / "interop_cart"), "probe", *urls],
+        "cpp": [compile_probe(os.environ.get("CXX", "c++"), "c++17", "probe.cpp", folder), *urls],
+        "c": [compile_probe(os.environ.get("CC", "cc"), "c11", "probe.c", folder), *urls],
+    }
+    with contextlib.ExitStack() as stack:
+        started = [Host(name, command, folder) for name, command in commands.items()]
+        for host in started:
+            stack.enter_context(host.process)
+            stack.callback(host.process.kill)
+        yield started
+
+
+class Gate:
+    """A word at which a script waits."""
+
+    def __init__(self, path):
+        self.path = path
+
+    def __str__(self):
+        return str(self.path)
+
+    async def reached(self):
+        await until("a script reaches its gate", self.path.with_suffix(".reached").exists)
+
+    def open(self):
+        self.path.touch()
+
+
+class Stage:
+    """The cluster of one scenario in one language."""
+
+    def __init__(self, host, url, cluster, folder):
+        self.host, self.cluster, self.silos = host, cluster, []
+        self.client = quark.Client(membership=url, cluster=cluster)
+        self.store = quark._quark.Store(url, cluster)
+        self.gate = Gate(folder / host.name)
+
+    async def start(self, name, on_failure="resume", timeout=60_000, save_every=0, schema=1):
+        await self.host.tell("start", name, self.cluster, on_failure, timeout, save_every, schema)
+        self.silos.append(name)
+
+    async def stop(self, name):
+        self.silos.remove(name)
+        await self.host.tell("stop", name)
+
+    async def call(self, method, script, who):
+        return Seen(*await getattr(self.client.actor("Probe", who, timeout=LIMIT), method)(script))
+
+    async def run(self, script="", who="ann"):
+        return await self.call("run", script, who)
+
+    async def beside(self, script="", who="ann"):
+        return await self.call("beside", script, who)
+
+    async def fails(self, script, who="ann"):
+        with pytest.raises(quark.HandlerFailedError, match="broken"):
+            await self.run(script, who)
+
+    async def held(self, call):
+        """Begins a call, and returns it when it waits at the gate."""
+        task = asyncio.ensure_future(call)
+        await self.gate.reached()
+        return task
+
+    def stored(self, who="ann"):
+        record = self.store.load("Probe", who)
+        return record and json.loads(record[-1])
+
+    async def until_stored(self, least, who="ann"):
+        await until(f"the count of {who} is {least}", lambda: (self.stored(who) or {"count": 0})["count"] >= least)
+
+
+def scenario(**settings):
+    def add(function):
+        name = "-".join([function.__name__, *map(str, settings.values())])
+        SCENARIOS.append(pytest.param(function, settings, id=name))
+        return function
+
+    return add
+
+
+@scenario()
+@scenario(on_failure="restart")
+async def a_refusal_has_its_fields_stores_nothing_and_is_no_failure(stage):
+    first = await stage.run("add")
+    with pytest.raises(Declined):
+        await stage.run("refuse")
+    assert await stage.run() == first
+    with pytest.raises(Declined) as refused:
+        await stage.run("add timer remind delete refuse")
+    assert refused.value.count == 2
+    after = await stage.run()
+    assert after[:2] == first[:2] and stage.stored()["count"] == 1
+    # Python cannot undo a change, so it makes a new object.
+    assert (after.object == first.object) == (stage.host.name not in ("async", "def"))
+    assert (await stage.run(who="boss")).count == 0
+
+
+@scenario()
+async def a_failure_ends_the_object_only_after_a_change_and_tells_the_supervisor(stage):
+    first = await stage.run("add")
+    await stage.fails("fail")
+    assert await stage.run() == first
+    await stage.fails("add fail")
+    after = await stage.run()
+    assert after[:2] == first[:2] and after.object != first.object
+    await stage.until_stored(2, "boss")
+
+
+@scenario(on_failure="restart")
+@scenario(on_failure="stop")
+async def other_policies_end_the_object_after_any_failure(stage):
+    first = await stage.run("add")
+    await stage.fails("fail")
+    after = await stage.run()
+    assert after.count == 1 and after.object != first.object
+
+
+async def call_behind_a_failure(stage):
+    failing = await stage.held(stage.fails(f"add {stage.gate} fail"))
+    waiting = asyncio.ensure_future(stage.run("add"))
+    await asyncio.sleep(0)
+    await stage.beside()  # Calls to one actor arrive in order.
+    stage.gate.open()
+    await failing
+    return await waiting
+
+
+@scenario()
+@scenario(on_failure="restart")
+async def a_waiting_call_survives_a_failure(stage):
+    assert (await call_behind_a_failure(stage)).count == 1
+
+
+@scenario(on_failure="stop")
+async def stop_refuses_waiting_calls(stage):
+    with pytest.raises(quark.ActivationFailedError, match="broken"):
+        await call_behind_a_failure(stage)
+
+
+@scenario(timeout=SHORT)
+async def a_slow_turn_fails_whether_or_not_a_call_waits(stage):
+    alone, awaited = [asyncio.ensure_future(stage.run(f"add {stage.gate}", who)) for who in ("ann", "bob")]
+    await stage.gate.reached()
+    assert (await stage.run(who="bob")).count == 0
+    for slow in (alone, awaited):
+        with pytest.raises(quark.HandlerFailedError, match="turn_timeout"):
+            await slow
+    stage.gate.open()
+    await stage.until_stored(2, "boss")
+    assert (await stage.run()).count == (await stage.run(who="bob")).count == 0
+
+
+@scenario()
+async def timers_survive_a_failure(stage):
+    await stage.run("timer")
+    await stage.fails("add fail")
+    await stage.until_stored(stage.stored()["count"] + 3)
+
+
+@scenario()
+async def a_failure_without_a_caller_is_logged(stage):
+    await stage.run("bad_timer", "unheard")
+    await until("the log has it", lambda: any("_fail" in line and "unheard" in line for line in stage.host.log.read_text().splitlines()))
+    await stage.until_stored(2, "boss")
+    assert stage.stored("unheard")["count"] == 0
+
+
+@scenario()
+async def what_the_hooks_change_is_stored(stage):
+    assert (await stage.beside(who="eager")).count in (10, 11)
+    await stage.until_stored(11, "eager")
+    await stage.fails("add fail", "noting")
+    assert (await stage.run(who="noting")).count == 100
+
+
+@scenario()
+async def a_default_that_is_not_constant_belongs_to_one_actor(stage):
+    ann, bob = await stage.beside(), await stage.run(who="bob")
+    assert (stage.stored()["token"], stage.stored("bob")["token"]) == (ann.token, bob.token) and ann.token != bob.token
+    await stage.run("deactivate")
+    assert (await stage.run()).token == ann.token
+
+
+@scenario(schema=2)
+async def an_upgrade_is_stored_with_the_first_change(stage):
+    stage.store.save("Probe", "ann", None, "json", 1, "test", b'{"count":3,"token":7}')
+    assert (await stage.beside()).count == 3000
+    await stage.fails("fail")
+    assert (await stage.run("deactivate")).count == 3000 and stage.stored()["count"] == 3
+    assert (await stage.run("add deactivate")).count == stage.stored()["count"] == (await stage.run()).count == 3001
+
+
+@scenario()
+@scenario(save_every=3_600_000)
+async def a_failure_goes_back_to_the_last_save(stage):
+    await stage.fails("add save add fail")
+    assert stage.stored()["count"] == (await stage.run()).count == 1
+
+
+@scenario(save_every=3_600_000)
+async def deferred_changes_survive_a_failure_and_a_stop(stage):
+    await stage.run("add save")
+    await stage.run("add")
+    assert stage.stored()["count"] == 1 and (await stage.beside()).count == 2
+    await stage.fails("add fail")
+    assert (await stage.run("add")).count == 3
+    await stage.stop("a")
+    assert stage.stored()["count"] == 3
+
+
+@scenario()
+async def interleaved_reads_see_the_stored_state_beside_failures(stage):
+    await stage.run("add")
+    for _ in range(5):
+        seen = await asyncio.gather(stage.fails("add fail"), *(stage.beside() for _ in range(5)))
+        assert {one.count for one in seen[1:]} == {1}
+
+
+@scenario()
+async def the_turn_of_an_interleaved_method_is_like_any_other(stage):
+    first = await stage.run()
+    await stage.beside("turn add")
+    assert await stage.run() == first._replace(count=1)
+    with pytest.raises(Declined):
+        await stage.beside("turn add refuse")
+    with pytest.raises(quark.QuarkError):
+        await stage.beside("turn add fail")
+    assert (await stage.run()).count == stage.stored()["count"] == 1
+
+
+@scenario()
+async def a_method_gets_its_turn_after_its_object_has_ended(stage):
+    method = await stage.held(stage.beside(f"{stage.gate} turn add"))
+    await stage.run("add deactivate")
+    await stage.fails("add fail")
+    await stage.run("add")
+    stage.gate.open()
+    await method
+    assert (await stage.run()).count == stage.stored()["count"] == 3
+
+
+@scenario()
+async def a_method_gets_its_turn_after_a_move(stage):
+    first = await stage.run("add")
+    method = await stage.held(stage.beside(f"{stage.gate} turn add remind"))
+    await stage.start("b")
+    stopping = asyncio.ensure_future(stage.stop("a"))
+    while (await stage.run()).object == first.object:
+        await asyncio.sleep(0.01)
+    await stage.run("add")
+    stage.gate.open()
+    await asyncio.gather(method, stopping)
+    await stage.until_stored(4)
+    assert (await stage.run()).count == 4
+
+
+@scenario()
+async def a_method_gets_no_turn_after_a_deletion(stage):
+    method = await stage.held(stage.beside(f"{stage.gate} turn add"))
+    await stage.run("add delete")
+    assert (await stage.run()).count == 0
+    stage.gate.open()
+    with pytest.raises(quark.QuarkError, match="has ended"):
+        await method
+    assert (await stage.run()).count == 0
+
+
+@scenario(timeout=SHORT)
+async def a_silent_answer_ends_after_its_object(stage):
+    parts = stage.client.call_stream("Probe", "ann", "parts", json.dumps([f"part {stage.gate} part"]).encode())
+    with pytest.raises(quark.ConnectionLostError, match="silence_timeout"):
+        async for part in parts:
+            assert bytes(part) == b"0"
+            await stage.run("deactivate")
+
+
+@scenario()
+async def a_chain_that_waits_for_itself_fails_with_its_code(stage):
+    for script in ("run:bob run:ann", "run:bob run:eve run:ann", "run:bob beside:ann turn add"):
+        with pytest.raises(quark.HandlerFailedError) as failed:
+            await stage.run(f"add {script}")
+        assert isinstance(failed.value.inner, quark.ReentrantError), script
+    assert (await stage.run("run:bob beside:ann")).count == 0
+
+
+@scenario()
+async def a_refusal_passes_through_other_actors(stage):
+    with pytest.raises(Declined) as refused:
+        await stage.run("add run:bob add add refuse")
+    assert (refused.value.count, (await stage.run()).count) == (2, 0)
+
+
+@pytest.mark.parametrize(("play", "settings"), SCENARIOS)
+async def test_every_language(play, settings, hosts, redis_url, cluster_name, tmp_path):
+    async def outcome(host):
+        stage = Stage(host, redis_url, f"{cluster_name}-{host.name}", tmp_path)
+        try:
+            await stage.start("a", **settings)
+            async with stage.client:
+                await asyncio.wait_for(play(stage), 2 * LIMIT)
+        except (Exception, pytest.fail.Exception):
+            return f"---- {host.name}\n{traceback.format_exc()}"
+        finally:
+            stage.gate.open()
+            for name in list(stage.silos):
+                await stage.stop(name)
+        return ""
+
+    problems = "".join(await asyncio.gather(*map(outcome, hosts)))
+    if problems:
+        pytest.fail(problems, pytrace=False)
+
+
+@pytest.mark.parametrize(
+    ("base", "member", "listed", "said"),
+    [
+        ("std::string", "void f() {}", "interleaved", "an interleaved method must be static"),
+        ("std::string", "static void f(quark::Beside<A>) {}", "method", "is listed with quark::interleaved"),
+        ("int", "void f() {}", "method", "this state needs an encoding"),
+        ("std::string", "int f(int n) { return n; }", "method", "this method needs an encoding"),
+    ],
+)
+def test_the_cpp_compiler_names_the_usual_mistakes(base, member, listed, said):
+    source = f"""#include <quark_actors.hpp>
+        struct A : quark::Actor<{base}> {{
+            static constexpr const char *type_name = "A";
+            {member}
+            static auto methods() {{ return quark::methods(quark::{listed}("f", &A::f)); }}
+        }};
+        void add(quark::Config &config) {{ quark::add_actor<A>(config); }}"""
+    command = [os.environ.get("CXX", "c++"), "-std=c++17", "-fsyntax-only", "-Wfatal-errors", f"-I{ROOT / 'include'}", "-xc++", "-"]
+    assert said in subprocess.run(command, input=source, capture_output=True, text=True, timeout=120, check=False).stderr

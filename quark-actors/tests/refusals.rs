@@ -1,0 +1,56 @@
+//! Refusals of Rust actors store nothing, however they are spelt, and a store is set by its URL.
+
+use quark_actors::storage::{ActorKey, open};
+use quark_actors::{Beside, Silo, SiloBuilder, Turn, WithActors as _, actor};
+
+type Outcome = Result<i64, String>;
+
+fn change(balance: &mut Turn<i64>, amount: i64) -> Outcome {
+    **balance += amount;
+    if **balance < 0 { Err("overdrawn".to_owned()) } else { Ok(**balance) }
+}
+
+struct Account;
+
+#[actor(state = i64)]
+impl Account {
+    async fn change(&self, balance: &mut Turn<i64>, amount: i64) -> Outcome {
+        change(balance, amount)
+    }
+
+    #[interleaved]
+    async fn change_beside(&self, balance: Beside<i64>, amount: i64) -> quark_actors::Result<i64> {
+        Ok(balance.in_turn(move |balance| change(balance, amount)).await??)
+    }
+}
+
+fn builder(name: &str) -> SiloBuilder {
+    Silo::builder("a").membership(format!("memory://{name}").parse().unwrap())
+}
+
+#[tokio::test]
+async fn an_err_under_another_name_or_from_a_closure_stores_nothing() {
+    let silo =
+        builder("spelt").storage("memory://spelt").cluster("bank").actor(|_| Account).start().await.unwrap();
+    let ann = Account::at(&silo, "ann");
+    assert_eq!(ann.change(3).await, Ok(Ok(3)));
+    assert_eq!(ann.change(-5).await, Ok(Err("overdrawn".to_owned())));
+    assert_eq!(ann.change_beside(-5).await.unwrap_err().message(), "overdrawn");
+    assert_eq!(ann.change_beside(1).await, Ok(4));
+    let store = open(&"memory://spelt".parse().unwrap(), "bank").unwrap();
+    assert_eq!(store.load(ActorKey::new("Account", "ann")).await.unwrap().unwrap().data, "4");
+}
+
+#[tokio::test]
+async fn a_store_that_would_not_be_used_as_meant_is_refused() {
+    let (url, new) = ("memory://order", |_: &str| Account);
+    for (silo, said) in [
+        (builder("order").actor(new).storage(url), "storage: must be set before"),
+        (builder("order").storage(url).actor(new).cluster("bank"), "cluster: must be set before"),
+        (builder("order").storage(url), "no actor type uses it"),
+        (builder("order").storage("carts.db").actor(new), "sqlite:PATH"),
+    ] {
+        let error = silo.start().await.err().unwrap();
+        assert!(error.message().contains(said), "{error}");
+    }
+}

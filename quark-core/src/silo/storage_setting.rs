@@ -1,0 +1,54 @@
+//! The store that a builder names for its actors. The crate of the actors opens it.
+
+use std::any::Any;
+
+use super::builder::SiloBuilder;
+use crate::silo_config::SiloConfig;
+use crate::types::error::{Error, ErrorKind, Result};
+
+pub(super) struct StorageSetting {
+    url: String,
+    /// The store, with the name of the cluster for which it was opened.
+    opened: Option<(Box<dyn Any + Send + Sync>, String)>,
+}
+
+impl StorageSetting {
+    pub(super) fn new(url: String) -> Self {
+        Self { url, opened: None }
+    }
+
+    /// # Errors
+    /// `INVALID_ARGUMENT` if no actor uses the store, or the cluster has changed since it was opened.
+    pub(super) fn check(&self, config: &SiloConfig) -> Result<()> {
+        match &self.opened {
+            Some((_, cluster)) if *cluster == config.transport.cluster => Ok(()),
+            Some(_) => Err(too_late("cluster")),
+            None => Err(Error::new(ErrorKind::InvalidArgument, "storage: no actor type uses it")),
+        }
+    }
+}
+
+pub(super) fn too_late(setting: &str) -> Error {
+    Error::new(
+        ErrorKind::InvalidArgument,
+        format!("{setting}: must be set before the first actor type is added"),
+    )
+}
+
+/// Returns the store that [`SiloBuilder::storage`] names, if any. The first call opens it; the start reports an error.
+pub fn store_of<S: Clone + Send + Sync + 'static>(
+    mut builder: SiloBuilder,
+    open: impl FnOnce(&str, &mut SiloConfig) -> Result<S>,
+) -> (SiloBuilder, Option<S>) {
+    let (Some(setting), Ok(config)) = (&mut builder.storage, &mut builder.config) else {
+        return (builder, None);
+    };
+    if setting.opened.is_none() {
+        match open(&setting.url, config) {
+            Ok(store) => setting.opened = Some((Box::new(store), config.transport.cluster.clone())),
+            Err(error) => builder.config = Err(error),
+        }
+    }
+    let store = setting.opened.as_ref().and_then(|(store, _)| store.downcast_ref::<S>()).cloned();
+    (builder, store)
+}
