@@ -25,7 +25,6 @@
 mod adapter;
 #[doc(hidden)]
 pub mod commit;
-#[allow(dead_code, reason = "actors do not write through it yet")]
 mod committer;
 pub(crate) mod health;
 mod identity;
@@ -49,7 +48,6 @@ use std::sync::Arc;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
 
 use self::commit::CommitStore;
-#[allow(unused_imports, reason = "actors do not write through it yet")]
 pub(crate) use self::committer::Committer;
 use self::identity::{KnownId, check_format, new_store_id};
 pub use self::memory::MemoryStore;

@@ -1,0 +1,86 @@
+"""The steps of docs/OPERATIONS.md for backups, run with the commands of that page."""
+
+import asyncio
+import contextlib
+import os
+import re
+import subprocess
+import sys
+import urllib.parse
+from pathlib import Path
+from typing import Any, AsyncIterator, List
+
+import quark
+from command_for_tests import CLUSTER, ENVIRONMENT
+from support import LIMIT, ROOT, OwnRedis
+
+
+class Log(quark.Actor[List[str]]):
+    async def add(self, text: str) -> List[str]:
+        self.state.append(text)
+        return self.state
+
+
+@contextlib.asynccontextmanager
+async def log_in(storage: str) -> AsyncIterator[Any]:
+    async with quark.Silo("a", membership="memory://backups", cluster=CLUSTER, storage=storage, actors=[Log]) as silo:
+        yield silo.actor(Log, "ann")
+
+
+def follow(row: str, folder: Path, url: str = "") -> None:
+    """Runs the first command in the row of a table that begins with these cells."""
+    page = (ROOT / "docs" / "OPERATIONS.md").read_text(encoding="utf-8")
+    (command,) = re.findall(rf"^\| {re.escape(row)} \| `([^`]+)`", page.split("## Backups")[1], re.MULTILINE)
+    (folder / "backup").mkdir(exist_ok=True)
+    script = 'quark() { "$PYTHON" -m quark "$@"; }; ' + command.replace("URL", url)
+    environment = {**ENVIRONMENT, "PYTHON": sys.executable, "QUARK_STORAGE": url}
+    subprocess.run(["sh", "-c", script], cwd=folder, env=environment, check=True, timeout=LIMIT)
+
+
+def add_and_crash(url: str, text: str) -> None:
+    """Leaves the change in the `-wal` file."""
+    program = "import asyncio, os, sys, test_backups\nasync def main():\n async with test_backups.log_in(sys.argv[1]) as log:\n"
+    program += "  await log.add(sys.argv[2]); os._exit(0)\ntest_backups.CLUSTER = sys.argv[3]; asyncio.run(main())"
+    command = [sys.executable, "-c", program, url, text, CLUSTER]
+    subprocess.run(command, cwd=os.path.dirname(__file__), check=True, timeout=LIMIT)
+
+
+async def test_exported_lines_are_restored_into_another_kind_of_store(tmp_path: Path, redis_url: str) -> None:
+    url = f"sqlite:{tmp_path}/carts.db"
+    async with log_in(url) as log:
+        await log.add("saved")
+        follow("any | yes", tmp_path, url)
+        await log.add("later")
+    follow("exported lines", tmp_path, redis_url)
+    async with log_in(redis_url) as log:
+        assert await log.add("new") == ["saved", "new"]
+
+
+async def test_the_files_of_sqlite_are_restored(tmp_path: Path) -> None:
+    url = f"sqlite:{tmp_path}/carts.db"
+    add_and_crash(url, "saved")
+    follow("SQLite | no", tmp_path)
+    add_and_crash(url, "later")
+    follow("files of SQLite", tmp_path)
+    async with log_in(url) as log:
+        assert await log.add("new") == ["saved", "new"]
+
+
+async def test_a_snapshot_is_restored_into_a_redis_with_an_append_only_file(tmp_path: Path) -> None:
+    settings = ("--dir", str(tmp_path), "--appendonly", "yes", "--appendfsync", "always")
+    with OwnRedis(*settings) as redis:
+        async with log_in(redis.url) as log:
+            await log.add("saved")
+            address = urllib.parse.urlsplit(redis.url)
+            reader, writer = await asyncio.open_connection(address.hostname, address.port)
+            writer.write(b"SAVE\r\n")
+            assert await reader.readline() == b"+OK\r\n"
+            writer.close()
+            await writer.wait_closed()
+            follow("Redis | yes", tmp_path)
+            await log.add("later")
+    follow("snapshot of Redis", tmp_path)
+    for expected in (["saved", "new"], ["saved", "new", "new"]):
+        with OwnRedis(*settings) as redis:
+            async with log_in(redis.url) as log:
+                assert await log.add("new") == expected
