@@ -29,7 +29,7 @@ def compiled(source: pathlib.Path) -> pathlib.Path:
     variable, compiler, standard = ("CC", "cc", "c11") if source.suffix == ".c" else ("CXX", "c++", "c++17")
     command = [os.environ.get(variable, compiler), f"-std={standard}", "-Wall", "-Wextra", "-Werror", f"-I{ROOT / 'include'}"]
     command += [str(source), f"-L{BUILT}", "-lquark", "-pthread", f"-Wl,-rpath,{BUILT}"]
-    texts = [file.read_bytes() for file in (source, *sorted((ROOT / "include").iterdir()))]
+    texts = [file.read_bytes() for file in (source, *sorted((ROOT / "include").rglob("*.h*")))]
     program = BUILT / "programs" / f"{source.name}-{hashlib.sha256(repr([command, texts]).encode()).hexdigest()[:16]}"
     if not program.exists():
         program.parent.mkdir(exist_ok=True)

@@ -11,13 +11,12 @@ import traceback
 
 import pytest
 import quark
-from support import LIMIT, ROOT, until
+from support import BUILT, LIMIT, ROOT, compiled, until
 
 # The first test waits for the C++ compiler.
 pytestmark = [pytest.mark.one_python, pytest.mark.timeout(300)]
 
 FOLDER = ROOT / "python-tests" / "interop"
-BUILT = ROOT / "target" / "debug"
 #: A timeout that ordinary turns do not reach, even on a loaded machine, in milliseconds.
 SHORT = 1000
 SCENARIOS = []
@@ -43,13 +42,6 @@ class Host:
         assert answer == "done\n", self.log.read_text()[-2000:]
 
 
-def compile_probe(compiler, standard, source, folder):
-    command = [compiler, f"-std={standard}", "-Wall", "-Wextra", "-Werror", f"-I{ROOT / 'include'}", str(FOLDER / source)]
-    command += ["-o", str(folder / source), f"-L{BUILT}", "-lquark", "-pthread", f"-Wl,-rpath,{BUILT}"]
-    subprocess.run(command, check=True, timeout=300)
-    return str(folder / source)
-
-
 @pytest.fixture(scope="module")
 def hosts(tmp_path_factory, redis_url):
     folder = tmp_path_factory.mktemp("probes")
@@ -58,8 +50,8 @@ def hosts(tmp_path_factory, redis_url):
         "async": [*python, *urls, "async"],
         "def": [*python, *urls, "def"],
         "rust": [str(BUILT / "examples" / "interop_cart"), "probe", *urls],
-        "cpp": [compile_probe(os.environ.get("CXX", "c++"), "c++17", "probe.cpp", folder), *urls],
-        "c": [compile_probe(os.environ.get("CC", "cc"), "c11", "probe.c", folder), *urls],
+        "cpp": [compiled(FOLDER / "probe.cpp"), *urls],
+        "c": [compiled(FOLDER / "probe.c"), *urls],
     }
     with contextlib.ExitStack() as stack:
         started = [Host(name, command, folder) for name, command in commands.items()]
