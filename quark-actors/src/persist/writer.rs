@@ -327,6 +327,10 @@ impl<W> RecordWriter<W> {
                 if matches!(self.barrier(), Some(Barrier::Deleted)) {
                     *change = Change::default();
                 }
+                // Without a state, the hook has failed.
+                if matches!(change.state, NewState::Set(_)) {
+                    self.add_carried(change);
+                }
                 (change, true)
             }
         };
