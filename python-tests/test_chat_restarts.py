@@ -34,6 +34,7 @@ asyncio.run(main(*sys.argv[1:]))
 """
 
 
+@pytest.mark.timeout(900)
 async def test_every_answer_is_stored_and_no_tab_goes_deaf(redis_url, cluster_name, tmp_path):
     variables = {**os.environ, "CHAT_PACE": str(SECONDS / WORDS), "PYTHONPATH": str(ROOT / "examples" / "chat")}
     silos, answers, seen, is_over = collections.deque(), collections.defaultdict(list), {}, False
