@@ -390,3 +390,23 @@ async fn a_deactivation_that_the_start_asks_for_follows_the_first_turn() {
     }
     assert_eq!(seen.activated.load(Ordering::Relaxed), 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_health_names_a_turn_for_which_others_wait_for_long() {
+    let silo = silo("a", "long-turns").network(&quark_actors::LoopbackNetwork::new());
+    let silo = silo.actor(|_| Cart(Arc::default())).start().await.unwrap();
+    let cart = Cart::at(&silo, "slow").timeout(Duration::from_secs(100));
+    let calls = [40_000, 0].map(|millis| {
+        let cart = cart.clone();
+        tokio::spawn(async move { cart.wait(millis).await })
+    });
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    assert_eq!(silo.health().as_str(), "healthy");
+    tokio::time::sleep(Duration::from_secs(15)).await;
+    assert!(silo.health().to_string().contains("Cart/slow keeps others waiting"), "{}", silo.health());
+    for call in calls {
+        call.await.unwrap().unwrap();
+    }
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(silo.health().as_str(), "healthy");
+}

@@ -1,0 +1,153 @@
+//! The store behind all faults: a `MemoryStore` on simulated time, which reports what each write leaves in it.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+use futures_util::FutureExt as _;
+use quark_actors::storage::commit::{Commit, CommitStore, Found, MARK_LIFETIME, Outcome};
+use quark_actors::storage::{ActorKey, MemoryStore, Record, Reminder, ReminderChange, ReminderStore, Store};
+use quark_actors::{BoxFuture, Result};
+use tokio::time::Instant;
+
+use crate::event::{Event, Moment, SiloId, Write};
+use crate::plan::{Fault, Situation};
+use crate::run::Run;
+use crate::state::{Contents, State, StoredReminder};
+
+/// Who has sent a write, and when.
+#[derive(Clone, Copy)]
+pub(crate) struct Origin {
+    pub(crate) silo: SiloId,
+    pub(crate) sent: Moment,
+    /// The silo no longer waits for the answer.
+    pub(crate) is_late: bool,
+}
+
+/// A record with the actor's reminders.
+type Copy = (Record, Vec<Reminder>);
+
+#[derive(Clone)]
+struct Clock {
+    began: Instant,
+    jumps: Arc<AtomicU32>,
+}
+
+impl Clock {
+    fn now(&self) -> SystemTime {
+        let ahead = (MARK_LIFETIME + Duration::from_secs(1)) * self.jumps.load(Ordering::Relaxed);
+        SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000) + self.began.elapsed() + ahead
+    }
+}
+
+pub(crate) struct Database {
+    run: Arc<Run>,
+    memory: MemoryStore,
+    clock: Clock,
+    /// For each actor, all that was stored since it was last deleted.
+    copies: Mutex<Vec<Vec<Copy>>>,
+}
+
+impl Database {
+    pub(crate) fn new(run: Arc<Run>) -> Arc<Self> {
+        let copies = Mutex::new(vec![Vec::new(); run.plan().actors]);
+        let clock = Clock { began: Instant::now(), jumps: Arc::default() };
+        let memory = MemoryStore::with_clock({
+            let clock = clock.clone();
+            move || clock.now()
+        });
+        Arc::new(Self { run, memory, clock, copies })
+    }
+
+    /// Returns the store itself. Whoever writes to it calls [`decided`](Self::decided).
+    pub(crate) fn memory(&self) -> &MemoryStore {
+        &self.memory
+    }
+
+    /// Lets the lifetime of marks pass on the store's clock.
+    pub(crate) fn jump_ahead(&self) {
+        self.clock.jumps.fetch_add(1, Ordering::Relaxed);
+        for actor in 0..self.run.plan().actors {
+            if matches!(at_once(self.memory.read(key(actor))), Found::Mark { .. }) {
+                self.run.count(Situation::SweptMark);
+            }
+        }
+        // The store sweeps before each batch.
+        self.memory.commit(Vec::new(), self.clock.now()).now_or_never();
+    }
+
+    pub(crate) fn commit(&self, commit: Commit, expires: SystemTime, origin: Origin) -> Result<Outcome> {
+        let key = commit.actor.clone();
+        let result =
+            self.memory.commit(vec![commit], expires).now_or_never().expect("memory does not wait").remove(0);
+        self.decided(&key, origin, result == Ok(Outcome::Stored));
+        result
+    }
+
+    /// Reports the result of a write that the store has just decided about.
+    pub(crate) fn decided(&self, key: &ActorKey, origin: Origin, is_stored: bool) {
+        let Origin { silo, sent, is_late } = origin;
+        let actor = key.actor_id.parse().expect("ids are numbers");
+        if is_late && self.run.ask(|model| model.deletions(actor).any(|deletion| deletion.id > sent)) {
+            self.run.count(Situation::LateWriteAfterDeletion);
+        }
+        if is_stored {
+            let (record, reminders) = self.read(key);
+            let after = contents(record.as_ref(), &reminders);
+            let copies = &mut self.copies.lock().unwrap()[actor];
+            match record {
+                Some(record) => copies.push((record, reminders)),
+                None => copies.clear(),
+            }
+            self.run.report(Event::Written(Write { actor, silo, sent, is_late, after }));
+        } else if is_late {
+            self.run.count(Situation::RefusedLateWrite);
+        }
+    }
+
+    /// Loses the last writes to an actor, as a failover does.
+    pub(crate) fn set_back(&self, actor: usize) {
+        let copies = &mut self.copies.lock().unwrap()[actor];
+        let Some((newest, lost)) = copies.last().cloned().filter(|_| copies.len() > 1) else { return };
+        copies.truncate(copies.len().saturating_sub(fastrand::usize(1..4)).max(1));
+        let (record, reminders) = copies[copies.len() - 1].clone();
+        let to = contents(Some(&record), &reminders);
+        let cancelled = lost.into_iter().map(|reminder| ReminderChange::Cancel(reminder.name));
+        let changes = cancelled.chain(reminders.into_iter().map(ReminderChange::Set)).collect();
+
+        assert!(at_once(self.memory.save_with_reminders(key(actor), Some(newest.tag), record, changes)));
+        self.run.count(Fault::SetBack);
+        self.run.report(Event::SetBack { actor, to });
+    }
+
+    fn read(&self, key: &ActorKey) -> (Option<Record>, Vec<Reminder>) {
+        let all = at_once(self.memory.list_reminders(None, None, 1_000));
+        let reminders = all.into_iter().filter(|(of, _)| of == key).map(|(_, reminder)| reminder);
+        (at_once(self.memory.load(key.clone())), reminders.collect())
+    }
+}
+
+pub(crate) fn key(actor: usize) -> ActorKey {
+    ActorKey::new("Journal", actor.to_string())
+}
+
+/// Returns the result of an operation of the `MemoryStore`, with no other task running in between.
+pub(crate) fn at_once<T>(operation: BoxFuture<'static, Result<T>>) -> T {
+    operation.now_or_never().expect("memory does not wait").expect("memory does not fail")
+}
+
+fn contents(record: Option<&Record>, reminders: &[Reminder]) -> Contents {
+    let state = |record: &Record| {
+        serde_json::from_slice::<State>(&record.data).expect("a state").converted(record.schema, 1)
+    };
+    let reminder = |it: &Reminder| {
+        let (set_by,) = serde_json::from_slice(&it.arguments).expect("the arguments of `_ring`");
+        let (repeats, is_set_aside) = (it.every.is_some(), !it.problem.is_empty());
+        (it.name.to_string(), StoredReminder { set_by, due: it.due, repeats, is_set_aside })
+    };
+    Contents {
+        state: record.map(state),
+        schema: record.map_or(0, |record| record.schema),
+        reminders: reminders.iter().map(reminder).collect(),
+    }
+}

@@ -1,0 +1,152 @@
+//! What actors, their callers, the store and the faults report during a run.
+
+use std::time::SystemTime;
+
+use quark_actors::{EndReason, Error};
+
+use crate::state::{ChangeId, Contents, State};
+
+/// The position of an event in its run. It identifies what the event begins, and tells which of two things came first.
+pub(crate) type Moment = usize;
+/// One life of a silo: the moment of [`Event::Joined`].
+pub(crate) type SiloId = Moment;
+/// The moment of [`Event::Called`].
+pub(crate) type CallId = Moment;
+/// The moment of [`Event::Began`].
+pub(crate) type TurnId = Moment;
+/// An object is known by the turn of its `on_activate`.
+pub(crate) type ObjectId = TurnId;
+/// The moment of [`Event::Offered`].
+pub(crate) type OfferId = Moment;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Event {
+    Joined {
+        name: &'static str,
+        schema: u32,
+    },
+    /// A silo begins to stop.
+    Leaves {
+        silo: SiloId,
+    },
+    /// A silo has ended; `is_clean` if it had the time to store everything.
+    Gone {
+        silo: SiloId,
+        is_clean: bool,
+    },
+    /// From now on, two silos may run one actor. With `is_unnoticed`, they never learn of each other.
+    Split {
+        is_unnoticed: bool,
+    },
+    /// The store fails or delays an operation of this silo.
+    Troubled {
+        silo: SiloId,
+    },
+    SetBack {
+        actor: usize,
+        to: Contents,
+    },
+    /// The faults have ended some time ago.
+    Calm,
+    /// All silos have stopped.
+    Finished,
+
+    /// A call is made, or an interleaved method asks for a turn.
+    Called {
+        actor: usize,
+        from: Option<SiloId>,
+    },
+    Replied {
+        call: CallId,
+        result: Result<(), Error>,
+    },
+    /// A reply or a part has shown a state.
+    Shown {
+        actor: usize,
+        object: ObjectId,
+        state: State,
+    },
+
+    /// A turn or a hook begins with this state.
+    Began {
+        actor: usize,
+        silo: SiloId,
+        object: ObjectId,
+        cause: Cause,
+        state: State,
+    },
+    /// An interleaved method begins with this copy of the state.
+    Looked {
+        actor: usize,
+        object: ObjectId,
+        call: CallId,
+        state: State,
+    },
+    /// The moment is the [`ChangeId`].
+    Changed {
+        turn: TurnId,
+        effect: Effect,
+    },
+    /// A turn wants its changes stored, by `save()` or by its success.
+    Offered {
+        turn: TurnId,
+        state: State,
+        kind: OfferKind,
+    },
+    /// `save()` has returned.
+    Saved {
+        offer: OfferId,
+        result: Result<(), Error>,
+    },
+    /// A turn's code has returned, failed or been cancelled.
+    Ended {
+        turn: TurnId,
+    },
+
+    /// The store has applied a write.
+    Written(Write),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    Activation,
+    Call(CallId),
+    Timer,
+    Reminder { set_by: ChangeId },
+    Deactivation(EndReason),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// Only an entry in the state.
+    Entry,
+    SetsReminder {
+        name: String,
+    },
+    CancelsReminder {
+        name: String,
+    },
+    /// The last change of a reminder's turn.
+    Rang {
+        name: String,
+        set_by: ChangeId,
+        due: SystemTime,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OfferKind {
+    Save,
+    Success,
+    Deletion,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Write {
+    pub(crate) actor: usize,
+    pub(crate) silo: SiloId,
+    pub(crate) sent: Moment,
+    /// The silo no longer waited for the answer.
+    pub(crate) is_late: bool,
+    pub(crate) after: Contents,
+}

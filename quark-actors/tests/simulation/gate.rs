@@ -1,0 +1,239 @@
+//! The way of one silo to the store, with its faults. What has been sent arrives, even if the silo crashes or gives up.
+
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+use quark_actors::storage::commit::{Commit, CommitStore, Found, Outcome};
+use quark_actors::storage::{
+    ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Store, Tag,
+};
+use quark_actors::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
+
+use crate::database::{Database, Origin, at_once, key};
+use crate::event::{Event, SiloId};
+use crate::plan::{Fault, Situation, Storage, millis, one_in, pick, up_to};
+use crate::run::Run;
+
+/// No operation takes longer to arrive.
+pub(crate) const LONGEST_DELAY: Duration = Duration::from_secs(4);
+
+type Answer<T> = BoxFuture<'static, Result<T>>;
+
+#[derive(Clone)]
+pub(crate) struct Gate {
+    run: Arc<Run>,
+    database: Arc<Database>,
+    silo: SiloId,
+    /// The current fault, and its end.
+    trouble: Arc<Mutex<Option<(Fault, Instant)>>>,
+}
+
+impl Gate {
+    pub(crate) fn new(run: Arc<Run>, database: Arc<Database>, silo: SiloId) -> Self {
+        Self { run, database, silo, trouble: Arc::default() }
+    }
+
+    /// Lets a fault of stores hit the operations that are sent in the next `time`.
+    pub(crate) fn suffer(&self, fault: Fault, time: Duration) {
+        *self.trouble.lock().unwrap() = Some((fault, Instant::now() + time));
+    }
+
+    fn is_closed(&self) -> bool {
+        self.run.ask(|model| model.silo(self.silo).is_gone)
+    }
+
+    fn next_fault(&self, writes: bool) -> Option<Fault> {
+        let (fault, _) = self.trouble.lock().unwrap().filter(|(_, end)| Instant::now() < *end)?;
+        let hits = match fault {
+            Fault::StoreAway => true,
+            Fault::LateWrite => writes && !one_in(3),
+            _ => fastrand::bool(),
+        };
+        hits.then_some(fault)
+    }
+
+    /// Sends an operation when the future is first polled.
+    fn send<T: Send + 'static>(
+        &self,
+        writes: bool,
+        operation: impl FnOnce(&Database, Origin) -> T + Send + 'static,
+    ) -> Answer<T> {
+        let this = self.clone();
+        Box::pin(async move {
+            if this.is_closed() {
+                return std::future::pending().await;
+            }
+            let (answer, answered) = oneshot::channel();
+            tokio::spawn(this.clone().carry(this.run.now(), this.next_fault(writes), operation, answer));
+            match answered.await {
+                Ok(result) if !this.is_closed() => result,
+                _ => std::future::pending().await,
+            }
+        })
+    }
+
+    async fn carry<T>(
+        self,
+        sent: usize,
+        fault: Option<Fault>,
+        operation: impl FnOnce(&Database, Origin) -> T,
+        answer: oneshot::Sender<Result<T>>,
+    ) {
+        let travel = || sleep(up_to(self.run.plan().latency));
+        let delay = || sleep(up_to(pick(&[millis(100), millis(1_000), LONGEST_DELAY])));
+        let failure =
+            |delivered| Error::new(ErrorKind::StorageUnavailable, "simulated").with_delivered(delivered);
+        let apply = |is_late| operation(&self.database, Origin { silo: self.silo, sent, is_late });
+        if let Some(fault) = fault {
+            self.run.count(fault);
+            self.run.report(Event::Troubled { silo: self.silo });
+        }
+        travel().await;
+        match fault {
+            Some(Fault::StoreAway) => {
+                return drop(answer.send(Err(failure(pick(&[Delivered::No, Delivered::Unknown])))));
+            }
+            Some(Fault::LateWrite) => {
+                drop(answer.send(Err(failure(Delivered::Unknown))));
+                delay().await;
+                return drop(apply(true));
+            }
+            Some(Fault::SlowStore) if fastrand::bool() => delay().await,
+            _ => {}
+        }
+        let result = apply(answer.is_closed() || self.is_closed());
+        match fault {
+            Some(Fault::SlowStore) => delay().await,
+            _ => travel().await,
+        }
+        if fault.is_some() {
+            self.run.report(Event::Troubled { silo: self.silo });
+        }
+        drop(answer.send(if fault == Some(Fault::LostAnswer) {
+            Err(failure(Delivered::Unknown))
+        } else {
+            Ok(result)
+        }));
+    }
+
+    fn ask<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Database) -> Answer<T> + Send + 'static,
+    ) -> Answer<T> {
+        self.send(false, |database, _| at_once(read(database)))
+    }
+
+    fn write(
+        &self,
+        actor: ActorKey,
+        write: impl FnOnce(&Database) -> Answer<bool> + Send + 'static,
+    ) -> Answer<bool> {
+        self.send(true, move |database, origin| {
+            let is_stored = at_once(write(database));
+            database.decided(&actor, origin, is_stored);
+            is_stored
+        })
+    }
+}
+
+impl Store for Gate {
+    fn id(&self) -> Answer<String> {
+        self.database.memory().id()
+    }
+
+    fn load(&self, actor: ActorKey) -> Answer<Option<Record>> {
+        self.ask(|database| database.memory().load(actor))
+    }
+
+    fn save(&self, actor: ActorKey, over: Option<Tag>, record: Record) -> Answer<bool> {
+        self.write(actor.clone(), move |database| database.memory().save(actor, over, record))
+    }
+
+    fn delete(&self, actor: ActorKey, over: Tag) -> Answer<bool> {
+        self.write(actor.clone(), move |database| database.memory().delete(actor, over))
+    }
+
+    fn list(
+        &self,
+        of: Option<Text>,
+        after: Option<ActorKey>,
+        most: usize,
+    ) -> Answer<Vec<(ActorKey, Record)>> {
+        self.ask(move |database| database.memory().list(of, after, most))
+    }
+
+    fn reminders(&self) -> Option<&dyn ReminderStore> {
+        Some(self)
+    }
+
+    fn commits(&self) -> Option<Arc<dyn CommitStore>> {
+        matches!(self.run.plan().storage, Storage::Commits { .. }).then(|| Arc::new(self.clone()) as _)
+    }
+}
+
+impl CommitStore for Gate {
+    fn read(&self, actor: ActorKey) -> Answer<Found> {
+        self.ask(|database| database.memory().read(actor))
+    }
+
+    fn commit(&self, batch: Vec<Commit>, expires: SystemTime) -> BoxFuture<'static, Vec<Result<Outcome>>> {
+        let size = batch.len();
+        if size > 1 {
+            self.run.count(Situation::Batch);
+        }
+        let results = self.send(true, move |database, origin| {
+            batch.into_iter().map(|commit| database.commit(commit, expires, origin)).collect()
+        });
+        Box::pin(async move { results.await.unwrap_or_else(|error| vec![Err(error); size]) })
+    }
+
+    fn batches_at_once(&self) -> Option<usize> {
+        let Storage::Commits { batches_at_once } = self.run.plan().storage else { return None };
+        batches_at_once
+    }
+}
+
+impl ReminderStore for Gate {
+    fn now(&self) -> Answer<SystemTime> {
+        self.ask(|database| database.memory().now())
+    }
+
+    fn save_with_reminders(
+        &self,
+        actor: ActorKey,
+        over: Option<Tag>,
+        record: Record,
+        changes: Vec<ReminderChange>,
+    ) -> Answer<bool> {
+        self.write(actor.clone(), move |database| {
+            database.memory().save_with_reminders(actor, over, record, changes)
+        })
+    }
+
+    fn load_reminder(&self, actor: ActorKey, name: Text) -> Answer<Option<Reminder>> {
+        self.ask(|database| database.memory().load_reminder(actor, name))
+    }
+
+    fn update_reminder(&self, actor: ActorKey, reminder: Reminder) -> Answer<bool> {
+        self.write(actor.clone(), |database| database.memory().update_reminder(actor, reminder))
+    }
+
+    fn next_reminders(&self, mut partitions: Vec<u16>, most: usize) -> Answer<Vec<DueReminder>> {
+        // Looking into a thousand empty partitions would be most of a run's time.
+
+        let used: Vec<_> = (0..self.run.plan().actors).map(|actor| key(actor).partition()).collect();
+        partitions.retain(|partition| used.contains(partition));
+        self.ask(move |database| database.memory().next_reminders(partitions, most))
+    }
+
+    fn list_reminders(
+        &self,
+        of: Option<Text>,
+        after: Option<(ActorKey, Text)>,
+        most: usize,
+    ) -> Answer<Vec<(ActorKey, Reminder)>> {
+        self.ask(move |database| database.memory().list_reminders(of, after, most))
+    }
+}

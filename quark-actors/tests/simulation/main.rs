@@ -1,0 +1,155 @@
+//! The simulation of everything: random programs mix the features of actors, under faults of silos, network and store. A
+//! reference model checks every reply and every stored record.
+//!
+//! `QUARK_SIM_SEEDS=from..to` selects the seeds (`cargo xtask simulate` sets it); the default is a small range for CI.
+//! `QUARK_SIM_TRACE=1` prints the events of each run.
+//!
+//! A new feature needs a step in `program`, its code in `actor`, and a line in `plan`. A new promise is a function in `rules`.
+
+mod actor;
+mod calls;
+mod cluster;
+mod database;
+mod event;
+mod gate;
+mod model;
+mod plan;
+mod process;
+mod program;
+mod rules;
+mod run;
+mod state;
+mod tally;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::cluster::Cluster;
+use crate::event::Event;
+use crate::gate::LONGEST_DELAY;
+use crate::model::Model;
+use crate::plan::{Feature, Plan, Situation, Storage, millis, pick, up_to};
+use crate::program::{Action, Step};
+use crate::run::{Outcome, Run};
+use crate::tally::Tally;
+
+const SEEDS_IN_CI: u64 = 200;
+/// Simulated time during which faults occur.
+const FAULTS: Duration = Duration::from_secs(4);
+/// Simulated time after the faults by which every call must have ended, and every reminder been called.
+const LIMIT: Duration = Duration::from_secs(180);
+const SECOND: Duration = Duration::from_secs(1);
+const TRACE: &str = "QUARK_SIM_TRACE";
+
+async fn live(plan: Plan, is_traced: bool) -> Outcome {
+    let run = Run::new(plan, is_traced);
+    run.count(match run.plan().storage {
+        Storage::None => Situation::NoStore,
+        Storage::ReleasedTraits => Situation::ReleasedTraits,
+        Storage::Commits { .. } => Situation::Commits,
+    });
+    let mut cluster = Cluster::start(run.clone()).await;
+    let (mut next_fault, end) = (Instant::now(), Instant::now() + FAULTS);
+    while Instant::now() < end {
+        for _ in 0..pick(&[1, 1, 1, 3]) {
+            let (caller, from) = cluster.any_caller();
+            tokio::spawn(calls::random(run.clone(), caller, from));
+        }
+        // Short, so that faults hit the calls on their way.
+        sleep(up_to(3 * run.plan().latency)).await;
+        if Instant::now() >= next_fault {
+            cluster.suffer(run.plan().next_fault()).await;
+            next_fault = Instant::now() + up_to(millis(500));
+        }
+        sleep(up_to(run.plan().pause)).await;
+    }
+    run.wind_down();
+    cluster.heal().await;
+    come_to_rest(&run).await;
+    run.report(Event::Calm);
+    for actor in 0..run.plan().actors {
+        check_that_it_works(&run, &cluster, actor).await;
+    }
+    cluster.stop_all().await;
+    run.report(Event::Finished);
+    run.outcome()
+}
+
+/// Waits for the store's last delayed operations, for the end of all calls, and for the reminders.
+async fn come_to_rest(run: &Run) {
+    let limit = Instant::now() + LIMIT;
+    sleep(2 * LONGEST_DELAY + 2 * SECOND).await;
+    let is_busy = |model: &Model| {
+        model.open_calls().next().is_some()
+            || model.actors().iter().any(|actor| actor.stored.one_shots().next().is_some())
+    };
+    while run.ask(is_busy) && Instant::now() < limit {
+        sleep(SECOND).await;
+    }
+}
+
+/// Changes the state of an actor, which may still pause after its failures, or have a conflict to discover.
+async fn check_that_it_works(run: &Arc<Run>, cluster: &Cluster, actor: usize) {
+    let limit = Instant::now() + LIMIT;
+    let add = || calls::turn(run, cluster.client(), None, actor, vec![Step::Now(Action::Add)], 30 * SECOND);
+    while let Err(error) = add().await {
+        if Instant::now() > limit {
+            return run.fail("after the faults, every actor works", format!("actor {actor}: {error}"));
+        }
+        sleep(2 * SECOND).await;
+    }
+}
+
+fn one_seed(seed: u64) {
+    fastrand::seed(seed);
+    let (plan, is_traced) = (Plan::choose(), std::env::var_os(TRACE).is_some());
+    if is_traced {
+        println!("seed {seed}: {plan:?}");
+    }
+    state::draw_tokens(plan.has(Feature::Token));
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    process::hand_back(&runtime.block_on(live(plan, is_traced)));
+}
+
+#[test]
+fn the_promises_hold_in_every_seed() {
+    if let Some(seed) = process::own_seed() {
+        return one_seed(seed);
+    }
+    let seeds = std::env::var("QUARK_SIM_SEEDS").unwrap_or_else(|_| format!("0..{SEEDS_IN_CI}"));
+    let (from, to) = seeds.split_once("..").expect("QUARK_SIM_SEEDS is from..to");
+    let seeds = from.parse::<u64>().unwrap()..to.parse().unwrap();
+    let (mut tally, mut failed) = (Tally::default(), 0);
+    let mut broken = BTreeMap::<_, (Vec<u64>, String)>::new();
+    for (seed, outcome) in process::simulate_all(seeds.clone(), std::env::var_os(TRACE).is_some()) {
+        tally.add(outcome.tally);
+        failed += usize::from(!outcome.broken.is_empty());
+        for (rule, problem) in outcome.broken {
+            broken.entry(rule).or_insert((Vec::new(), problem)).0.push(seed);
+        }
+    }
+    print!("{tally}");
+    for (rule, (seeds, problem)) in &broken {
+        let first = &seeds[..seeds.len().min(8)];
+        println!("BROKEN in {} seeds, first {first:?}: {rule}\n    {problem}", seeds.len());
+    }
+    assert!(broken.is_empty(), "{failed} of the seeds {seeds:?} break rules; {TRACE}=1 shows their events");
+    if seeds.end - seeds.start >= SEEDS_IN_CI {
+        assert_eq!(tally.missing(), [], "these never occurred");
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_seed_reproduces_its_run() {
+    for seed in 0..10 {
+        let [(_, first), (_, second)] = [(); 2].map(|()| process::simulate(seed, true));
+        assert!(first.contains("Finished"), "{first}");
+        let difference = first.lines().zip(second.lines()).find(|(one, other)| one != other);
+        assert_eq!(difference, None, "seed {seed}");
+    }
+}

@@ -1,0 +1,377 @@
+//! The reference model: what the events so far say about silos, turns and the store. It judges nothing; the rules do.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quark_actors::{Delivered, EndReason, Error};
+
+use crate::event::{
+    CallId, Cause, Effect, Event, Moment, ObjectId, OfferId, OfferKind, SiloId, TurnId, Write,
+};
+use crate::plan::{Plan, Storage};
+use crate::state::{ChangeId, Contents, State};
+
+pub(crate) struct Model {
+    storage: Storage,
+    defers: bool,
+    silos: BTreeMap<SiloId, Silo>,
+    actors: Vec<Actor>,
+    calls: BTreeMap<CallId, Call>,
+    turns: BTreeMap<TurnId, Turn>,
+    changes: BTreeMap<ChangeId, Change>,
+    offers: BTreeMap<OfferId, Offer>,
+    is_split: bool,
+    has_unnoticed_split: bool,
+    is_calm: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct Silo {
+    pub(crate) is_leaving: bool,
+    pub(crate) is_gone: bool,
+    /// It ended without the time to store everything.
+    pub(crate) has_crashed: bool,
+    /// When the store last failed or delayed one of its operations.
+    pub(crate) troubled: Moment,
+    /// It has left or seen another silo join, so actors may have moved away.
+    pub(crate) may_have_lost_actors: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct Actor {
+    pub(crate) stored: Contents,
+    /// The last write that gave it a record.
+    pub(crate) created: Moment,
+    /// Each state that the store has deleted, with the silo that asked for it.
+    pub(crate) deleted: Vec<(SiloId, State)>,
+    /// The states that the store has lost.
+    pub(crate) lost: Vec<State>,
+    pub(crate) ever_stored: BTreeSet<ChangeId>,
+    pub(crate) writers: BTreeSet<SiloId>,
+    pub(crate) objects: Vec<ObjectId>,
+    pub(crate) offers: Vec<OfferId>,
+    /// The tokens that replies have shown.
+    pub(crate) tokens: BTreeSet<u64>,
+    /// Only the weaker promises hold: the store was set back, or took a write that only a mark could have kept out.
+    pub(crate) is_weakened: bool,
+}
+
+impl Actor {
+    /// Returns the last stored state of each life.
+    pub(crate) fn stored_states(&self) -> impl Iterator<Item = &State> {
+        self.stored.state.iter().chain(self.deleted.iter().map(|(_, state)| state)).chain(&self.lost)
+    }
+
+    /// Returns true if the store has had this state, or a later one.
+    pub(crate) fn was_stored(&self, state: &State) -> bool {
+        self.stored_states().any(|stored| stored.extends(state))
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Call {
+    /// `None` for the client.
+    from: Option<SiloId>,
+    pub(crate) has_run: bool,
+    pub(crate) turn: Option<TurnId>,
+    pub(crate) is_undelivered: bool,
+    has_ended: bool,
+}
+
+pub(crate) struct Turn {
+    pub(crate) actor: usize,
+    pub(crate) silo: SiloId,
+    pub(crate) object: ObjectId,
+    pub(crate) cause: Cause,
+    /// The object has ended, so the actor's present owner, on any silo, lends the state and stores the result.
+    pub(crate) is_loan: bool,
+    pub(crate) began_with: State,
+    pub(crate) changes: Vec<ChangeId>,
+    pub(crate) offers: Vec<OfferId>,
+    /// The turn that the object of this `on_activate` began last.
+    pub(crate) latest: TurnId,
+    /// The object of this `on_activate` has answered a call.
+    pub(crate) has_answered: bool,
+    /// The object of this `on_activate` has begun its `on_deactivate`.
+    is_deactivated: bool,
+    pub(crate) has_ended: bool,
+}
+
+pub(crate) struct Change {
+    pub(crate) turn: TurnId,
+    pub(crate) effect: Effect,
+}
+
+/// A state that a turn wants stored. It has all changes that the turn made before.
+pub(crate) struct Offer {
+    pub(crate) id: OfferId,
+    pub(crate) turn: TurnId,
+    pub(crate) state: State,
+    pub(crate) kind: OfferKind,
+    /// It need not be stored before its confirmation.
+    pub(crate) is_deferred: bool,
+    pub(crate) verdict: Verdict,
+}
+
+/// What the program was told about an offer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Unknown,
+    Confirmed,
+    Denied,
+}
+
+impl Verdict {
+    fn of(result: &Result<(), Error>) -> Self {
+        match result {
+            Ok(()) => Self::Confirmed,
+            Err(error) if error.delivered() == Delivered::Unknown => Self::Unknown,
+            Err(_) => Self::Denied,
+        }
+    }
+}
+
+impl Model {
+    pub(crate) fn new(plan: &Plan) -> Self {
+        Self {
+            storage: plan.storage,
+            defers: plan.save_every.is_some(),
+            silos: BTreeMap::new(),
+            actors: (0..plan.actors).map(|_| Actor::default()).collect(),
+            calls: BTreeMap::new(),
+            turns: BTreeMap::new(),
+            changes: BTreeMap::new(),
+            offers: BTreeMap::new(),
+            is_split: false,
+            has_unnoticed_split: false,
+            is_calm: false,
+        }
+    }
+
+    pub(crate) fn has_store(&self) -> bool {
+        self.storage != Storage::None
+    }
+
+    pub(crate) fn has_marks(&self) -> bool {
+        matches!(self.storage, Storage::Commits { .. })
+    }
+
+    /// Returns true if the type has `save_every`.
+    pub(crate) fn defers(&self) -> bool {
+        self.defers
+    }
+
+    /// Returns true if two silos may have run one actor.
+    pub(crate) fn is_split(&self) -> bool {
+        self.is_split
+    }
+
+    /// Returns true if the faults are over, and the silos have had the chance to learn of all that happened.
+    pub(crate) fn has_settled(&self) -> bool {
+        self.is_calm && !self.has_unnoticed_split
+    }
+
+    pub(crate) fn silo(&self, id: SiloId) -> &Silo {
+        &self.silos[&id]
+    }
+
+    /// Returns the silos that may have the task of storing a turn.
+    pub(crate) fn keepers(&self, turn: &Turn) -> impl Iterator<Item = (SiloId, &Silo)> {
+        self.silos
+            .iter()
+            .map(|(id, silo)| (*id, silo))
+            .filter(move |(id, _)| turn.is_loan || *id == turn.silo)
+    }
+
+    /// Returns true if a turn that begins now is that of an interleaved method whose object has ended.
+    pub(crate) fn is_loan(&self, object: ObjectId, cause: Cause) -> bool {
+        matches!(cause, Cause::Call(_)) && self.turn(object).is_deactivated
+    }
+
+    pub(crate) fn actors(&self) -> &[Actor] {
+        &self.actors
+    }
+
+    pub(crate) fn actor(&self, id: usize) -> &Actor {
+        &self.actors[id]
+    }
+
+    pub(crate) fn call(&self, id: CallId) -> &Call {
+        &self.calls[&id]
+    }
+
+    /// Returns the calls for whose results somebody still waits.
+    pub(crate) fn open_calls(&self) -> impl Iterator<Item = CallId> {
+        let is_open = |call: &Call| !call.has_ended && call.from.is_none_or(|silo| !self.silo(silo).is_gone);
+        self.calls.iter().filter(move |(_, call)| is_open(call)).map(|(id, _)| *id)
+    }
+
+    pub(crate) fn turn(&self, id: TurnId) -> &Turn {
+        &self.turns[&id]
+    }
+
+    pub(crate) fn change(&self, id: ChangeId) -> &Change {
+        &self.changes[&id]
+    }
+
+    pub(crate) fn offers_of_actor(&self, actor: usize) -> impl DoubleEndedIterator<Item = &Offer> {
+        self.actors[actor].offers.iter().map(|id| &self.offers[id])
+    }
+
+    pub(crate) fn offers_of_turn(&self, turn: TurnId) -> impl DoubleEndedIterator<Item = &Offer> {
+        self.turns[&turn].offers.iter().map(|id| &self.offers[id])
+    }
+
+    /// Returns the offers to store a change that were not denied.
+    pub(crate) fn offers_of_change(&self, change: ChangeId) -> impl Iterator<Item = &Offer> {
+        let offers = self.offers_of_turn(self.changes[&change].turn);
+        offers.filter(move |it| {
+            it.id > change && it.kind != OfferKind::Deletion && it.verdict != Verdict::Denied
+        })
+    }
+
+    /// Returns the offers to delete an actor that were not denied.
+    pub(crate) fn deletions(&self, actor: usize) -> impl Iterator<Item = &Offer> {
+        self.offers_of_actor(actor)
+            .filter(|it| it.kind == OfferKind::Deletion && it.verdict != Verdict::Denied)
+    }
+
+    /// Returns the offer about which the event tells the program, and what it tells.
+    pub(crate) fn verdict(&self, event: &Event) -> Option<(&Offer, Verdict)> {
+        match event {
+            Event::Saved { offer, result } => Some((&self.offers[offer], Verdict::of(result))),
+            Event::Replied { call, result } => {
+                let last = self.offers_of_turn(self.calls[call].turn?).next_back()?;
+                (last.kind != OfferKind::Save).then(|| (last, Verdict::of(result)))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns true if the full promises hold for the actor, also after this write.
+    pub(crate) fn is_guarded(&self, write: &Write) -> bool {
+        let actor = &self.actors[write.actor];
+        let creates = actor.stored.state.is_none() && write.after.state.is_some();
+        let needs_mark = creates && (write.is_late || self.is_split);
+        !actor.is_weakened && (self.has_marks() || !needs_mark)
+    }
+
+    pub(crate) fn apply(&mut self, now: Moment, event: &Event) {
+        if let Some((id, verdict)) = self.verdict(event).map(|(offer, verdict)| (offer.id, verdict)) {
+            known(&mut self.offers, id).verdict = verdict;
+        }
+        match event {
+            Event::Joined { .. } => {
+                self.silos.values_mut().for_each(|silo| silo.may_have_lost_actors = true);
+                self.silos.insert(now, Silo::default());
+            }
+            Event::Leaves { silo } => {
+                let silo = known(&mut self.silos, *silo);
+                silo.is_leaving = true;
+                silo.may_have_lost_actors |= !self.is_calm;
+            }
+            Event::Gone { silo, is_clean } => {
+                let silo = known(&mut self.silos, *silo);
+                (silo.is_gone, silo.has_crashed) = (true, !is_clean);
+            }
+            Event::Split { is_unnoticed } => {
+                self.is_split = true;
+                self.has_unnoticed_split |= is_unnoticed;
+            }
+            Event::Troubled { silo } => known(&mut self.silos, *silo).troubled = now,
+            Event::SetBack { actor, to } => {
+                let actor = &mut self.actors[*actor];
+                actor.lost.extend(std::mem::replace(&mut actor.stored, to.clone()).state);
+                actor.is_weakened = true;
+            }
+            Event::Calm => self.is_calm = true,
+            Event::Called { from, .. } => {
+                drop(self.calls.insert(now, Call { from: *from, ..Call::default() }))
+            }
+            Event::Replied { call, result } => {
+                let call = known(&mut self.calls, *call);
+                call.has_ended = true;
+                call.is_undelivered = result.as_ref().is_err_and(|error| error.delivered() == Delivered::No);
+            }
+            Event::Shown { actor, object, state } => {
+                self.actors[*actor].tokens.insert(state.token);
+                known(&mut self.turns, *object).has_answered = true;
+            }
+            &Event::Began { actor, silo, object, cause, ref state } => {
+                let turn = Turn {
+                    actor,
+                    silo,
+                    object,
+                    cause,
+                    is_loan: self.is_loan(object, cause),
+                    began_with: state.clone(),
+                    changes: Vec::new(),
+                    offers: Vec::new(),
+                    latest: now,
+                    has_answered: false,
+                    is_deactivated: false,
+                    has_ended: false,
+                };
+                self.begin(now, turn);
+            }
+            Event::Looked { call, .. } => known(&mut self.calls, *call).has_run = true,
+            Event::Changed { turn, effect } => {
+                known(&mut self.turns, *turn).changes.push(now);
+                self.changes.insert(now, Change { turn: *turn, effect: effect.clone() });
+            }
+            Event::Offered { turn, state, kind } => self.offer(now, *turn, state.clone(), *kind),
+            Event::Ended { turn } => known(&mut self.turns, *turn).has_ended = true,
+            Event::Written(write) => self.write(now, write),
+            Event::Saved { .. } | Event::Finished => {}
+        }
+    }
+
+    fn begin(&mut self, id: TurnId, turn: Turn) {
+        match turn.cause {
+            Cause::Activation => self.actors[turn.actor].objects.push(id),
+            Cause::Call(call) => {
+                let call = known(&mut self.calls, call);
+                (call.has_run, call.turn) = (true, Some(id));
+            }
+            Cause::Deactivation(_) => known(&mut self.turns, turn.object).is_deactivated = true,
+            _ => {}
+        }
+        let object = turn.object;
+        self.turns.insert(id, turn);
+        known(&mut self.turns, object).latest = id;
+    }
+
+    fn offer(&mut self, id: OfferId, turn_id: TurnId, state: State, kind: OfferKind) {
+        let turn = known(&mut self.turns, turn_id);
+        let mut new_changes = turn.changes.iter().filter(|change| Some(*change) > turn.offers.last());
+        let has_reminders = new_changes.any(|change| self.changes[change].effect != Effect::Entry);
+        let mut is_deferred = self.defers && kind == OfferKind::Success && !has_reminders;
+        let mut verdict = Verdict::Unknown;
+        // Nobody is told about the last hook, but the program counts on it.
+        if matches!(turn.cause, Cause::Deactivation(reason) if reason != EndReason::Failed)
+            && kind == OfferKind::Success
+            && state != turn.began_with
+        {
+            (is_deferred, verdict) = (true, Verdict::Confirmed);
+        }
+        turn.offers.push(id);
+        self.actors[turn.actor].offers.push(id);
+        self.offers.insert(id, Offer { id, turn: turn_id, state, kind, is_deferred, verdict });
+    }
+
+    fn write(&mut self, now: Moment, write: &Write) {
+        let is_guarded = self.is_guarded(write);
+        let actor = &mut self.actors[write.actor];
+        actor.is_weakened = !is_guarded;
+        actor.writers.insert(write.silo);
+        actor.ever_stored.extend(write.after.changes());
+        match (std::mem::replace(&mut actor.stored, write.after.clone()).state, &write.after.state) {
+            (Some(before), None) => actor.deleted.push((write.silo, before)),
+            (None, Some(_)) => actor.created = now,
+            _ => {}
+        }
+    }
+}
+
+fn known<T>(things: &mut BTreeMap<Moment, T>, id: Moment) -> &mut T {
+    things.get_mut(&id).expect("an earlier event has begun it")
+}

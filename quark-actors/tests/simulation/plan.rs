@@ -1,0 +1,179 @@
+//! What a seed chooses before its run: the settings, and which features and faults occur.
+//!
+//! Each run has only some of the faults, because one fault excuses losses that the others must not cause.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quark_actors::OnFailure;
+
+macro_rules! listed {
+    ($(#[$doc:meta])* $name:ident { $($(#[$about:meta])* $case:ident,)* }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum $name { $($(#[$about])* $case,)* }
+
+        impl $name {
+            pub(crate) const ALL: &[Self] = &[$(Self::$case,)*];
+        }
+    };
+}
+
+listed! {
+    /// Something that a program does.
+    Feature {
+        Read,
+        Interleaved,
+        Parts,
+        Save,
+        CaughtSave,
+        CancelledSave,
+        SaveEvery,
+        Timer,
+        Reminder,
+        RepeatingReminder,
+        CancelledReminder,
+        /// A reminder that is set, and later called, without a change of the state.
+        QuietReminder,
+        Deletion,
+        Deactivation,
+        IdleEnd,
+        ActivationHook,
+        DeactivationHook,
+        Refusal,
+        Panic,
+        TurnTimeout,
+        NestedCall,
+        Upgrade,
+        /// A change that undoes an upgrade's effect on the bytes.
+        SameBytes,
+        /// A default state that is not constant.
+        Token,
+    }
+}
+
+listed! {
+    /// Something that happens to a program.
+    Fault {
+        Crash,
+        Stop,
+        /// A stop with too little time to finish.
+        HastyStop,
+        Join,
+        Cut,
+        Stall,
+        Reset,
+        /// A silo that uses the store without seeing the others, and so activates their actors again.
+        Stranger,
+        SlowStore,
+        StoreAway,
+        LostAnswer,
+        /// A write that is applied after its error.
+        LateWrite,
+        SetBack,
+        /// The store's clock jumps ahead, so that commits on their way expire and marks are swept.
+        ClockJump,
+    }
+}
+
+listed! {
+    /// Something that neither program nor faults bring about directly, and that a rule needs to be put to the test.
+    Situation {
+        NoStore,
+        ReleasedTraits,
+        Commits,
+        /// Several commits in one operation of the store.
+        Batch,
+        SweptMark,
+        Move,
+        Conflict,
+        ReminderCall,
+        RefusedLateWrite,
+        LateWriteAfterDeletion,
+    }
+}
+
+/// What the store offers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Storage {
+    None,
+    /// Only `Store` and `ReminderStore`, which have no marks.
+    ReleasedTraits,
+    Commits {
+        batches_at_once: Option<usize>,
+    },
+}
+
+#[derive(Debug)]
+pub(crate) struct Plan {
+    pub(crate) storage: Storage,
+    pub(crate) save_every: Option<Duration>,
+    pub(crate) idle: Duration,
+    pub(crate) on_failure: OnFailure,
+    pub(crate) actors: usize,
+    /// The longest pause between two calls.
+    pub(crate) pause: Duration,
+    /// The longest time that a message takes to a silo or to the store.
+    pub(crate) latency: Duration,
+    features: BTreeSet<Feature>,
+    faults: Vec<Fault>,
+}
+
+impl Plan {
+    pub(crate) fn choose() -> Self {
+        let storage = match fastrand::u8(..10) {
+            0 => Storage::None,
+            1..4 => Storage::ReleasedTraits,
+            _ => Storage::Commits { batches_at_once: pick(&[None, Some(1), Some(2)]) },
+        };
+        let mut features: BTreeSet<_> = Feature::ALL.iter().copied().filter(|_| fastrand::bool()).collect();
+        if storage == Storage::None {
+            use Feature::{CancelledReminder, QuietReminder, Reminder, RepeatingReminder, SaveEvery};
+            for needs_store in [SaveEvery, Reminder, RepeatingReminder, CancelledReminder, QuietReminder] {
+                features.remove(&needs_store);
+            }
+        }
+        let odds = |fault| match fault {
+            Fault::Join => 1,
+            Fault::Cut | Fault::Stall | Fault::Reset | Fault::Stranger | Fault::SetBack => 8,
+            Fault::HastyStop | Fault::ClockJump => 6,
+            _ => 3,
+        };
+        Self {
+            storage,
+            save_every: features.contains(&Feature::SaveEvery).then(|| millis(pick(&[5, 100, 1_000]))),
+            idle: millis(if features.contains(&Feature::IdleEnd) { pick(&[30, 300]) } else { 600_000 }),
+            on_failure: pick(&[OnFailure::Resume, OnFailure::Resume, OnFailure::Restart, OnFailure::Stop]),
+            actors: fastrand::usize(1..=4),
+            pause: millis(pick(&[40, 100, 200])),
+            latency: millis(pick(&[1, 5, 20])),
+            features,
+            faults: Fault::ALL.iter().copied().filter(|fault| one_in(odds(*fault))).collect(),
+        }
+    }
+
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    pub(crate) fn next_fault(&self) -> Fault {
+        pick(&self.faults)
+    }
+}
+
+pub(crate) fn one_in(odds: u32) -> bool {
+    fastrand::u32(..odds) == 0
+}
+
+pub(crate) fn pick<T: Copy>(choices: &[T]) -> T {
+    choices[fastrand::usize(..choices.len())]
+}
+
+pub(crate) const fn millis(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+/// Returns a random time of at most `longest`.
+pub(crate) fn up_to(longest: Duration) -> Duration {
+    longest.mul_f64(fastrand::f64())
+}

@@ -1,0 +1,33 @@
+//! The promises. Each rule sees each event, with the model as it was before, and returns what is wrong.
+
+mod records;
+mod reminders;
+mod replies;
+mod turns;
+
+use crate::event::Event;
+use crate::model::Model;
+
+type Rule = fn(&Model, &Event) -> Option<String>;
+
+pub(crate) const RULES: &[(&str, Rule)] = &[
+    ("an object has one turn at a time", turns::one_at_a_time),
+    ("a call runs at most once, and not if delivered=no", turns::at_most_once),
+    ("every call ends", turns::every_call_ends),
+    ("no method sees a change that failed", turns::nothing_of_failed_turns),
+    ("a turn begins with all answered changes", turns::no_lost_update),
+    ("what on_activate changed is stored before any method runs", turns::activation_is_stored),
+    ("after the faults, live actors agree with the store", turns::agree_with_the_store),
+    ("a stored state extends the one before", records::extend_each_other),
+    ("no change is stored twice", records::nothing_twice),
+    ("a change that failed is never stored", records::nothing_that_failed),
+    ("a deleted actor does not come back", records::no_return),
+    ("an upgrade alone and a read write no state", records::no_write_without_a_change),
+    ("a write in doubt does not land behind a later activation", records::late_writes_are_fenced),
+    ("an answered change is in the store", replies::answered_is_stored),
+    ("a deferred change is stored in the end", replies::deferred_is_stored),
+    ("a token that was shown is stored, and the actor's own", replies::tokens_stay),
+    ("reminders are stored with their turn, and take effect once", reminders::follow_the_state),
+    ("a reminder without a change of the state is kept until its call", reminders::quiet_ones_are_kept),
+    ("a reminder takes effect in the end", reminders::all_are_called),
+];
