@@ -219,7 +219,8 @@ impl<H: Host> Job<H> {
     #[must_use]
     pub fn state(&self) -> Option<StoredState> {
         match &self.role {
-            Role::Interleaved(visit) => visit.state(),
+            // The actor may have deleted itself before the method has had its first look.
+            Role::Interleaved(visit) => visit.state().or_else(|| self.state.clone()),
             Role::Loan(wish, Some(_)) => wish.visit().state(),
             _ if self.has_saved.load(Ordering::Relaxed) => self.slot.read(|actor| actor.state()),
             _ => self.state.clone(),
