@@ -17,7 +17,7 @@ use std::task::{Context, Waker};
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use quark_core::host::{RequestScope, Starters, store_of};
+use quark_core::host::{RequestScope, Starters};
 use quark_core::{Caller, Error, ErrorKind, Request, Result, SiloBuilder, SiloConfig, Text};
 
 use self::activate_and_deactivate_hooks::{activate, deactivate, load};
@@ -51,7 +51,7 @@ impl WithActors for SiloBuilder {
     ) -> Self {
         let max_state = options.max_state;
         let open = |url: &str, config: &mut SiloConfig| open_store(&url.parse()?, max_state, config);
-        let (silo, store) = if options.store.is_none() { store_of(self, open) } else { (self, None) };
+        let (silo, store) = if options.store.is_none() { self.open_storage(open) } else { (self, None) };
         options.store = options.store.or(store);
         options.interleaved = A::INTERLEAVED.iter().map(|name| Text::from(*name)).collect();
         options.methods = A::METHODS

@@ -5,7 +5,7 @@ mod client;
 mod graceful_stop;
 mod same_storage;
 mod startup;
-pub(crate) mod storage_setting;
+mod storage_setting;
 
 use std::ops::Deref;
 use std::time::Duration;

@@ -76,7 +76,7 @@ const ACTOR_LAYERS: &[&[&str]] = &[
     &["actor"],
     &["persist", "turn_changes", "options"],
     &["schedule"],
-    &["storage", "typed_calls"],
+    &["storage", "typed_calls", "refusal"],
     &["clock", "codec"],
 ];
 

@@ -21,7 +21,6 @@ pub use crate::process::threads::{set_stack_size, start as start_thread};
 pub use crate::requests::call_chain::Turn;
 pub use crate::requests::early_answer::EarlyAnswer;
 pub use crate::requests::per_actor_order::Starters;
-pub use crate::silo::storage_setting::store_of;
 pub use callback_batches::Grouping;
 pub use callback_workers::{WorkerHooks, Workers};
 pub use event_loop_queue::Mailbox;

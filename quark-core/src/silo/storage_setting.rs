@@ -35,20 +35,23 @@ pub(super) fn too_late(setting: &str) -> Error {
     )
 }
 
-/// Returns the store that [`SiloBuilder::storage`] names, if any. The first call opens it; the start reports an error.
-pub fn store_of<S: Clone + Send + Sync + 'static>(
-    mut builder: SiloBuilder,
-    open: impl FnOnce(&str, &mut SiloConfig) -> Result<S>,
-) -> (SiloBuilder, Option<S>) {
-    let (Some(setting), Ok(config)) = (&mut builder.storage, &mut builder.config) else {
-        return (builder, None);
-    };
-    if setting.opened.is_none() {
-        match open(&setting.url, config) {
-            Ok(store) => setting.opened = Some((Box::new(store), config.transport.cluster.clone())),
-            Err(error) => builder.config = Err(error),
+impl SiloBuilder {
+    /// Returns the store that [`SiloBuilder::storage`] names, if any. The first call opens it; the start reports an error.
+    #[doc(hidden)]
+    pub fn open_storage<S: Clone + Send + Sync + 'static>(
+        mut self,
+        open: impl FnOnce(&str, &mut SiloConfig) -> Result<S>,
+    ) -> (Self, Option<S>) {
+        let (Some(setting), Ok(config)) = (&mut self.storage, &mut self.config) else {
+            return (self, None);
+        };
+        if setting.opened.is_none() {
+            match open(&setting.url, config) {
+                Ok(store) => setting.opened = Some((Box::new(store), config.transport.cluster.clone())),
+                Err(error) => self.config = Err(error),
+            }
         }
+        let store = setting.opened.as_ref().and_then(|(store, _)| store.downcast_ref::<S>()).cloned();
+        (self, store)
     }
-    let store = setting.opened.as_ref().and_then(|(store, _)| store.downcast_ref::<S>()).cloned();
-    (builder, store)
 }
