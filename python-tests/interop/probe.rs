@@ -14,6 +14,9 @@ use quark_actors::{
 use serde::{Deserialize, Serialize};
 use tracing::span;
 
+/// The `silence_timeout` of the silo that was started last.
+static SILENCE_MS: AtomicI64 = AtomicI64::new(0);
+
 fn next_number() -> i64 {
     static NEXT: AtomicI64 = AtomicI64::new(1);
     NEXT.fetch_add(1, Ordering::Relaxed)
@@ -38,7 +41,7 @@ struct Declined {
 
 struct Probe(i64);
 
-#[actor(state = Tally)]
+#[actor(state = Tally, silence_timeout = Duration::from_millis(SILENCE_MS.load(Ordering::Relaxed).unsigned_abs()))]
 impl Probe {
     async fn on_activate(&self, tally: &mut Turn<Tally>) -> Result<()> {
         if tally.id() == "eager" {
@@ -164,6 +167,7 @@ pub(crate) async fn serve(membership: &str, storage: &str) -> Result<()> {
     while let Ok(Some(Ok(line))) = tokio::task::spawn_blocking(|| std::io::stdin().lines().next()).await {
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["start", id, cluster, on_failure, timeout, save_every, schema] => {
+                SILENCE_MS.store(number(timeout).into(), Ordering::Relaxed);
                 let options = Options {
                     on_failure: match on_failure {
                         "restart" => OnFailure::Restart,
@@ -171,7 +175,6 @@ pub(crate) async fn serve(membership: &str, storage: &str) -> Result<()> {
                         _ => OnFailure::Resume,
                     },
                     turn_timeout: ms(timeout),
-                    silence_timeout: ms(timeout),
                     save_every: Some(ms(save_every)).filter(|delay| !delay.is_zero()),
                     schema: number(schema),
                     supervisor: Some(Arc::new(|_: &str| Some(("Probe".into(), "boss".into())))),

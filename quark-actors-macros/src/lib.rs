@@ -12,7 +12,7 @@ use syn::{
 /// Implements `Actor` for a type and generates a typed reference for calling it: `CartRef` for `Cart`.
 ///
 /// The argument `state = Basket` names the type of the state; the default is `()`. `name = "Cart"` overrides the name of the
-/// actor type. Each `async fn` becomes a method that can be called from other silos and languages:
+/// actor type, and `silence_timeout = Duration::from_secs(60)` that setting. Each `async fn` becomes a method that can be called from other silos and languages:
 ///
 /// - `async fn add(&self, basket: &mut Turn<Basket>, item: String) -> Result<u32>` is a turn.
 /// - `#[interleaved] async fn total(&self, basket: Beside<Basket>) -> u32` runs concurrently with turns.
@@ -26,19 +26,24 @@ use syn::{
 pub fn actor(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let mut state = None;
     let mut name = None;
+    let mut silence_timeout = None;
     let parser = syn::meta::parser(|meta| {
         if meta.path.is_ident("state") {
             state = Some(meta.value()?.parse()?);
         } else if meta.path.is_ident("name") {
             name = Some(meta.value()?.parse::<syn::LitStr>()?);
+        } else if meta.path.is_ident("silence_timeout") {
+            silence_timeout = Some(meta.value()?.parse()?);
         } else {
-            return Err(meta.error("only `state = Type` and `name = \"Name\"` are possible"));
+            return Err(meta.error(
+                "only `state = Type`, `name = \"Name\"` and `silence_timeout = duration` are possible",
+            ));
         }
         Ok(())
     });
     parse_macro_input!(arguments with parser);
     let block = parse_macro_input!(item as ItemImpl);
-    expand(state, name, block).unwrap_or_else(|error| error.to_compile_error()).into()
+    expand(state, name, silence_timeout, block).unwrap_or_else(|error| error.to_compile_error()).into()
 }
 
 /// Implements `Refusal` for a struct or an enum, and converts it to an `Error`, so that methods can return it.
@@ -73,8 +78,11 @@ struct Method {
 fn expand(
     state: Option<Type>,
     name: Option<syn::LitStr>,
+    silence_timeout: Option<syn::Expr>,
     mut block: ItemImpl,
 ) -> syn::Result<proc_macro2::TokenStream> {
+    let silence_timeout =
+        silence_timeout.map(|limit| quote!(fn silence_timeout() -> ::std::time::Duration { #limit }));
     let Type::Path(path) = &*block.self_ty else {
         return Err(syn::Error::new_spanned(&block.self_ty, "an actor is a type of its own"));
     };
@@ -166,6 +174,8 @@ fn expand(
             const INTERLEAVED: &'static [&'static str] = &[#(#interleaved),*];
             const METHODS: &'static [(&'static str, &'static str)] = &[#(#described),*];
             const PRIVATE: &'static [&'static str] = &[#(#private_names),*];
+
+            #silence_timeout
 
             async fn turn(
                 &self,
@@ -366,7 +376,7 @@ mod tests {
     use syn::parse_quote;
 
     fn expanded(block: syn::ItemImpl) -> String {
-        super::expand(None, None, block).map_or_else(|error| error.to_string(), |code| code.to_string())
+        super::expand(None, None, None, block).map_or_else(|error| error.to_string(), |code| code.to_string())
     }
 
     #[test]

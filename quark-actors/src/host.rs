@@ -7,7 +7,7 @@ use quark_core::{MembershipUrl, Result, SiloConfig};
 
 pub use crate::actor::Failure;
 pub use crate::delivery::DueCall;
-pub use crate::directory::{Host, Job, Turns, Work};
+pub use crate::directory::{Host, Job, SILENCE_TIMEOUT, Turns, Work};
 pub use crate::options::{Options, Supervisor};
 pub use crate::persist::StoredState;
 pub use crate::simulated_network::SimulatedNetwork;

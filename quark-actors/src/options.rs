@@ -40,9 +40,6 @@ pub struct Options {
     pub turn_timeout: Duration,
     /// The timeout of activation and of deactivation.
     pub start_timeout: Duration,
-    /// An answer in parts whose object has ended fails once it has sent nothing for this long, because it may be waiting for
-    /// that object.
-    pub silence_timeout: Duration,
     /// The methods that run concurrently with turns.
     pub interleaved: Vec<Text>,
     /// The encoding of arguments, results and states. Requests with a different encoding are refused.
@@ -70,9 +67,7 @@ pub struct Options {
 impl Options {
     /// Limits all durations to [`MAX_TIMEOUT`].
     pub(crate) fn clamp_durations(&mut self) {
-        for limit in
-            [&mut self.idle, &mut self.turn_timeout, &mut self.start_timeout, &mut self.silence_timeout]
-        {
+        for limit in [&mut self.idle, &mut self.turn_timeout, &mut self.start_timeout] {
             *limit = (*limit).min(MAX_TIMEOUT);
         }
         if let Some(delay) = &mut self.save_every {
@@ -90,7 +85,6 @@ impl Default for Options {
             on_failure: OnFailure::default(),
             turn_timeout: Duration::from_secs(5 * 60),
             start_timeout: Duration::from_secs(30),
-            silence_timeout: Duration::from_secs(10),
             interleaved: Vec::new(),
             encoding: JSON.into(),
             schema: 1,

@@ -165,6 +165,10 @@ impl<A: Actor> Host for RustHost<A> {
     fn refuse(&self, change: Self::Ticket, error: Error) {
         deny(change, error);
     }
+
+    fn silence_timeout(&self) -> std::time::Duration {
+        A::silence_timeout()
+    }
 }
 
 /// Polls a job once inline, so that jobs start in order, and spawns a task if it is still pending.

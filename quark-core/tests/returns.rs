@@ -185,7 +185,7 @@ impl Subscriber for Warnings {
     fn event(&self, event: &Event<'_>) {
         let mut line = String::new();
         event.record(&mut |field: &tracing::field::Field, value: &dyn Debug| {
-            write!(line, "{field}={value:?} ").unwrap()
+            write!(line, "{field}={value:?} ").unwrap();
         });
         self.0.lock().unwrap().push(line);
     }

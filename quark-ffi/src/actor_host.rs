@@ -2,6 +2,7 @@
 
 use std::ffi::c_void;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quark_actors::host::{Failure, Host, Job, Work};
@@ -26,6 +27,7 @@ pub(crate) struct ActorHost {
     pub(crate) schema: u32,
     callbacks: Arc<CallbackHost>,
     executor: CallbackExecutor,
+    silence_timeout: Duration,
     silo: OwnSilo,
 }
 
@@ -38,6 +40,7 @@ impl ActorHost {
             schema: settings.options.schema,
             callbacks: callbacks.clone(),
             executor: callbacks.request_executor(settings.threads),
+            silence_timeout: settings.silence_timeout,
             silo,
         }
     }
@@ -102,6 +105,10 @@ impl Host for ActorHost {
 
     fn refuse(&self, ticket: TurnTicket, error: Error) {
         ticket.answer(Err(error));
+    }
+
+    fn silence_timeout(&self) -> Duration {
+        self.silence_timeout
     }
 
     fn add_stuck(&self, change: isize) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quark_actors::OnFailure;
-use quark_actors::host::Options;
+use quark_actors::host::{Options, SILENCE_TIMEOUT};
 use quark_core::{Error, Result, Text};
 
 use crate::actor_callback_types::quark_actor_functions_t;
@@ -36,6 +36,7 @@ pub(crate) struct ActorSettings {
     pub(crate) data: Arc<UserData>,
     pub(crate) options: Options,
     pub(crate) threads: usize,
+    pub(crate) silence_timeout: std::time::Duration,
 }
 
 /// Adds an actor type. Once per type. The silo owns its part of the type's actors, and other silos that have the
@@ -63,7 +64,8 @@ pub unsafe extern "C" fn quark_config_set_actor(
                 return Err(Error::invalid("actor_type", actor_type, "the type was given twice"));
             }
             let options = Options { encoding: "raw".into(), ..Options::default() };
-            let settings = ActorSettings { functions, data, options, threads: 32 };
+            let settings =
+                ActorSettings { functions, data, options, threads: 32, silence_timeout: SILENCE_TIMEOUT };
             config.actors.insert(actor_type.to_owned(), settings);
             Ok(())
         })
@@ -137,7 +139,7 @@ pub unsafe extern "C" fn quark_config_set_actor_silence_timeout_ms(
     // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
     unsafe {
         set(config, "actor_silence_timeout", actor_type, |actors| {
-            actors.options.silence_timeout = duration(timeout_ms, Options::default().silence_timeout);
+            actors.silence_timeout = duration(timeout_ms, SILENCE_TIMEOUT);
             Ok(())
         })
     }

@@ -2,6 +2,7 @@
 //! loop, others on worker threads.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
@@ -34,12 +35,17 @@ pub(crate) struct PythonActors {
     pub(crate) start: Arc<SharedCallable>,
     is_async: bool,
     options: Mutex<Option<Options>>,
+    silence_timeout: Duration,
 }
 
 impl PythonActors {
     pub(crate) fn new(py: Python<'_>, (name, start, is_async, settings): ActorSpec) -> PyResult<Self> {
         let options = Mutex::new(Some(actor_options_and_supervisor::options(settings.bind(py))?));
-        Ok(Self { name, start: SharedCallable::new(start), is_async, options })
+        let silence_timeout = crate::args::duration(
+            "silence_timeout",
+            &settings.bind(py).as_any().get_item("silence_timeout")?,
+        )?;
+        Ok(Self { name, start: SharedCallable::new(start), is_async, options, silence_timeout })
     }
 
     /// Returns the function that adds the type to a silo. Without a store, states live in memory.
@@ -73,7 +79,13 @@ impl PythonActors {
         let actors = ActorType::new(
             self.name.as_str(),
             options,
-            PythonHost { start: self.start.clone(), mailbox, turns, interleaved },
+            PythonHost {
+                start: self.start.clone(),
+                mailbox,
+                turns,
+                interleaved,
+                silence_timeout: self.silence_timeout,
+            },
         );
         Ok(move |silo| actors.join(silo))
     }
@@ -87,6 +99,7 @@ pub(crate) struct PythonHost {
     /// The threads of `def` methods. Interleaved ones have their own, so that slow ones hold up no turn.
     turns: Workers<ThreadWork>,
     interleaved: Workers<ThreadWork>,
+    silence_timeout: Duration,
 }
 
 enum ThreadWork {
@@ -127,6 +140,10 @@ impl Host for PythonHost {
 
     fn refuse(&self, ticket: Py<PyAny>, error: Error) {
         self.push(ActorTask::Refused(ticket, error));
+    }
+
+    fn silence_timeout(&self) -> Duration {
+        self.silence_timeout
     }
 
     fn add_stuck(&self, change: isize) {

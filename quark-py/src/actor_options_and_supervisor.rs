@@ -21,7 +21,6 @@ pub(crate) fn options(settings: &Bound<'_, PyDict>) -> PyResult<Options> {
             "mailbox" => options.mailbox = value.extract()?,
             "start_timeout" => options.start_timeout = args::duration("start_timeout", &value)?,
             "turn_timeout" => options.turn_timeout = args::duration("turn_timeout", &value)?,
-            "silence_timeout" => options.silence_timeout = args::duration("silence_timeout", &value)?,
             "on_failure" => {
                 options.on_failure = match value.extract::<String>()?.as_str() {
                     "restart" => OnFailure::Restart,

@@ -290,7 +290,7 @@ impl<O: Clone, T> Actor<O, T> {
         match &mut duty {
             Duty::Interleaved(_) => {}
             Duty::Turn(request) if cx.answers_early => {
-                self.step.hand_to_host(cx.elapsed, host::share_answer(request))
+                self.step.hand_to_host(cx.elapsed, host::share_answer(request));
             }
             _ => self.step.hand_to_host(cx.elapsed, None),
         }

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quark_core::host::{self, RequestScope};
@@ -12,12 +13,15 @@ use quark_core::{Error, ErrorKind, Request, Result, Text};
 use tokio::sync::oneshot;
 
 use super::loans::Loan;
-use super::slot::{Object, Slot};
+use super::slot::{ActorOf, Object, Slot};
 use super::visit::{Asked, Visit, Wish};
 use crate::actor::{Answer, Duty, EndReason, Failure, Step, Success};
 use crate::delivery::{self, DueCall};
 use crate::persist::StoredState;
 use crate::turn_changes::{Then, TurnChanges};
+
+/// The default of [`Host::silence_timeout`].
+pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs the actors of one type.
 pub trait Host: Sized + Send + Sync + 'static {
@@ -38,6 +42,12 @@ pub trait Host: Sized + Send + Sync + 'static {
 
     /// Denies the turn that an interleaved method requested with this ticket.
     fn refuse(&self, ticket: Self::Ticket, error: Error);
+
+    /// Returns how long an answer in parts may send nothing once its object has ended. It then fails, because it may be
+    /// waiting for that object.
+    fn silence_timeout(&self) -> Duration {
+        SILENCE_TIMEOUT
+    }
 
     /// Changes the number of jobs that were given up and still run. A host with a limited number of threads replaces theirs.
     fn add_stuck(&self, _change: isize) {}
@@ -153,7 +163,7 @@ impl<H: Host> Job<H> {
         let amend = |reminder| {
             let (sender, receiver) = oneshot::channel();
             slot.tell(|actor, cx| {
-                actor.amend(cx, number, reminder, Box::new(|amended| drop(sender.send(amended))))
+                actor.amend(cx, number, reminder, Box::new(|amended| drop(sender.send(amended))));
             });
             async { receiver.await.unwrap_or(Ok(false)) }
         };
@@ -219,10 +229,12 @@ impl<H: Host> Job<H> {
     #[must_use]
     pub fn state(&self) -> Option<StoredState> {
         match &self.role {
-            // The actor may have deleted itself before the method has had its first look.
-            Role::Interleaved(visit) => visit.state().or_else(|| self.state.clone()),
+            // The actor may have deleted itself before the method has had its first look, which precedes its own turns.
+            Role::Interleaved(visit) => {
+                visit.state().or_else(|| self.state.clone().filter(|_| !visit.has_asked()))
+            }
             Role::Loan(wish, Some(_)) => wish.visit().state(),
-            _ if self.has_saved.load(Ordering::Relaxed) => self.slot.read(|actor| actor.state()),
+            _ if self.has_saved.load(Ordering::Relaxed) => self.slot.read(ActorOf::<H>::state),
             _ => self.state.clone(),
         }
     }

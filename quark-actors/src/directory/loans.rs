@@ -417,7 +417,7 @@ impl WireChanges {
         for WireTimer { method, every_ns, keeps_alive } in this.timers {
             match every_ns.map(|every| Timer::every(Duration::from_nanos(every))) {
                 Some(timer) => {
-                    changes.set_timer(method, if keeps_alive { timer.keep_alive() } else { timer })?
+                    changes.set_timer(method, if keeps_alive { timer.keep_alive() } else { timer })?;
                 }
                 None => changes.cancel_timer(method),
             }

@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use self::concessions::Concessions;
 use self::deadlines::Deadlines;
 pub(crate) use self::job::Saver;
-pub use self::job::{Host, Job, Turns, Work};
+pub use self::job::{Host, Job, SILENCE_TIMEOUT, Turns, Work};
 use self::loans::Borrowings;
 use self::metrics::TypeMetrics;
 use self::slot::{ActorOf, Cx, Slot};
@@ -244,7 +244,7 @@ impl<H: Host> Directory<H> {
             // Interleaved methods go on, and the new owners call this silo for their turns.
             until(deadline, || self.visits.is_empty()).await;
         } else {
-            self.table.all(|_| true).iter().for_each(|slot| slot.tell(|actor, cx| actor.cut_off(cx)));
+            self.table.all(|_| true).iter().for_each(|slot| slot.tell(ActorOf::<H>::cut_off));
             until(Instant::now() + SHUTDOWN_GRACE, has_left).await;
         }
     }

@@ -199,25 +199,22 @@ impl<H: Host> Slot<H> {
         rest: &mut Vec<Aftermath<H>>,
     ) -> Option<Job<H>> {
         let number = step.number;
-        match &mut step.duty {
-            Duty::Turn(request) | Duty::Interleaved(request) => {
-                if !host::start_in_place(request, tokio::time::Instant::now().into_std()) {
-                    let is_turn = matches!(step.duty, Duty::Turn(_));
-                    let skip = |actor: &mut ActorOf<H>, cx: &mut Cx<'_, H>| match is_turn {
-                        true => actor.skip(cx, number),
-                        false => actor.interleaved_ended(cx, number),
-                    };
-                    rest.push(self.apply(skip).1);
-                    return None;
-                }
-            }
-            Duty::Granted { is_loan: true, .. } if !H::TAKES_LOANS => {
-                let Duty::Granted { ticket, .. } = step.duty else { return None };
-                self.refuse(vec![Entry::Ticket(ticket)], &loans::gone_error(self));
-                rest.push(self.apply(|actor, cx| actor.skip(cx, number)).1);
-                return None;
-            }
-            _ => {}
+        if let Duty::Turn(request) | Duty::Interleaved(request) = &mut step.duty
+            && !host::start_in_place(request, tokio::time::Instant::now().into_std())
+        {
+            let is_turn = matches!(step.duty, Duty::Turn(_));
+            let skip = |actor: &mut ActorOf<H>, cx: &mut Cx<'_, H>| match is_turn {
+                true => actor.skip(cx, number),
+                false => actor.interleaved_ended(cx, number),
+            };
+            rest.push(self.apply(skip).1);
+            return None;
+        }
+        if !H::TAKES_LOANS && matches!(step.duty, Duty::Granted { is_loan: true, .. }) {
+            let Duty::Granted { ticket, .. } = step.duty else { return None };
+            self.refuse(vec![Entry::Ticket(ticket)], &loans::gone_error(self));
+            rest.push(self.apply(|actor, cx| actor.skip(cx, number)).1);
+            return None;
         }
         let job = Job::new(self.clone(), step);
         match job.request().map(quark_core::Request::method_name) {

@@ -1,7 +1,7 @@
 //! Running interleaved methods: their requests for turns, and the end of answers that have fallen silent.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use quark_core::host::RequestScope;
@@ -26,6 +26,7 @@ pub(super) struct Visit<H: Host> {
     parts: Option<PartSender>,
     /// The number of turns that the method waits for or holds.
     turns: AtomicU32,
+    has_asked: AtomicBool,
 }
 
 impl<H: Host> Visit<H> {
@@ -44,6 +45,7 @@ impl<H: Host> Visit<H> {
             chain: chain.map(|chain| (chain.clone(), RequestScope::of_hook(Some(request), slot.turn(0)))),
             parts: quark_core::host::parts_of(request),
             turns: AtomicU32::new(0),
+            has_asked: AtomicBool::new(false),
         });
         slot.directory().visits.add(&this);
         this
@@ -71,6 +73,11 @@ impl<H: Host> Visit<H> {
         self.slot.tell(|actor, _| actor.show(self.origin, state));
     }
 
+    /// Returns true once the method has asked for a turn.
+    pub(super) fn has_asked(&self) -> bool {
+        self.has_asked.load(Ordering::Relaxed)
+    }
+
     pub(super) fn is_orphaned(&self) -> bool {
         !self.slot.read(|actor| actor.serves(self.origin))
     }
@@ -83,6 +90,7 @@ impl<H: Host> Visit<H> {
             return directory.host.refuse(ticket, super::loans::gone_error(&self.slot));
         };
         self.turns.fetch_add(1, Ordering::Relaxed);
+        self.has_asked.store(true, Ordering::Relaxed);
         let claim = Claim { origin: self.origin, has_state: self.state().is_some() };
         let chain = self.chain.as_ref().map(|(chain, _)| chain.clone()).unwrap_or_default();
         let method = Asked { ticket, object, wish: Wish(self.clone()) };
@@ -92,7 +100,7 @@ impl<H: Host> Visit<H> {
     /// Ends the answer of a method whose object has ended, once it is silent: it may be waiting for that object.
     async fn end_if_silent(self: Arc<Self>) {
         let Some(parts) = &self.parts else { return };
-        let limit = self.slot.directory().options.silence_timeout;
+        let limit = self.slot.directory().host.silence_timeout().min(quark_core::MAX_TIMEOUT);
         let (mut last, mut silent_looks) = (None, 0);
         loop {
             let Some((sent, is_held_up)) = quark_core::host::parts_progress(parts) else { return };

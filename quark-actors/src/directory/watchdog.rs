@@ -11,7 +11,7 @@ use quark_core::Text;
 use quark_core::host::Turn;
 
 use super::job::Host;
-use super::slot::Slot;
+use super::slot::{ActorOf, Slot};
 use crate::actor::{Entry, cycle};
 
 /// The deadlock probe: asks an actor whether a request from a given turn is in its mailbox.
@@ -68,7 +68,7 @@ impl<H: Host> Watchdog<H> {
     /// Returns the actor with the longest queue, and that queue's length.
     pub(super) fn longest_queue(&self) -> Option<(Text, usize)> {
         let all = self.lock().often.clone();
-        let waiting = all.into_iter().map(|slot| (slot.id().clone(), slot.read(|actor| actor.waiting())));
+        let waiting = all.into_iter().map(|slot| (slot.id().clone(), slot.read(ActorOf::<H>::waiting)));
         waiting.filter(|(_, waiting)| *waiting > 0).max_by_key(|(_, waiting)| *waiting)
     }
 

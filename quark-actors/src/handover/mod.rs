@@ -422,7 +422,7 @@ impl Handover {
         for (index, is_listed) in expected {
             let arrival = &message.arrivals[index];
             self.residents(|residents| {
-                residents.adopt(&arrival.ring_key, arrival.luggage.clone(), is_listed)
+                residents.adopt(&arrival.ring_key, arrival.luggage.clone(), is_listed);
             });
             self.with(|rights| rights.arrived(&arrival.ring_key));
         }

@@ -23,6 +23,12 @@ pub trait Actor: Send + Sync + 'static {
     /// The methods that only timers and reminders can call.
     const PRIVATE: &'static [&'static str] = &[];
 
+    /// Returns how long an answer in parts may send nothing once its object has ended.
+    #[must_use]
+    fn silence_timeout() -> std::time::Duration {
+        crate::host::SILENCE_TIMEOUT
+    }
+
     /// Runs a method as a turn.
     fn turn(
         &self,

@@ -62,7 +62,7 @@ impl Bench {
         while let Some(action) = self.writer.next(&context(&self.policy)) {
             match action {
                 Action::Answer(name, result) => {
-                    self.answers.push((name, result.map_err(|error| error.kind())))
+                    self.answers.push((name, result.map_err(|error| error.kind())));
                 }
                 Action::ReportLoss(_) => self.losses += 1,
                 Action::WakeAfter(_) => {}
