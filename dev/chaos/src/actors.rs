@@ -1,16 +1,16 @@
 //! The Rust program of a run with actors, like `actors.py`.
 //!
-//! It is started as `quark-chaos actors STORAGE ACTORS LONG_TURN TIMEOUT silo|client …`, with the remaining arguments
-//! described in `program.rs`. Each call appends its id to the state of an actor. After the line `read` on standard
+//! It is started as `quark-chaos actors [--all-types] STORAGE ACTORS LONG_TURN TIMEOUT silo|client …`, with the remaining
+//! arguments described in `program.rs`. Each call appends its id to the state of an actor. After the line `read` on standard
 //! input, the program records the states of all actors, and prints `read`.
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quark_actors::host::Options;
 use quark_actors::storage::open;
-use quark_actors::{Turn, WithActors as _, actor};
+use quark_actors::{ActorRef, Schedule, Turn, WithActors as _, actor};
 use quark_core::Caller;
 use tokio::task::JoinSet;
 
@@ -24,6 +24,27 @@ use crate::record::{Record, now};
 const SHORT_TURN: u64 = 3;
 /// One in this many turns is long.
 const LONG_TURNS: u32 = 100;
+
+/// The argument that adds actors with `save_every` and with reminders. They need a store.
+pub(crate) const ALL_TYPES: &str = "--all-types";
+const LEDGER: &str = "Ledger";
+const DRAFT: &str = "Draft";
+const ALARM: &str = "Alarm";
+const SAVE_EVERY: Duration = Duration::from_millis(200);
+/// The longest delay of a reminder, in milliseconds.
+const REMIND_WITHIN: u64 = 2_000;
+/// How long the reading of the states waits for reminders: the longest pause before a failed one is repeated, and a little.
+const LAST_REMINDER: Duration = Duration::from_secs(75);
+
+/// The types that the actors `a0`, `a1`, … have in turn.
+#[derive(Clone, Copy)]
+struct Types(&'static [&'static str]);
+
+impl Types {
+    fn of(self, actor: &str) -> &'static str {
+        self.0[actor[1..].parse::<usize>().expect("a letter and a number") % self.0.len()]
+    }
+}
 
 /// The storage backend for actor state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,19 +111,21 @@ impl Settings {
     }
 
     /// Plans a call that appends its id to the actor's state.
-    fn append(&self, id: &str) -> PlannedCall {
+    fn append(&self, types: Types, id: &str) -> PlannedCall {
         let is_long = fastrand::u32(0..LONG_TURNS) == 0;
         let takes = if is_long { self.long_turn.as_millis() as u64 } else { fastrand::u64(0..=SHORT_TURN) };
+        let actor = id.rsplit(':').nth(1).expect("the id of a call names its actor");
         PlannedCall {
             payload: format!(r#"["{id}", {takes}]"#).into(),
             size: id.len(),
             timeout: self.timeout,
-            mode: CallMode::Method("append"),
+            mode: CallMode::Append { actor_type: types.of(actor) },
         }
     }
 }
 
 /// An actor whose state is a list of calls.
+#[derive(Clone)]
 struct CallHistory {
     record: Arc<Record>,
     /// The silo's id and life, written as `SILO LIFE` in the ledger.
@@ -137,6 +160,50 @@ impl CallHistory {
     }
 }
 
+/// Answers before it stores.
+struct Draft(CallHistory);
+
+#[actor(state = Vec<String>)]
+impl Draft {
+    async fn append(
+        &self,
+        calls: &mut Turn<Vec<String>>,
+        call: String,
+        takes: u64,
+    ) -> quark_core::Result<String> {
+        self.0.append(calls, call, takes).await
+    }
+
+    async fn read(&self, calls: &mut Turn<Vec<String>>) -> Vec<String> {
+        calls.clone()
+    }
+}
+
+/// Sets a reminder for each call, which appends the call's id again, after a `!`.
+struct Alarm(CallHistory);
+
+#[actor(state = Vec<String>)]
+impl Alarm {
+    async fn append(
+        &self,
+        calls: &mut Turn<Vec<String>>,
+        call: String,
+        takes: u64,
+    ) -> quark_core::Result<String> {
+        let delay = Duration::from_millis(fastrand::u64(..REMIND_WITHIN));
+        calls.remind("_ring", Schedule::after(delay).arguments((&call,)).name(call.clone()))?;
+        self.0.append(calls, call, takes).await
+    }
+
+    async fn _ring(&self, calls: &mut Turn<Vec<String>>, call: String) {
+        calls.push(format!("!{call}"));
+    }
+
+    async fn read(&self, calls: &mut Turn<Vec<String>>) -> Vec<String> {
+        calls.clone()
+    }
+}
+
 /// Records the end of a turn on drop, so that cancelled turns are recorded too.
 struct RunningTurn<'a> {
     ledger: &'a CallHistory,
@@ -151,44 +218,75 @@ impl Drop for RunningTurn<'_> {
 }
 
 pub(crate) async fn run(words: &[&str]) -> Result<()> {
+    let (types, words) = match words {
+        [ALL_TYPES, words @ ..] => (Types(&[LEDGER, LEDGER, DRAFT, ALARM]), words),
+        _ => (Types(&[LEDGER]), words),
+    };
     let Some((settings, words)) = words.split_first_chunk() else {
-        return Err("usage: quark-chaos actors STORAGE ACTORS LONG_TURN TIMEOUT silo|client …".into());
+        return Err(
+            "usage: quark-chaos actors [--all-types] STORAGE ACTORS LONG_TURN TIMEOUT silo|client …".into()
+        );
     };
     let settings = Settings::parse(*settings)?;
     let given = Arguments::new(words)?;
     let node = match given.is_silo {
-        true => start_silo(&given, &settings).await?,
+        true => start_silo(&given, &settings, types).await?,
         false => Node::client(&given.node_config).await?,
     };
     let (actors, record) = (settings.actors, given.record.clone());
-    let read = async |caller: &Caller| read_all(caller, actors, &record).await;
-    given.serve(node, actors, Box::new(move |id| settings.append(id)), read).await
+    let read = async |caller: &Caller| read_all(caller, actors, types, &record).await;
+    given.serve(node, actors, Box::new(move |id| settings.append(types, id)), read).await
 }
 
-async fn start_silo(given: &Arguments<'_>, settings: &Settings) -> Result<Node> {
+async fn start_silo(given: &Arguments<'_>, settings: &Settings, types: Types) -> Result<Node> {
     let mut options = Options::default();
     if settings.storage != Storage::None.name() {
         options.store = Some(open(&settings.storage.parse()?, given.node_config.cluster)?);
     }
-    let (record, silo) = (given.record.clone(), format!("{} {}", given.id, given.life));
-    let builder = Node::silo_builder(given.id, &given.node_config)?;
-    let builder =
-        builder.actor_with(options, move |_| CallHistory { record: record.clone(), silo: silo.clone() });
+    let history = CallHistory { record: given.record.clone(), silo: format!("{} {}", given.id, given.life) };
+    let [ledger, draft, alarm] = [(); 3].map(|()| history.clone());
+    let mut builder = Node::silo_builder(given.id, &given.node_config)?;
+    if types.0.contains(&DRAFT) {
+        let deferring = Options { save_every: Some(SAVE_EVERY), ..options.clone() };
+        builder = builder.actor_with(deferring, move |_| Draft(draft.clone()));
+        builder = builder.actor_with(options.clone(), move |_| Alarm(alarm.clone()));
+    }
+    let builder = builder.actor_with(options, move |_| ledger.clone());
     Ok(Node::Silo(builder.start().await?))
 }
 
 /// Records the states of all actors.
-async fn read_all(caller: &Caller, actors: u32, record: &Record) -> Result<()> {
+async fn read_all(caller: &Caller, actors: u32, types: Types, record: &Record) -> Result<()> {
     let mut reads = JoinSet::new();
     for actor in 0..actors {
         let actor = format!("a{actor}");
-        let ledger = CallHistory::at(caller, actor.as_str());
-        reads.spawn(async move { (ledger.read().await, actor) });
+        reads.spawn(read(caller.clone(), types.of(&actor), actor));
     }
-    while let Some(read) = reads.join_next().await {
-        let (calls, actor) = read?;
-        let words: Vec<String> = [format!("state {actor}")].into_iter().chain(calls?).collect();
-        record.write(&words.join(" "));
+    while let Some(lines) = reads.join_next().await {
+        lines??.iter().for_each(|line| record.write(line));
     }
     Ok(())
+}
+
+/// Returns the lines of the ledger about an actor, once its reminders have been called.
+async fn read(caller: Caller, actor_type: &str, actor: String) -> quark_core::Result<Vec<String>> {
+    let (reference, limit) =
+        (ActorRef::new(&caller, actor_type, actor.as_str()), Instant::now() + LAST_REMINDER);
+    loop {
+        let entries: Vec<String> = reference.call("read", ()).await?;
+        let (rung, calls): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| entry.starts_with('!'));
+        if actor_type == ALARM && rung.len() < calls.len() && Instant::now() < limit {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            continue;
+        }
+        let line = |kind: &str, calls: &[&String]| {
+            let calls = calls.iter().map(|call| call.trim_start_matches('!'));
+            [kind, &actor].into_iter().chain(calls).collect::<Vec<_>>().join(" ")
+        };
+        return Ok(match actor_type {
+            DRAFT => vec![line("state", &calls), line("defers", &[])],
+            ALARM => vec![line("state", &calls), line("rung", &rung)],
+            _ => vec![line("state", &calls)],
+        });
+    }
 }

@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::Result;
-use crate::actors::{Settings, Storage};
+use crate::actors::{ALL_TYPES, Settings, Storage};
 use crate::cluster::{Cluster, Layout, Programs};
 use crate::ledger::Ledger;
 use crate::plan::{self, PlannedFault};
@@ -88,10 +88,11 @@ impl FaultsConfig {
             long_turn: LONG_TURN,
             timeout: TIMEOUT,
         };
+        let types = (storage != Storage::None).then(|| ALL_TYPES.to_owned());
         Layout {
             silos: &["rust-1", "python-1", "rust-2", "python-2"],
             clients: &["rust-client", "python-client"],
-            programs: self.programs.with(&settings.arguments()),
+            programs: self.programs.with(types.as_slice()).with(&settings.arguments()),
             redis_data: (storage == Storage::Redis).then(|| folder.to_owned()),
         }
     }

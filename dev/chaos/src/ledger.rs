@@ -10,12 +10,14 @@
 //! ran CALL ACTOR SILO LIFE AT VIEW                  a handler starts; VIEW is the view version used to choose SILO
 //! ```
 //!
-//! In runs with actors, VIEW is 0 in `ran`, and there are two more kinds of line. Each call appends its id to the state
+//! In runs with actors, VIEW is 0 in `ran`, and there are more kinds of line. Each call appends its id to the state
 //! of its actor.
 //!
 //! ```text
 //! done CALL SILO LIFE AT                            the turn has ended
 //! state ACTOR CALL …                                the state of an actor at the end of the run
+//! defers ACTOR                                      the actor has `save_every`
+//! rung ACTOR CALL …                                 each call of the actor sets a reminder; these have taken effect
 //! ```
 
 use std::collections::HashMap;
@@ -120,6 +122,10 @@ pub(crate) struct Ledger {
     pub(crate) runs: Vec<Ran>,
     pub(crate) dones: Vec<Done>,
     pub(crate) states: Vec<State>,
+    /// The actors with `save_every`.
+    pub(crate) deferring: Vec<Name>,
+    /// For each actor with reminders, the calls whose reminders have changed its state.
+    pub(crate) rung: Vec<State>,
 }
 
 impl Ledger {
@@ -135,10 +141,14 @@ impl Ledger {
     fn add(&mut self, line: &str) -> Option<()> {
         let mut words = line.split(' ');
         let kind = words.next()?;
-        if kind == "state" {
+        if matches!(kind, "state" | "rung" | "defers") {
             let actor = self.names.intern(words.next()?);
             let calls = words.map(|call| self.call_id(call)).collect::<Option<_>>()?;
-            self.states.push(State { actor, calls });
+            match kind {
+                "state" => self.states.push(State { actor, calls }),
+                "rung" => self.rung.push(State { actor, calls }),
+                _ => self.deferring.push(actor),
+            }
             return Some(());
         }
         let call = self.call_id(words.next()?)?;

@@ -50,6 +50,7 @@ pub(crate) enum CallMode {
     OneWay,
     Cancelled,
     Method(&'static str),
+    Append { actor_type: &'static str },
 }
 
 impl Load {
@@ -118,15 +119,19 @@ impl Load {
         let view = self.caller.view_version();
         self.record.write(&format!("begin {id} {kind} {} {size} {} {view}", timeout.as_millis(), now()));
         self.made.fetch_add(1, Ordering::AcqRel);
-        let method = if let CallMode::Method(method) = mode { method } else { "echo" };
+        let (actor_type, method) = match mode {
+            CallMode::Method(method) => (ACTOR_TYPE, method),
+            CallMode::Append { actor_type } => (actor_type, "append"),
+            CallMode::OneWay | CallMode::Cancelled => (ACTOR_TYPE, "echo"),
+        };
         let load = self.clone();
         if mode == CallMode::OneWay {
             let sent =
-                self.caller.notify((ACTOR_TYPE, actor), method, payload).timeout(timeout).into_future();
+                self.caller.notify((actor_type, actor), method, payload).timeout(timeout).into_future();
             tokio::spawn(async move { load.ended_with(&id, sent.await.map(|()| "-".to_owned())) });
             return;
         }
-        let envelope = Envelope::request(ACTOR_TYPE, actor, method, payload);
+        let envelope = Envelope::request(actor_type, actor, method, payload);
         let handle = self.caller.call_with(envelope, Some(timeout), move |result| {
             // Actors reply with JSON.
             let text = result.map(|reply| String::from_utf8_lossy(&reply).trim_matches('"').to_owned());

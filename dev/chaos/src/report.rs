@@ -81,4 +81,11 @@ fn print_endings(ledger: &Ledger) {
         let stored: usize = ledger.states.iter().map(|state| state.calls.len()).sum();
         println!("  calls in the states of {} actors: {stored}", ledger.states.len());
     }
+    if !ledger.rung.is_empty() {
+        let rung: usize = ledger.rung.iter().map(|state| state.calls.len()).sum();
+        println!("  reminders that took effect: {rung}");
+        let lost =
+            crate::rules::actors::lost(ledger).filter(|end| ledger.deferring.contains(&end.call.actor));
+        println!("  answered calls that actors with save_every lost: {}", lost.count());
+    }
 }

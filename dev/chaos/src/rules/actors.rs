@@ -2,13 +2,15 @@
 //!
 //! Each call appends its id to the state of its actor. So a state shows which calls were stored, and in which order.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::{Broken, Interference, Rule};
 use crate::ledger::{Begin, CallId, Delivered, End, Ledger, Name, State};
 
 /// How long after an unplanned fault two silos may still run the same actor, in milliseconds.
 const RECOVERY: u64 = 20_000;
+/// How long an actor with `save_every` may take to store a change without a fault, on a loaded machine, in milliseconds.
+const SAVED_WITHIN: u64 = 3_000;
 
 /// Returns the broken rules about states and turns.
 pub(crate) fn check(ledger: &Ledger, interference: &Interference) -> Vec<Broken> {
@@ -18,9 +20,31 @@ pub(crate) fn check(ledger: &Ledger, interference: &Interference) -> Vec<Broken>
     for state in &ledger.states {
         checker.check_state(state);
     }
-    checker.check_losses();
+    for rung in &ledger.rung {
+        checker.check_reminders(rung);
+    }
+    checker.check_losses(interference);
     checker.check_turns(interference);
     checker.broken
+}
+
+/// Returns the answered calls that the state of their actor lacks, if that was read.
+pub(crate) fn lost(ledger: &Ledger) -> impl Iterator<Item = &End> {
+    let states = ledger.states.iter().map(|state| (state.actor, state.calls.iter().collect()));
+    let states: HashMap<Name, HashSet<&CallId>> = states.collect();
+    let answered = ledger.ends.iter().filter(|end| ledger.names.text(end.outcome) == "ok");
+    answered.filter(move |end| states.get(&end.call.actor).is_some_and(|calls| !calls.contains(&end.call)))
+}
+
+/// Returns true if an actor with `save_every` may have lost a call: around the time of an unplanned fault, its silo was killed,
+/// or another silo ran the actor. `turns` are those of the actor.
+fn may_be_lost(ledger: &Ledger, interference: &Interference, turns: &[Turn], call: CallId) -> bool {
+    let Some(turn) = turns.iter().find(|turn| turn.call == call) else { return false };
+    let is_near = |other: &&Turn| other.began.abs_diff(turn.began) <= RECOVERY;
+    let has_moved = turns.iter().filter(is_near).any(|other| other.on != turn.on);
+    let was_killed = interference.killed.contains(ledger.names.text(turn.on))
+        && turns.iter().all(|other| other.on != turn.on || other.began <= turn.began + RECOVERY);
+    (has_moved || was_killed) && interference.is_disturbed(turn.began + SAVED_WITHIN, SAVED_WITHIN + RECOVERY)
 }
 
 /// Reports each failed call as a broken rule. Only for runs without unplanned faults.
@@ -91,8 +115,8 @@ impl ActorChecker<'_> {
         self.ledger.names.text(end.outcome) == "ok"
     }
 
-    /// Checks that each call is stored at most once, never if it definitely failed, and after all calls that had been
-    /// answered when it was made.
+    /// Checks that each call is stored at most once, with its own actor, never if it definitely failed, and after all calls
+    /// that had been answered when it was made.
     fn check_state(&mut self, state: &State) {
         let mut seen = HashSet::new();
         // The most recently made of the calls checked so far.
@@ -100,6 +124,13 @@ impl ActorChecker<'_> {
         for call in &state.calls {
             if !seen.insert(call) {
                 self.report(Rule::StoredTwice, *call, format!("{} calls are stored", state.calls.len()));
+            }
+            if call.actor != state.actor {
+                self.report(
+                    Rule::StoredForAnotherActor,
+                    *call,
+                    self.ledger.names.text(state.actor).to_owned(),
+                );
             }
             let Some(begin) = self.begins.get(call).copied() else {
                 self.report(Rule::NobodyMadeIt, *call, "is stored".to_owned());
@@ -120,14 +151,24 @@ impl ActorChecker<'_> {
     }
 
     /// Checks that all answered calls are stored, for each actor whose state was read.
-    fn check_losses(&mut self) {
-        let stored: HashSet<CallId> =
-            self.ledger.states.iter().flat_map(|state| state.calls.clone()).collect();
-        let read: HashSet<Name> = self.ledger.states.iter().map(|state| state.actor).collect();
-        for end in &self.ledger.ends {
-            if self.is_answered(end) && read.contains(&end.call.actor) && !stored.contains(&end.call) {
-                self.report(Rule::Lost, end.call, described(self.ledger, end));
+    fn check_losses(&mut self, interference: &Interference) {
+        let (ledger, turns) = (self.ledger, turns_by_actor(self.ledger));
+        for end in lost(ledger) {
+            let turns = turns.get(&end.call.actor).filter(|_| ledger.deferring.contains(&end.call.actor));
+            if !turns.is_some_and(|turns| may_be_lost(ledger, interference, turns, end.call)) {
+                self.report(Rule::Lost, end.call, described(ledger, end));
             }
+        }
+    }
+
+    /// Checks that the reminder of each stored call has taken effect once, and that of no other call.
+    fn check_reminders(&mut self, rung: &State) {
+        let mut counts = BTreeMap::<CallId, (usize, usize)>::new();
+        let states = self.ledger.states.iter().filter(|state| state.actor == rung.actor);
+        states.flat_map(|state| &state.calls).for_each(|call| counts.entry(*call).or_default().0 += 1);
+        rung.calls.iter().for_each(|call| counts.entry(*call).or_default().1 += 1);
+        for (call, (stored, rung)) in counts.into_iter().filter(|(_, (stored, rung))| stored != rung) {
+            self.report(Rule::RemindedNotOnce, call, format!("stored {stored} times, reminded {rung} times"));
         }
     }
 
@@ -185,6 +226,7 @@ mod tests {
             ("state a c:0:a:1 c:0:a:2 c:0:a:2", vec![Rule::StoredTwice]),
             ("state a c:0:a:1 c:0:a:2 c:0:a:3", vec![Rule::NobodyMadeIt]),
             ("state b", vec![]),
+            ("state a c:0:a:1\nstate b c:0:a:2", vec![Rule::StoredForAnotherActor, Rule::Lost]),
         ] {
             assert_eq!(broken(&format!("{TWO_ANSWERED}{state}")), expected, "{state}");
         }
@@ -204,6 +246,42 @@ mod tests {
             );
             assert_eq!(broken(&lines), expected, "{ending}");
         }
+    }
+
+    #[test]
+    fn the_reminder_of_each_stored_call_takes_effect_once() {
+        for (rung, is_right) in [
+            ("c:0:a:2 c:0:a:1", true),
+            ("c:0:a:1", false),
+            ("c:0:a:1 c:0:a:2 c:0:a:2", false),
+            ("c:0:a:1 c:0:a:2 c:0:a:3", false),
+        ] {
+            let expected = if is_right { vec![] } else { vec![Rule::RemindedNotOnce] };
+            assert_eq!(
+                broken(&format!("{TWO_ANSWERED}state a c:0:a:1 c:0:a:2\nrung a {rung}")),
+                expected,
+                "{rung}"
+            );
+        }
+    }
+
+    #[test]
+    fn only_a_fault_that_takes_the_actor_from_its_silo_may_lose_a_deferred_change() {
+        let lost = |defers: &str, next_silo: &str, unplanned: &[(u64, u64)], killed: &[&str]| {
+            let lines = format!(
+                "{TWO_ANSWERED}{defers}state a c:0:a:2\nran c:0:a:1 a s 0 5 0\nran c:0:a:2 a {next_silo} 0 15 0"
+            );
+            let killed = killed.iter().map(|&silo| silo.to_owned()).collect();
+            let interference =
+                Interference { unplanned: unplanned.to_vec(), killed, ..Interference::default() };
+            check(&read(&lines), &interference).iter().any(|broken| broken.rule == Rule::Lost)
+        };
+        let (defers, fault) = ("defers a\n", [(12, 13)]);
+        assert!(!lost(defers, "t", &fault, &[]) && !lost(defers, "s", &fault, &["s:0"]));
+        assert!(lost(defers, "t", &[], &[]), "a planned move");
+        assert!(lost(defers, "t", &[(60_000, 61_000)], &[]), "a fault long after it");
+        assert!(lost(defers, "s", &fault, &[]), "a fault of another silo");
+        assert!(lost("", "t", &fault, &["s:0"]), "an actor without save_every");
     }
 
     const OVERLAPPING: &str = "ran c:0:a:1 a s 0 10 0
