@@ -36,7 +36,7 @@ pub(crate) struct ActorSettings {
     pub(crate) data: Arc<UserData>,
     pub(crate) options: Options,
     pub(crate) threads: usize,
-    pub(crate) silence_timeout: std::time::Duration,
+    pub(crate) silence_timeout: Duration,
 }
 
 /// Adds an actor type. Once per type. The silo owns its part of the type's actors, and other silos that have the
