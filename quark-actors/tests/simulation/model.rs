@@ -285,7 +285,7 @@ impl Model {
             }
             Event::Calm => self.is_calm = true,
             Event::Called { from, .. } => {
-                drop(self.calls.insert(now, Call { from: *from, ..Call::default() }))
+                self.calls.insert(now, Call { from: *from, ..Call::default() });
             }
             Event::Replied { call, result } => {
                 let call = known(&mut self.calls, *call);
