@@ -1744,7 +1744,8 @@ quark_status_t quark_turn_refuse(quark_turn_t *turn, const char *message, quark_
  *
  * Errors: as `quark_turn_refuse`.
  */
-quark_status_t quark_turn_pass_on(quark_turn_t *turn, const quark_error_t *cause);
+quark_status_t quark_turn_pass_on(quark_turn_t *turn,
+                                  const quark_error_t *cause);
 
 /**
  * Ends a turn because the method does not exist or its arguments are wrong. The turn must not have changed
