@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 from typing import List, Optional
 
-FUNCTION = re.compile(r"    (?! |using|explicit)[\w:<>, &*]+ [&*]?(\w+)\(")
+FUNCTION = re.compile(r"    (?! |using|explicit|return )[\w:<>, &*]+ [&*]?(\w+)\(")
 
 
 def comment(name: str, body: str) -> Optional[str]:
