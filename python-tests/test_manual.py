@@ -267,11 +267,13 @@ def test_the_page_has_the_settings_of_actors() -> None:
     python = [setting.name for setting in on_the_page if setting.is_in("Python")]
     compare("quark.Actor", python, {*attributes, "supervisor"})
     of_the_host = {"interleaved", "methods", "default_state", "encoding"}  # Set by `actor_with`, or for other languages.
-    compare("host::Options", [setting.name for setting in on_the_page if setting.is_in("Rust")], {*OPTIONS} - of_the_host)
+    of_the_macro = {"silence_timeout"}  # An argument of `#[actor]`.
+    in_rust = [setting.name for setting in on_the_page if setting.is_in("Rust")]
+    compare("host::Options", in_rust, {*OPTIONS} - of_the_host | of_the_macro)
     for setting in on_the_page:
         if setting.name in attributes - {"type_name"}:
             assert value(setting.default) == getattr(quark.Actor, setting.name), f"{setting.name} has another default in Python"
-        if setting.is_in("Rust"):
+        if setting.is_in("Rust") and setting.name not in of_the_macro:
             assert value(setting.default) == OPTIONS[setting.name], f"{setting.name} has another default in Rust"
 
 
