@@ -207,10 +207,12 @@ impl RunningTurn<'_> {
             }
             Action::SetTimer { millis: interval } => {
                 self.state.set_timer("_tick", millis(interval)).expect("the timer is valid");
+                self.run.report(Event::Timed { turn: self.id, is_set: true });
                 self.add(Effect::Entry);
             }
             Action::CancelTimer => {
                 self.state.cancel_timer("_tick");
+                self.run.report(Event::Timed { turn: self.id, is_set: false });
                 self.add(Effect::Entry);
             }
             Action::Deactivate => {

@@ -70,11 +70,16 @@ pub(crate) struct PendingCall {
 
 impl PendingCall {
     fn new(run: &Arc<Run>, actor: usize, from: Option<SiloId>) -> Self {
-        Self { run: run.clone(), id: run.report(Event::Called { actor, from }), actor, from, result: None }
+        Self::begin(run, actor, from, false)
     }
 
     pub(crate) fn for_turn(run: &Arc<Run>, actor: usize, silo: SiloId) -> Self {
-        Self::new(run, actor, Some(silo))
+        Self::begin(run, actor, Some(silo), true)
+    }
+
+    fn begin(run: &Arc<Run>, actor: usize, from: Option<SiloId>, is_for_turn: bool) -> Self {
+        let id = run.report(Event::Called { actor, from, is_for_turn });
+        Self { run: run.clone(), id, actor, from, result: None }
     }
 
     pub(crate) fn id(&self) -> CallId {

@@ -55,6 +55,7 @@ pub(crate) enum Event {
     Called {
         actor: usize,
         from: Option<SiloId>,
+        is_for_turn: bool,
     },
     Replied {
         call: CallId,
@@ -86,6 +87,11 @@ pub(crate) enum Event {
     Changed {
         turn: TurnId,
         effect: Effect,
+    },
+    /// A turn sets or cancels the timer.
+    Timed {
+        turn: TurnId,
+        is_set: bool,
     },
     /// A turn wants its changes stored, by `save()` or by its success.
     Offered {

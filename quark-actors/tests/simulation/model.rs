@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quark_actors::{Delivered, EndReason, Error};
+use quark_actors::{Delivered, EndReason, Error, OnFailure};
 
 use crate::event::{
     CallId, Cause, Effect, Event, Moment, ObjectId, OfferId, OfferKind, SiloId, TurnId, Write,
@@ -13,6 +13,7 @@ use crate::state::{ChangeId, Contents, State};
 pub(crate) struct Model {
     storage: Storage,
     defers: bool,
+    on_failure: OnFailure,
     silos: BTreeMap<SiloId, Silo>,
     actors: Vec<Actor>,
     calls: BTreeMap<CallId, Call>,
@@ -21,6 +22,8 @@ pub(crate) struct Model {
     offers: BTreeMap<OfferId, Offer>,
     is_split: bool,
     has_unnoticed_split: bool,
+    /// A fault has occurred, or for a moment no silo has served.
+    is_disturbed: bool,
     is_calm: bool,
 }
 
@@ -53,6 +56,8 @@ pub(crate) struct Actor {
     pub(crate) tokens: BTreeSet<u64>,
     /// Only the weaker promises hold: the store was set back, or took a write that only a mark could have kept out.
     pub(crate) is_weakened: bool,
+    /// A successful turn has set the timer, and only failures have ended the actor since.
+    has_timer: bool,
 }
 
 impl Actor {
@@ -69,6 +74,9 @@ impl Actor {
 
 #[derive(Default)]
 pub(crate) struct Call {
+    pub(crate) actor: usize,
+    /// An interleaved method asks for a turn.
+    pub(crate) is_for_turn: bool,
     /// `None` for the client.
     from: Option<SiloId>,
     pub(crate) has_run: bool,
@@ -93,6 +101,7 @@ pub(crate) struct Turn {
     pub(crate) has_answered: bool,
     /// The object of this `on_activate` has begun its `on_deactivate`.
     is_deactivated: bool,
+    sets_timer: bool,
     pub(crate) has_ended: bool,
 }
 
@@ -135,6 +144,7 @@ impl Model {
         Self {
             storage: plan.storage,
             defers: plan.save_every.is_some(),
+            on_failure: plan.on_failure,
             silos: BTreeMap::new(),
             actors: (0..plan.actors).map(|_| Actor::default()).collect(),
             calls: BTreeMap::new(),
@@ -143,6 +153,7 @@ impl Model {
             offers: BTreeMap::new(),
             is_split: false,
             has_unnoticed_split: false,
+            is_disturbed: false,
             is_calm: false,
         }
     }
@@ -158,6 +169,27 @@ impl Model {
     /// Returns true if the type has `save_every`.
     pub(crate) fn defers(&self) -> bool {
         self.defers
+    }
+
+    pub(crate) fn on_failure(&self) -> OnFailure {
+        self.on_failure
+    }
+
+    /// Returns true if silos have only joined and stopped in order, and the store has always worked.
+    pub(crate) fn is_undisturbed(&self) -> bool {
+        !self.is_disturbed
+    }
+
+    /// Returns true if an `on_activate` of the actor has ended without success.
+    pub(crate) fn has_failed_to_start(&self, actor: usize) -> bool {
+        let has_succeeded = |id| self.offers_of_turn(id).any(|offer| offer.kind == OfferKind::Success);
+        self.actors[actor].objects.iter().any(|id| self.turn(*id).has_ended && !has_succeeded(*id))
+    }
+
+    /// Returns the actors whose timer must tick again.
+    pub(crate) fn awaited_timers(&self) -> impl Iterator<Item = usize> {
+        let is_promised = self.is_undisturbed() && self.on_failure != OnFailure::Stop;
+        (0..self.actors.len()).filter(move |actor| is_promised && self.actors[*actor].has_timer)
     }
 
     /// Returns true if two silos may have run one actor.
@@ -259,6 +291,13 @@ impl Model {
         if let Some((id, verdict)) = self.verdict(event).map(|(offer, verdict)| (offer.id, verdict)) {
             known(&mut self.offers, id).verdict = verdict;
         }
+        self.is_disturbed |= matches!(
+            event,
+            Event::Gone { is_clean: false, .. }
+                | Event::Split { .. }
+                | Event::Troubled { .. }
+                | Event::SetBack { .. }
+        );
         match event {
             Event::Joined { .. } => {
                 self.silos.values_mut().for_each(|silo| silo.may_have_lost_actors = true);
@@ -268,6 +307,7 @@ impl Model {
                 let silo = known(&mut self.silos, *silo);
                 silo.is_leaving = true;
                 silo.may_have_lost_actors |= !self.is_calm;
+                self.is_disturbed |= self.silos.values().all(|silo| silo.is_leaving);
             }
             Event::Gone { silo, is_clean } => {
                 let silo = known(&mut self.silos, *silo);
@@ -284,8 +324,8 @@ impl Model {
                 actor.is_weakened = true;
             }
             Event::Calm => self.is_calm = true,
-            Event::Called { from, .. } => {
-                self.calls.insert(now, Call { from: *from, ..Call::default() });
+            &Event::Called { actor, from, is_for_turn } => {
+                self.calls.insert(now, Call { actor, is_for_turn, from, ..Call::default() });
             }
             Event::Replied { call, result } => {
                 let call = known(&mut self.calls, *call);
@@ -309,6 +349,7 @@ impl Model {
                     latest: now,
                     has_answered: false,
                     is_deactivated: false,
+                    sets_timer: false,
                     has_ended: false,
                 };
                 self.begin(now, turn);
@@ -317,6 +358,11 @@ impl Model {
             Event::Changed { turn, effect } => {
                 known(&mut self.turns, *turn).changes.push(now);
                 self.changes.insert(now, Change { turn: *turn, effect: effect.clone() });
+            }
+            Event::Timed { turn, is_set } => {
+                let turn = known(&mut self.turns, *turn);
+                turn.sets_timer = *is_set;
+                self.actors[turn.actor].has_timer &= is_set;
             }
             Event::Offered { turn, state, kind } => self.offer(now, *turn, state.clone(), *kind),
             Event::Ended { turn } => known(&mut self.turns, *turn).has_ended = true,
@@ -332,7 +378,10 @@ impl Model {
                 let call = known(&mut self.calls, call);
                 (call.has_run, call.turn) = (true, Some(id));
             }
-            Cause::Deactivation(_) => known(&mut self.turns, turn.object).is_deactivated = true,
+            Cause::Deactivation(reason) => {
+                known(&mut self.turns, turn.object).is_deactivated = true;
+                self.actors[turn.actor].has_timer &= reason == EndReason::Failed;
+            }
             _ => {}
         }
         let object = turn.object;
@@ -353,6 +402,10 @@ impl Model {
         {
             (is_deferred, verdict) = (true, Verdict::Confirmed);
         }
+        let is_last_hook = matches!(turn.cause, Cause::Deactivation(_));
+        let has_timer = &mut self.actors[turn.actor].has_timer;
+        *has_timer |= turn.sets_timer && kind == OfferKind::Success && !is_last_hook;
+        *has_timer &= kind != OfferKind::Deletion;
         turn.offers.push(id);
         self.actors[turn.actor].offers.push(id);
         self.offers.insert(id, Offer { id, turn: turn_id, state, kind, is_deferred, verdict });

@@ -1,5 +1,6 @@
 //! The promises. Each rule sees each event, with the model as it was before, and returns what is wrong.
 
+mod progress;
 mod records;
 mod reminders;
 mod replies;
@@ -18,6 +19,9 @@ pub(crate) const RULES: &[(&str, Rule)] = &[
     ("a turn begins with all answered changes", turns::no_lost_update),
     ("what on_activate changed is stored before any method runs", turns::activation_is_stored),
     ("after the faults, live actors agree with the store", turns::agree_with_the_store),
+    ("an interleaved method gets its turns wherever the actor is", progress::turns_follow_the_actor),
+    ("no call fails for the failure of another", progress::failures_stay_with_their_caller),
+    ("a timer survives failures", progress::timers_survive),
     ("a stored state extends the one before", records::extend_each_other),
     ("no change is stored twice", records::nothing_twice),
     ("a change that failed is never stored", records::nothing_that_failed),
