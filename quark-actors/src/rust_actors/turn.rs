@@ -70,7 +70,7 @@ impl<S> Turn<S> {
     where
         S: Serialize,
     {
-        let state = self.unknown_fields.add_to(crate::encode("the state", &self.state)?)?;
+        let state = self.unknown_fields.add_to(crate::codec::encode("the state", &self.state)?)?;
         let (sender, receiver) = oneshot::channel();
         let changed = self.saves.changed(state.clone());
         // Stays set if this future is dropped.
