@@ -233,7 +233,7 @@ impl<H: Host> Job<H> {
             Role::Interleaved(visit) => {
                 visit.state().or_else(|| self.state.clone().filter(|_| !visit.has_asked()))
             }
-            Role::Loan(wish, Some(_)) => wish.visit().state(),
+            Role::Loan(_, Some(loan)) => loan.state(),
             _ if self.has_saved.load(Ordering::Relaxed) => self.slot.read(ActorOf::<H>::state),
             _ => self.state.clone(),
         }

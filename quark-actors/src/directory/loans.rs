@@ -67,14 +67,15 @@ impl<H: Host> Borrowings<H> {
                 .refuse(Error::new(ErrorKind::Cancelled, "the method no longer waits for this turn"));
         };
         let (visit, owner) = (asked.visit().clone(), request.caller().clone());
+        let state = lent.state.map(|data| StoredState { data, schema: lent.schema });
         let loan = Arc::new(Loan {
             visit,
             id: lent.loan,
             step: lent.step,
             owner,
+            state: Arc::new(Mutex::new(state.clone())),
             request: Mutex::new(Some(request)),
         });
-        let state = lent.state.map(|data| StoredState { data, schema: lent.schema });
         Job::borrowed(asked, loan, state).run();
     }
 }
@@ -151,6 +152,8 @@ pub(super) struct Loan<H: Host> {
     /// The number of the owner's step.
     step: u64,
     owner: SiloId,
+    /// As lent, or last saved. The method's copy would not do: it is gone once the method is cancelled.
+    state: Arc<Mutex<Option<StoredState>>>,
     /// The owner's [`RUN`], until the turn has ended.
     request: Mutex<Option<Request>>,
 }
@@ -158,6 +161,10 @@ pub(super) struct Loan<H: Host> {
 impl<H: Host> Loan<H> {
     pub(super) fn step(&self) -> u64 {
         self.step
+    }
+
+    pub(super) fn state(&self) -> Option<StoredState> {
+        self.state.lock().expect("no panic while locked").clone()
     }
 
     pub(super) fn directory(&self) -> &Directory<H> {
@@ -181,11 +188,12 @@ impl<H: Host> Loan<H> {
     pub(super) fn save(&self, success: Success, answer: Answer) {
         let directory = self.directory();
         let Some(caller) = directory.caller() else { return answer(Err(silo_ended())) };
-        let (visit, state) = (self.visit.clone(), success.state.clone());
+        let (visit, kept, state) = (self.visit.clone(), self.state.clone(), success.state.clone());
         let changes = WireChanges { step: self.step, ..WireChanges::of(success) }.encode_to_vec();
         let call = caller.call((directory.name().clone(), self.visit.slot().id().clone()), SAVE, changes);
         call.to_silo(self.owner.clone()).with(move |saved| {
             if saved.is_ok() && state.is_some() {
+                kept.lock().expect("no panic while locked").clone_from(&state);
                 visit.show(state);
             }
             answer(saved.map(|_| true).map_err(in_doubt));
