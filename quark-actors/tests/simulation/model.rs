@@ -7,13 +7,15 @@ use quark_actors::{Delivered, EndReason, Error, OnFailure};
 use crate::event::{
     CallId, Cause, Effect, Event, Moment, ObjectId, OfferId, OfferKind, SiloId, TurnId, Write,
 };
-use crate::plan::{Plan, Storage};
+use crate::plan::{Feature, Plan, Storage};
 use crate::state::{ChangeId, Contents, State};
 
 pub(crate) struct Model {
     storage: Storage,
     defers: bool,
     on_failure: OnFailure,
+    /// An actor can become idle in the pause after its failures, when no hook reports that.
+    has_idle_ends: bool,
     silos: BTreeMap<SiloId, Silo>,
     actors: Vec<Actor>,
     calls: BTreeMap<CallId, Call>,
@@ -145,6 +147,7 @@ impl Model {
             storage: plan.storage,
             defers: plan.save_every.is_some(),
             on_failure: plan.on_failure,
+            has_idle_ends: plan.has(Feature::IdleEnd),
             silos: BTreeMap::new(),
             actors: (0..plan.actors).map(|_| Actor::default()).collect(),
             calls: BTreeMap::new(),
@@ -188,7 +191,7 @@ impl Model {
 
     /// Returns the actors whose timer must tick again.
     pub(crate) fn awaited_timers(&self) -> impl Iterator<Item = usize> {
-        let is_promised = self.is_undisturbed() && self.on_failure != OnFailure::Stop;
+        let is_promised = self.is_undisturbed() && self.on_failure != OnFailure::Stop && !self.has_idle_ends;
         (0..self.actors.len()).filter(move |actor| is_promised && self.actors[*actor].has_timer)
     }
 
