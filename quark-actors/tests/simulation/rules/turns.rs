@@ -79,6 +79,8 @@ pub(super) fn no_lost_update(model: &Model, event: &Event) -> Option<String> {
         let is_own = turn.object == object && !turn.is_loan && !is_loan;
         let is_promised = match model.has_store() {
             true => offer.verdict == Verdict::Confirmed && (is_own || sees_other_objects),
+            // The changes of the last hook do not count if a loan has outdated its object.
+            false if matches!(turn.cause, Cause::Deactivation(_)) => false,
             false => is_own && offer.kind == OfferKind::Success && offer.verdict != Verdict::Denied,
         };
         is_promised && !state.extends(&offer.state) && !may_be_lost(model, offer)
