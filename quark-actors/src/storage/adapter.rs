@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result};
 
 use super::commit::{Commit, CommitStore, Condition, Found, Outcome, RecordChange, RowChange, StateChange};
-use super::{ActorKey, ReminderChange, ReminderStore, Store};
+use super::{ActorKey, ReminderChange, ReminderStore, Store, no_queues};
 
 #[derive(Clone)]
 pub(super) struct Adapter(Arc<dyn Store>);
@@ -45,7 +45,8 @@ impl Adapter {
     /// The conditions still hold at the write, because a reminder gets another time only together with a new tag.
     async fn check_conditions(&self, commit: &Commit) -> Result<Vec<bool>> {
         let mut holds = Vec::new();
-        for Condition::ReminderDue { name, due } in &commit.conditions {
+        for condition in &commit.conditions {
+            let Condition::ReminderDue { name, due } = condition else { return Err(no_queues()) };
             let stored = self.reminders()?.load_reminder(commit.actor.clone(), name.clone()).await?;
             holds.push(stored.is_some_and(|stored| stored.due == *due));
         }
@@ -55,7 +56,11 @@ impl Adapter {
     /// Returns false if the store refuses.
     async fn write(&self, commit: &Commit, change: &RecordChange, old: Found) -> Result<bool> {
         let actor = commit.actor.clone();
-        let rows: Vec<_> = commit.rows.iter().map(|RowChange::Reminder(row)| row.clone()).collect();
+        let reminder = |row: &RowChange| match row {
+            RowChange::Reminder(row) => Ok(row.clone()),
+            _ => Err(no_queues()),
+        };
+        let rows = commit.rows.iter().map(reminder).collect::<Result<Vec<_>>>()?;
         match (change.applied_to(old.into_record()), change.expects) {
             (Some(record), over) if rows.is_empty() => self.0.save(actor, over, record).await,
             (Some(record), over) => self.reminders()?.save_with_reminders(actor, over, record, rows).await,

@@ -8,6 +8,8 @@
 //! 3. An actor without a state keeps its tag as a mark, for at least [`MARK_LIFETIME`]. A commit expires long before that, so a
 //!    late one cannot take a deleted actor for a new one.
 //! 4. [`Outcome::Stored`] is as durable as the store is set up to be, also under rule 2.
+//! 5. A commit may append messages to the [queues](super::queues) of other actors. In a store of several shards they may arrive
+//!    there later, but once, and in order.
 
 use std::time::{Duration, SystemTime};
 
@@ -15,6 +17,7 @@ use bytes::Bytes;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
 
 use super::options::check_length;
+use super::queues::{MessageId, Progress, Queue, QueueStore, StoredKey, StoredMessage};
 use super::{ActorKey, Record, ReminderChange, Tag};
 
 /// The shortest time for which a store keeps a mark.
@@ -34,6 +37,15 @@ pub struct Commit {
 }
 
 impl Commit {
+    /// Returns the size of the state, the messages and the keys.
+    pub(super) fn bytes(&self) -> usize {
+        let state = match self.record.as_ref().map(|change| &change.state) {
+            Some(StateChange::Set { data, .. }) => data.len(),
+            _ => 0,
+        };
+        state + self.rows.iter().map(RowChange::bytes).sum::<usize>()
+    }
+
     /// # Errors
     /// `PAYLOAD_TOO_LARGE` if the new state exceeds the limit.
     pub(super) fn check_size(&self, max_state: usize) -> Result<()> {
@@ -117,6 +129,26 @@ pub enum Condition {
         /// Its time.
         due: SystemTime,
     },
+    /// The message is in this queue.
+    Message {
+        /// The queue.
+        queue: Queue,
+        /// The message.
+        id: MessageId,
+        /// The version that its progress has.
+        version: u64,
+        /// It must also be the first of the queue.
+        is_first: bool,
+    },
+    /// There is no such key, or its time was over before `now`.
+    KeyIsFree {
+        /// The key's name.
+        name: Text,
+        /// The writer's idea of the store's time.
+        now: SystemTime,
+    },
+    /// The store's own clock has not passed this time.
+    Before(SystemTime),
 }
 
 /// A change of a row of the actor.
@@ -124,6 +156,51 @@ pub enum Condition {
 pub enum RowChange {
     /// Sets or cancels a reminder.
     Reminder(ReminderChange),
+    /// Adds a message to the end of a queue, of this actor or of another.
+    Append {
+        /// The receiver.
+        to: ActorKey,
+        /// The receiver's queue.
+        queue: Queue,
+        /// The message.
+        message: StoredMessage,
+    },
+    /// Replaces the progress of a message, if it is there. It keeps its place.
+    Update {
+        /// The queue.
+        queue: Queue,
+        /// The message.
+        id: MessageId,
+        /// Its new progress.
+        progress: Progress,
+    },
+    /// Removes a message from any place in a queue, if it is there.
+    Remove {
+        /// The queue.
+        queue: Queue,
+        /// The message.
+        id: MessageId,
+    },
+    /// Removes the messages of a queue.
+    Clear {
+        /// The queue.
+        queue: Queue,
+        /// Only those of this sender; `None` for all.
+        sender: Option<Queue>,
+    },
+    /// Sets a key, and replaces the one with the same name.
+    Key(StoredKey),
+}
+
+impl RowChange {
+    /// Returns the size of the message or the key.
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            Self::Append { message, .. } => message.body.len(),
+            Self::Key(key) => key.body.len(),
+            _ => 0,
+        }
+    }
 }
 
 /// The last write to an actor.
@@ -209,6 +286,11 @@ pub trait CommitStore: Send + Sync + 'static {
     /// lanes.
     fn lane(&self, _partition: u16) -> u64 {
         0
+    }
+
+    /// Returns the part of the store that keeps messages and keys. Without it, commits have no such rows or conditions.
+    fn queues(&self) -> Option<&dyn QueueStore> {
+        None
     }
 
     /// Returns the size limit of a state, if it is known.

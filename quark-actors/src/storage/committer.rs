@@ -5,14 +5,15 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use quark_core::metrics::Durations;
-use quark_core::{Delivered, Error, ErrorKind, Result};
+use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use super::adapter::Adapter;
-use super::commit::{Commit, CommitStore, Found, Outcome, RecordChange, StateChange, is_expired};
+use super::commit::{Commit, CommitStore, Found, Outcome, RecordChange, RowChange, StateChange, is_expired};
 use super::health::StoreHealth;
-use super::{ActorKey, Store};
+use super::queues::QueueStore;
+use super::{ActorKey, Store, whole_millis};
 
 /// The time limit of a read, and of a commit with its wait and its repetition. Quark's own stores give up earlier, and say
 /// why.
@@ -24,7 +25,7 @@ const COMMIT_LIFETIME: Duration = Duration::from_secs(600);
 const CLOCK_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum number of commits in a batch.
 const MAX_BATCH: usize = 256;
-/// A batch ends early after this many bytes of states.
+/// A batch ends early after this many bytes.
 const MAX_BATCH_BYTES: usize = 4 << 20;
 
 /// Reads and writes the actors of one type. Clones share their batches.
@@ -79,6 +80,36 @@ impl Committer {
         async move { this.measured("load", Delivered::No, this.store.read(actor)).await }
     }
 
+    /// Returns true if the store keeps messages and keys.
+    pub(crate) fn has_queues(&self) -> bool {
+        self.0.store.queues().is_some()
+    }
+
+    /// Reads messages or keys.
+    pub(crate) async fn read_rows<T>(
+        &self,
+        operation: &'static str,
+        read: impl FnOnce(&dyn QueueStore) -> BoxFuture<'static, Result<T>>,
+    ) -> Result<T> {
+        let read = read(self.0.store.queues().ok_or_else(no_queues)?);
+        self.0
+            .measured(operation, Delivered::No, read)
+            .await
+            .map_err(|error| error.with_delivered(Delivered::No))
+    }
+
+    /// Returns the lane of a partition.
+    pub(crate) fn lane(&self, partition: u16) -> u64 {
+        self.0.store.lane(partition)
+    }
+
+    /// Returns the store's time in whole milliseconds, usually without asking it.
+    pub(crate) async fn now(&self) -> Result<SystemTime> {
+        let Some(clock) = &self.0.clock else { return Ok(whole_millis(SystemTime::now())) };
+        let now = timeout(DEADLINE, clock.now()).await.unwrap_or_else(|_| Err(no_answer()));
+        now.map(whole_millis).map_err(|error| error.with_delivered(Delivered::No))
+    }
+
     /// Has the store decide about a commit. A refusal is certain: the commit is not stored, and never will be.
     ///
     /// # Errors
@@ -88,7 +119,8 @@ impl Committer {
         let operation = match &commit.record {
             Some(RecordChange { state: StateChange::Delete, .. }) => "delete",
             Some(_) => "save",
-            None => "update_reminder",
+            None if matches!(commit.rows[..], [RowChange::Reminder(_)]) => "update_reminder",
+            None => "update_messages",
         };
         async move {
             let decided = send_until_decided(|| this.send(commit.clone()));
@@ -163,9 +195,7 @@ impl Shared {
             if answer.is_closed() {
                 continue;
             }
-            if let Some(RecordChange { state: StateChange::Set { data, .. }, .. }) = &commit.record {
-                bytes += data.len();
-            }
+            bytes += commit.bytes();
             batch.push(commit);
             answers.push(answer);
         }
@@ -225,6 +255,12 @@ pub(super) fn only(mut results: Vec<Result<Outcome>>) -> Result<Outcome> {
     results.pop().unwrap_or_else(|| Err(no_answer()))
 }
 
+/// The error of a store that keeps no messages and keys.
+pub(crate) fn no_queues() -> Error {
+    let message = "storage: this store keeps no messages and keys; SQLite, Redis and memory:// do";
+    Error::new(ErrorKind::InvalidArgument, message)
+}
+
 fn no_answer() -> Error {
     let error = Error::new(ErrorKind::StorageUnavailable, format!("storage: no answer within {DEADLINE:?}"));
     error.with_delivered(Delivered::Unknown)
@@ -275,7 +311,7 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     use futures_util::future::join_all;
-    use quark_core::{BoxFuture, Text};
+    use quark_core::Text;
     use tokio::time::sleep;
 
     use super::*;

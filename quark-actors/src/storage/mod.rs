@@ -32,6 +32,8 @@ pub(crate) mod measured;
 mod memory;
 mod names;
 mod options;
+#[doc(hidden)]
+pub mod queues;
 mod record;
 #[cfg(feature = "redis")]
 mod redis;
@@ -48,7 +50,7 @@ use std::sync::Arc;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
 
 use self::commit::CommitStore;
-pub(crate) use self::committer::Committer;
+pub(crate) use self::committer::{Committer, no_queues};
 use self::identity::{KnownId, check_format, new_store_id};
 pub use self::memory::MemoryStore;
 pub use self::names::PARTITIONS;

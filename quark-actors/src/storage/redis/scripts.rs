@@ -104,10 +104,15 @@ pub(super) fn commit(cluster: &str, commit: &Commit, expires: SystemTime) -> Red
         .arg(format::index_entry(actor))
         .arg(&prefix[..prefix.len() - 1])
         .arg(commit.conditions.len().to_string());
-    for Condition::ReminderDue { name, due } in &commit.conditions {
+    for condition in &commit.conditions {
+        let Condition::ReminderDue { name, due } = condition else { continue };
         command = command.arg(format::reminder_entry(actor, name)).arg(to_millis(*due).to_string());
     }
-    commit.rows.iter().fold(command, |command, RowChange::Reminder(change)| match change {
+    let reminders = commit
+        .rows
+        .iter()
+        .filter_map(|row| if let RowChange::Reminder(change) = row { Some(change) } else { None });
+    reminders.fold(command, |command, change| match change {
         ReminderChange::Cancel(name) => command.arg(format::reminder_entry(actor, name)).arg("").arg(""),
         ReminderChange::Set(reminder) => command
             .arg(format::reminder_entry(actor, &reminder.name))

@@ -46,7 +46,8 @@ pub(super) fn commit(
         record => record,
     };
     let mut holds = Vec::new();
-    for Condition::ReminderDue { name, due } in &commit.conditions {
+    for condition in &commit.conditions {
+        let Condition::ReminderDue { name, due } = condition else { continue };
         let stored = reminders::load(connection, cluster, actor, name)?;
         holds.push(stored.is_some_and(|stored| to_millis(stored.due) == to_millis(*due)));
     }
@@ -57,7 +58,8 @@ pub(super) fn commit(
     if let Some(change) = &commit.record {
         replace(connection, cluster, actor, change, has_state, now)?;
     }
-    for RowChange::Reminder(change) in &commit.rows {
+    for row in &commit.rows {
+        let RowChange::Reminder(change) = row else { continue };
         reminders::change(connection, cluster, actor, change)?;
     }
     Ok(Outcome::Stored)

@@ -1,5 +1,7 @@
 //! An in-memory store, for tests.
 
+mod queues;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
@@ -7,10 +9,12 @@ use std::time::SystemTime;
 
 use quark_core::{BoxFuture, Result, Text};
 
+use self::queues::Queues;
 use super::commit::{
     Commit, CommitStore, Condition, Found, MARK_LIFETIME, Outcome, RecordChange, RowChange, StateChange,
     expired,
 };
+use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
 use super::{
     ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Store, StoreOptions, Tag,
     new_store_id, single_writes,
@@ -39,6 +43,7 @@ struct Tables {
     reminders: BTreeMap<(ActorKey, Text), Reminder>,
     /// The reminders that were not set aside, by partition and time.
     due: BTreeSet<(u16, SystemTime, ActorKey, Text)>,
+    queues: Queues,
 }
 
 impl Tables {
@@ -52,19 +57,40 @@ impl Tables {
 
     fn commit(&mut self, commit: Commit, now: SystemTime) -> Outcome {
         let (actor, found) = (&commit.actor, self.find(&commit.actor));
-        let holds = commit.conditions.iter().map(|Condition::ReminderDue { name, due }| {
-            self.reminders.get(&(actor.clone(), name.clone())).is_some_and(|stored| stored.due == *due)
-        });
+        let holds = commit.conditions.iter().map(|condition| self.holds(actor, condition, now));
         if let Some(outcome) = commit.settled(found.head(), holds) {
             return outcome;
         }
         if let Some(change) = &commit.record {
             self.replace(actor, change, found, now);
         }
-        for RowChange::Reminder(change) in commit.rows {
-            self.change(actor, change);
+        for row in commit.rows {
+            match row {
+                RowChange::Reminder(change) => self.change(actor, change),
+                RowChange::Append { to, queue, message } => self.queues.append(&to, &queue, message),
+                RowChange::Update { queue, id, progress } => self.queues.update(actor, &queue, id, progress),
+                RowChange::Remove { queue, id } => self.queues.remove(actor, &queue, id),
+                RowChange::Clear { queue, sender } => self.queues.clear(actor, &queue, sender.as_ref()),
+                RowChange::Key(key) => self.queues.set_key(actor, key),
+            }
         }
         Outcome::Stored
+    }
+
+    fn holds(&self, actor: &ActorKey, condition: &Condition, time: SystemTime) -> bool {
+        match condition {
+            Condition::ReminderDue { name, due } => {
+                self.reminders.get(&(actor.clone(), name.clone())).is_some_and(|stored| stored.due == *due)
+            }
+            Condition::Message { queue, id, version, is_first } => {
+                let found = self.queues.find(actor, queue, *id);
+                found.is_some_and(|(stored, first)| stored == *version && (first || !is_first))
+            }
+            Condition::KeyIsFree { name, now } => {
+                self.queues.key(actor, name).is_none_or(|key| key.until < *now)
+            }
+            Condition::Before(end) => time <= *end,
+        }
     }
 
     fn replace(&mut self, actor: &ActorKey, change: &RecordChange, old: Found, now: SystemTime) {
@@ -226,6 +252,7 @@ impl CommitStore for MemoryStore {
             let now = (store.contents.clock)();
             let mut tables = store.tables();
             tables.sweep_marks(now);
+            tables.queues.sweep_keys(now);
             let decide = |commit: Commit| {
                 commit.check_size(store.max_state)?;
                 if now > expires { Err(expired()) } else { Ok(tables.commit(commit, now)) }
@@ -240,6 +267,44 @@ impl CommitStore for MemoryStore {
 
     fn max_state(&self) -> Option<usize> {
         Some(self.max_state)
+    }
+
+    fn queues(&self) -> Option<&dyn QueueStore> {
+        Some(self)
+    }
+}
+
+impl QueueStore for MemoryStore {
+    fn load_key(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<StoredKey>>> {
+        self.run(move |tables| tables.queues.key(&actor, &name).cloned())
+    }
+
+    fn due_messages(
+        &self,
+        actor: ActorKey,
+        now: SystemTime,
+        size: PageSize,
+    ) -> BoxFuture<'static, Result<DueMessages>> {
+        self.run(move |tables| tables.queues.due(&actor, now, size))
+    }
+
+    fn read_queue(
+        &self,
+        actor: ActorKey,
+        queue: Queue,
+        after: Option<u64>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<(u64, StoredMessage)>>> {
+        self.run(move |tables| tables.queues.read(&actor, &queue, after, most))
+    }
+
+    fn list_queues(
+        &self,
+        partitions: Vec<u16>,
+        after: Option<(ActorKey, Queue)>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<QueueSummary>>> {
+        self.run(move |tables| tables.queues.list(&partitions, after, most))
     }
 }
 

@@ -1,0 +1,225 @@
+//! The rows of messages and keys, and the reads of them. They are written by [commits](super::commit).
+//!
+//! 1. An actor has *queues*. A queue exists while it has messages, and keeps them in the order of the commits that appended them.
+//! 2. A queue is *due* when its first message is. The cost of reading an actor's due queues depends neither on the number of
+//!    its other queues, nor on the length of any.
+//! 3. Queues and keys do not depend on the actor's record: they are there before it, and outlive its deletion.
+//! 4. A key is removed some time after its end on the store's clock, never before.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use quark_core::{BoxFuture, Error, Result, Text};
+
+use super::{ActorKey, names};
+
+/// Names a message for all its life. Random, so that no failover of a store can give it out again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct MessageId(pub u128);
+
+impl MessageId {
+    /// Creates a new id.
+    #[must_use]
+    pub fn random() -> Self {
+        Self(fastrand::u128(..))
+    }
+}
+
+/// 32 hexadecimal digits.
+impl fmt::Display for MessageId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:032x}", self.0)
+    }
+}
+
+impl FromStr for MessageId {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let number = u128::from_str_radix(text, 16).ok().filter(|_| text.len() == 32);
+        number.map(Self).ok_or_else(|| Error::invalid("id", text, "must have 32 hexadecimal digits"))
+    }
+}
+
+/// The name of one of an actor's queues. It is stored, so its forms are frozen. It has no control characters.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Queue(Text);
+
+impl Queue {
+    /// The jobs, which run one after another.
+    pub const JOBS: Self = Self(Text::const_new("jobs"));
+    /// The messages and jobs that were set aside.
+    pub const ASIDE: Self = Self(Text::const_new("aside"));
+    /// The messages from outside of actors.
+    pub const OUTSIDE: Self = Self(Text::const_new("outside"));
+
+    /// The messages from one actor.
+    #[must_use]
+    pub fn of(sender: &ActorKey) -> Self {
+        Self(format!("{}/{}", names::escape(&sender.actor_type, '/'), sender.actor_id).into())
+    }
+
+    /// The queue of one message from outside, which has failed and must hold up no other.
+    #[must_use]
+    pub fn alone(id: MessageId) -> Self {
+        Self(format!("outside-{id}").into())
+    }
+
+    /// Reads a stored name.
+    #[must_use]
+    pub fn named(name: impl Into<Text>) -> Self {
+        Self(name.into())
+    }
+
+    /// Returns the name to store.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.0
+    }
+
+    /// Returns the actor whose messages these are.
+    #[must_use]
+    pub fn sender(&self) -> Option<ActorKey> {
+        let (actor_type, actor_id) = self.0.split_once('/')?;
+        Some(ActorKey::new(names::unescape(actor_type, '/'), actor_id))
+    }
+
+    /// Returns true for the queues whose messages are turns: all but [`JOBS`](Self::JOBS) and [`ASIDE`](Self::ASIDE).
+    #[must_use]
+    pub fn is_for_turns(&self) -> bool {
+        *self != Self::JOBS && *self != Self::ASIDE
+    }
+}
+
+/// A message in a queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredMessage {
+    /// Unique among the messages of its receiver. It may be removed from one queue and appended to another in one commit.
+    pub id: MessageId,
+    /// The queue of its sender, in whichever queue it is now.
+    pub sender: Queue,
+    /// The time at which it was sent, in whole milliseconds.
+    pub sent: SystemTime,
+    /// The method, its arguments and all else that never changes. Opaque to the store.
+    pub body: Bytes,
+    /// What changes.
+    pub progress: Progress,
+}
+
+/// The attempts to handle a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Progress {
+    /// Changes with each update, and has at most 63 bits. Conditions compare it.
+    pub version: u64,
+    /// The time of the next attempt, in whole milliseconds; the epoch for "at once".
+    pub due: SystemTime,
+    /// Failures and crashes. Opaque to the store, and empty at first.
+    pub note: Bytes,
+}
+
+impl Default for Progress {
+    fn default() -> Self {
+        Self { version: 0, due: SystemTime::UNIX_EPOCH, note: Bytes::new() }
+    }
+}
+
+/// The remembered answer of a call with a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredKey {
+    /// Unique for the actor: the method, a line break and the key.
+    pub name: Text,
+    /// The time up to which it is kept, in whole milliseconds.
+    pub until: SystemTime,
+    /// The answer. Opaque to the store.
+    pub body: Bytes,
+}
+
+/// The most that one read of messages returns.
+#[derive(Clone, Copy, Debug)]
+pub struct PageSize {
+    /// The number of queues.
+    pub queues: usize,
+    /// The number of messages of each queue.
+    pub each: usize,
+    /// No further message is added once the bodies have this size.
+    pub bytes: usize,
+}
+
+/// The fronts of an actor's due queues.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DueMessages {
+    /// The queues with their first messages. None is empty.
+    pub queues: Vec<(Queue, Vec<StoredMessage>)>,
+    /// The due queues may have further messages, or further queues may be due.
+    pub has_more: bool,
+    /// The earliest time at which another queue becomes due. May be missing if `has_more` is true.
+    pub next: Option<SystemTime>,
+}
+
+/// A queue, seen from outside.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueueSummary {
+    /// The receiver.
+    pub actor: ActorKey,
+    /// The queue.
+    pub queue: Queue,
+    /// The number of its messages.
+    pub length: u64,
+    /// When its first message was sent.
+    pub sent: SystemTime,
+    /// When its first message is due. Any time in the past stands for "now".
+    pub due: SystemTime,
+}
+
+/// The part of a store that keeps messages and keys.
+pub trait QueueStore: Send + Sync {
+    /// Returns a key, also one whose time is over.
+    fn load_key(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<StoredKey>>>;
+
+    /// Reads the queues [for turns](Queue::is_for_turns) that are due at `now`. If there are too many, none is passed over for ever:
+    /// a queue whose first message has changed goes behind those that have waited. A message that is due at once is due at any `now`.
+    fn due_messages(
+        &self,
+        actor: ActorKey,
+        now: SystemTime,
+        size: PageSize,
+    ) -> BoxFuture<'static, Result<DueMessages>>;
+
+    /// Returns up to `most` messages of a queue in order, each with a position from which `after` goes on. A page may be short:
+    /// only an empty one marks the end.
+    fn read_queue(
+        &self,
+        actor: ActorKey,
+        queue: Queue,
+        after: Option<u64>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<(u64, StoredMessage)>>>;
+
+    /// Returns up to `most` queues of these ascending [partitions](ActorKey::partition), by partition and in a stable order
+    /// within each, beginning after `after`. A page that has fewer marks the end.
+    fn list_queues(
+        &self,
+        partitions: Vec<u16>,
+        after: Option<(ActorKey, Queue)>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<QueueSummary>>>;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_names_of_queues_never_change_and_name_their_sender() {
+        let sender = ActorKey::new("a/b", "c/d");
+        assert_eq!(Queue::of(&sender).name(), "a%2Fb/c/d");
+        assert_eq!(Queue::of(&sender).sender(), Some(sender));
+        assert_eq!(Queue::alone(MessageId(255)).name(), "outside-000000000000000000000000000000ff");
+        assert_eq!(
+            [Queue::JOBS, Queue::ASIDE, Queue::OUTSIDE].map(|queue| queue.sender()),
+            [None, None, None]
+        );
+    }
+}
