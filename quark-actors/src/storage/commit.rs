@@ -156,7 +156,7 @@ pub enum Condition {
 pub enum RowChange {
     /// Sets or cancels a reminder.
     Reminder(ReminderChange),
-    /// Adds a message to the end of a queue, of this actor or of another.
+    /// Adds a message to the end of a queue, of this actor or of another, unless that queue has its id.
     Append {
         /// The receiver.
         to: ActorKey,

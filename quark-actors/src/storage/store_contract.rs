@@ -10,6 +10,8 @@ macro_rules! ensure {
 }
 
 mod commits;
+mod keys;
+mod queues;
 mod reminders;
 
 use std::pin::pin;

@@ -164,6 +164,7 @@ async fn sqlite_files_are_written_in_format_1() {
     std::fs::copy(testdata("format-1.db"), &copy).unwrap();
     let expected = Connection::open(copy).unwrap();
     add_marks(&expected);
+    expected.execute_batch(&std::fs::read_to_string(testdata("format-1-messages.sql")).unwrap()).unwrap();
     assert_eq!(tables(&written), tables(&expected));
 }
 

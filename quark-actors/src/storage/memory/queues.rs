@@ -81,8 +81,9 @@ impl Queues {
 
     pub(super) fn append(&mut self, actor: &ActorKey, queue: &Queue, message: StoredMessage) {
         self.change(actor, queue, |messages, position| {
-            messages.positions.insert(message.id, position);
-            messages.by_position.insert(position, message);
+            if *messages.positions.entry(message.id).or_insert(position) == position {
+                messages.by_position.insert(position, message);
+            }
         });
     }
 

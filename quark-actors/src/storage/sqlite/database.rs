@@ -9,11 +9,13 @@ use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 
 use super::file_system;
 use super::parts::Parts;
-use super::schema::{CREATE_MARK, CREATE_REMINDER, CREATE_STATE, CREATE_STORE, FORMAT};
+use super::schema::{ADDITIONS, CREATE_REMINDER, CREATE_STATE, CREATE_STORE, FORMAT};
 use crate::storage::{KnownId, STORAGE, check_format, new_store_id, unavailable};
 
 /// How long an operation waits while other processes write.
 const LOCK_LIMIT: Duration = Duration::from_secs(5);
+/// More than the store has.
+const CACHED_STATEMENTS: usize = 64;
 
 /// The location of the database, shared by all its connections.
 pub(super) struct DatabaseFile {
@@ -75,6 +77,11 @@ impl Database {
     pub(super) fn store_id(&mut self) -> Result<String> {
         self.connection()?;
         self.file.known_id.get().ok_or_else(|| self.file.gone(&self.file.path))
+    }
+
+    /// Returns true if an earlier operation has opened the file.
+    pub(super) fn is_open(&self) -> bool {
+        self.open.is_some()
     }
 
     /// Runs a query. Returns `None` if the store was not created yet.
@@ -217,7 +224,7 @@ impl DatabaseFile {
         self.known_id.check(&id)?;
         if access == Access::Write {
             use_log(&connection)?;
-            add_marks(&mut connection)?;
+            add_tables(&mut connection)?;
         }
         let parts =
             Arc::new(Parts::of(&self.path).ok_or_else(|| "was deleted while it was opened".to_owned())?);
@@ -229,9 +236,7 @@ impl DatabaseFile {
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         // Another process may have created them meanwhile.
         if count_tables(&transaction)? == (0, 0) {
-            transaction.execute_batch(&format!(
-                "{CREATE_STORE}; {CREATE_STATE}; {CREATE_REMINDER}; {CREATE_MARK}"
-            ))?;
+            transaction.execute_batch(&format!("{CREATE_STORE}; {CREATE_STATE}; {CREATE_REMINDER}"))?;
             let store = (FORMAT, new_store_id());
             transaction.execute("INSERT INTO quark_store (format, id) VALUES (?1, ?2)", store)?;
             tracing::info!(target: STORAGE, path = %self.path.display(), "created a store");
@@ -256,27 +261,33 @@ fn use_log(connection: &Connection) -> Result<(), OpenError> {
     Ok(connection.execute_batch("PRAGMA synchronous = FULL")?)
 }
 
-/// Adds the table of marks to a file of Quark 0.1.0.
-fn add_marks(connection: &mut Connection) -> rusqlite::Result<()> {
-    let has_marks = |connection: &Connection| {
-        connection.query_row("SELECT count(*) FROM sqlite_schema WHERE name = 'mark'", (), |row| {
-            row.get::<_, bool>(0)
-        })
-    };
-    if has_marks(connection)? {
+/// Adds the tables that a file of an earlier release lacks.
+fn add_tables(connection: &mut Connection) -> rusqlite::Result<()> {
+    if missing_tables(connection)?.is_empty() {
         return Ok(());
     }
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-    if !has_marks(&transaction)? {
-        transaction.execute_batch(CREATE_MARK)?;
-    }
+    transaction.execute_batch(&missing_tables(&transaction)?.join(";"))?;
     transaction.commit()
+}
+
+/// Returns the statements that create the missing tables.
+fn missing_tables(connection: &Connection) -> rusqlite::Result<Vec<&'static str>> {
+    let mut find = connection.prepare("SELECT 1 FROM sqlite_schema WHERE name = ?1")?;
+    let mut missing = Vec::new();
+    for (table, create) in ADDITIONS {
+        if !find.exists([table])? {
+            missing.push(create);
+        }
+    }
+    Ok(missing)
 }
 
 fn connect(path: &Path, may_create: bool) -> rusqlite::Result<Connection> {
     let mut flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     flags.set(OpenFlags::SQLITE_OPEN_CREATE, may_create);
     let mut connection = Connection::open_with_flags(path, flags)?;
+    connection.set_prepared_statement_cache_capacity(CACHED_STATEMENTS);
     let mut began = Instant::now();
     connection.busy_handler(Some(move |attempts| {
         if attempts == 0 {

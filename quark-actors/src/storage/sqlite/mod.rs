@@ -2,7 +2,9 @@
 
 mod database;
 mod file_system;
+mod keys;
 mod parts;
+mod queues;
 mod reminders;
 mod schema;
 mod states;
@@ -16,8 +18,10 @@ use quark_core::{BoxFuture, Result, Text};
 use rusqlite::Connection;
 
 use self::database::{Database, DatabaseFile};
+use self::queues::Messages;
 use self::threads::{QUEUE, Threads};
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
+use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
     StoreOptions, Tag, single_writes,
@@ -47,6 +51,20 @@ impl SqliteStore {
             Ok(database.read(|connection| query(connection, &cluster))?.unwrap_or_default())
         }))
     }
+
+    /// Runs a query on a table that a file of an earlier release lacks. Such a file has none of its rows.
+    fn query_table<T: Default + Send + 'static>(
+        &self,
+        table: &'static str,
+        query: impl Fn(&Connection, &str) -> rusqlite::Result<T> + Send + 'static,
+    ) -> BoxFuture<'static, Result<T>> {
+        self.query(move |connection, cluster| match query(connection, cluster) {
+            Err(_) if !connection.table_exists(None, table)? => Ok(T::default()),
+            // Another connection may just have added the table.
+            Err(_) => query(connection, cluster),
+            found => found,
+        })
+    }
 }
 
 impl CommitStore for SqliteStore {
@@ -72,6 +90,55 @@ impl CommitStore for SqliteStore {
 
     fn max_state(&self) -> Option<usize> {
         Some(self.max_state)
+    }
+
+    fn queues(&self) -> Option<&dyn QueueStore> {
+        Some(self)
+    }
+}
+
+impl QueueStore for SqliteStore {
+    fn load_key(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<StoredKey>>> {
+        self.query_table("answer", move |connection, cluster| keys::load(connection, cluster, &actor, &name))
+    }
+
+    fn due_messages(
+        &self,
+        actor: ActorKey,
+        now: SystemTime,
+        size: PageSize,
+    ) -> BoxFuture<'static, Result<DueMessages>> {
+        self.query_table("queue", move |connection, cluster| {
+            queues::due(connection, cluster, &actor, now, size)
+        })
+    }
+
+    fn read_queue(
+        &self,
+        actor: ActorKey,
+        queue: Queue,
+        after: Option<u64>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<(u64, StoredMessage)>>> {
+        self.query_table("queue", move |connection, cluster| {
+            Messages::new(connection, cluster, &actor, &queue).read(after, most)
+        })
+    }
+
+    /// Silos call this at intervals, so it also has keys swept when there are no commits.
+    fn list_queues(
+        &self,
+        partitions: Vec<u16>,
+        after: Option<(ActorKey, Queue)>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<QueueSummary>>> {
+        let threads = self.threads.clone();
+        self.query_table("queue", move |connection, cluster| {
+            if keys::any_has_ended(connection, SystemTime::now())? {
+                threads.sweep();
+            }
+            queues::list(connection, cluster, &partitions, after.as_ref(), most)
+        })
     }
 }
 

@@ -43,7 +43,7 @@ CREATE INDEX reminder_due ON reminder (cluster, part, due_ms) WHERE problem = ''
 
 /// The tags of actors without a state, each until `ends_ms`. A row of `state` takes precedence, because Quark 0.1.0 does not
 /// know this table. The first write of a later release adds it.
-pub(super) const CREATE_MARK: &str = "CREATE TABLE mark (
+const CREATE_MARK: &str = "CREATE TABLE mark (
     cluster TEXT NOT NULL,
     type TEXT NOT NULL,
     id TEXT NOT NULL,
@@ -53,3 +53,54 @@ pub(super) const CREATE_MARK: &str = "CREATE TABLE mark (
     PRIMARY KEY (cluster, type, id)
 ) STRICT;
 CREATE INDEX mark_end ON mark (ends_ms)";
+
+/// The queues that have messages. `first` is the position of the first message, and `sent_ms` and `due_ms` are copied from it.
+/// `rank` orders an actor's queues that are due at the same time; it is null unless the messages are turns.
+///
+/// A message's `queue` is the `number` of its queue, and its `sender` is null if that is the queue's name. No position is given
+/// out twice.
+const CREATE_QUEUE: &str = "CREATE TABLE queue (
+    number INTEGER PRIMARY KEY,
+    cluster TEXT NOT NULL,
+    part INTEGER NOT NULL,
+    type TEXT NOT NULL,
+    id TEXT NOT NULL,
+    name TEXT NOT NULL,
+    length INTEGER NOT NULL,
+    first INTEGER NOT NULL,
+    sent_ms INTEGER NOT NULL,
+    due_ms INTEGER NOT NULL,
+    rank INTEGER
+) STRICT;
+CREATE UNIQUE INDEX queue_name ON queue (cluster, part, type, id, name);
+CREATE INDEX queue_due ON queue (cluster, type, id, due_ms, rank) WHERE rank IS NOT NULL;
+CREATE TABLE message (
+    position INTEGER PRIMARY KEY AUTOINCREMENT,
+    queue INTEGER NOT NULL,
+    id TEXT NOT NULL,
+    sender TEXT,
+    sent_ms INTEGER NOT NULL,
+    version INTEGER NOT NULL,
+    due_ms INTEGER NOT NULL,
+    note BLOB NOT NULL,
+    body BLOB NOT NULL
+) STRICT;
+CREATE INDEX message_order ON message (queue);
+CREATE UNIQUE INDEX message_id ON message (queue, id);
+CREATE INDEX message_sender ON message (queue, sender) WHERE sender IS NOT NULL";
+
+/// The remembered answers of calls with keys, each at least until `until_ms`.
+const CREATE_ANSWER: &str = "CREATE TABLE answer (
+    cluster TEXT NOT NULL,
+    type TEXT NOT NULL,
+    id TEXT NOT NULL,
+    name TEXT NOT NULL,
+    until_ms INTEGER NOT NULL,
+    body BLOB NOT NULL,
+    PRIMARY KEY (cluster, type, id, name)
+) STRICT;
+CREATE INDEX answer_end ON answer (until_ms)";
+
+/// The tables that Quark 0.1.0 neither creates nor reads, with their statements.
+pub(super) const ADDITIONS: [(&str, &str); 3] =
+    [("mark", CREATE_MARK), ("queue", CREATE_QUEUE), ("answer", CREATE_ANSWER)];

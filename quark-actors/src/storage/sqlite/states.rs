@@ -4,7 +4,8 @@ use std::time::SystemTime;
 
 use rusqlite::{Connection, OptionalExtension as _, Row, params};
 
-use super::reminders;
+use super::queues::Messages;
+use super::{keys, reminders};
 use crate::storage::commit::{
     Commit, Condition, Found, Head, MARK_LIFETIME, Outcome, RecordChange, RowChange, StateChange,
 };
@@ -45,12 +46,8 @@ pub(super) fn commit(
         None => head(connection, LOAD_MARK, cluster, actor)?,
         record => record,
     };
-    let mut holds = Vec::new();
-    for condition in &commit.conditions {
-        let Condition::ReminderDue { name, due } = condition else { continue };
-        let stored = reminders::load(connection, cluster, actor, name)?;
-        holds.push(stored.is_some_and(|stored| to_millis(stored.due) == to_millis(*due)));
-    }
+    let holds = commit.conditions.iter().map(|condition| holds(connection, cluster, actor, condition, now));
+    let holds = holds.collect::<rusqlite::Result<Vec<_>>>()?;
     let has_state = head.as_ref().is_some_and(|head| head.has_state);
     if let Some(outcome) = commit.settled(head, holds) {
         return Ok(outcome);
@@ -59,10 +56,46 @@ pub(super) fn commit(
         replace(connection, cluster, actor, change, has_state, now)?;
     }
     for row in &commit.rows {
-        let RowChange::Reminder(change) = row else { continue };
-        reminders::change(connection, cluster, actor, change)?;
+        change_row(connection, cluster, actor, row)?;
     }
     Ok(Outcome::Stored)
+}
+
+fn holds(
+    connection: &Connection,
+    cluster: &str,
+    actor: &ActorKey,
+    condition: &Condition,
+    time: SystemTime,
+) -> rusqlite::Result<bool> {
+    match condition {
+        Condition::ReminderDue { name, due } => {
+            let stored = reminders::load(connection, cluster, actor, name)?;
+            Ok(stored.is_some_and(|stored| to_millis(stored.due) == to_millis(*due)))
+        }
+        Condition::Message { queue, id, version, is_first } => {
+            Messages::new(connection, cluster, actor, queue).has(*id, *version, *is_first)
+        }
+        Condition::KeyIsFree { name, now } => keys::is_free(connection, cluster, actor, name, *now),
+        Condition::Before(end) => Ok(time <= *end),
+    }
+}
+
+fn change_row(
+    connection: &Connection,
+    cluster: &str,
+    actor: &ActorKey,
+    row: &RowChange,
+) -> rusqlite::Result<()> {
+    let messages = |actor, queue| Messages::new(connection, cluster, actor, queue);
+    match row {
+        RowChange::Reminder(change) => reminders::change(connection, cluster, actor, change),
+        RowChange::Append { to, queue, message } => messages(to, queue).append(message),
+        RowChange::Update { queue, id, progress } => messages(actor, queue).update(*id, progress),
+        RowChange::Remove { queue, id } => messages(actor, queue).remove(*id),
+        RowChange::Clear { queue, sender } => messages(actor, queue).clear(sender.as_ref()),
+        RowChange::Key(key) => keys::set(connection, cluster, actor, key),
+    }
 }
 
 fn replace(

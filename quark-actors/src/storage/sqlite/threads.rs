@@ -5,25 +5,33 @@
 //! neither use nor close the connections.
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use quark_core::host::start_thread;
 use quark_core::{Delivered, Error, ErrorKind, Result};
 use tokio::sync::{mpsc, oneshot};
 
 use super::database::{Access, Database, DatabaseFile};
-use super::states;
+use super::{keys, states};
 use crate::storage::commit::{Commit, Outcome, expired};
 
 /// The capacity of each thread's queue, and the maximum number of batches in a transaction.
 pub(super) const QUEUE: usize = 64;
+/// The pause before a transaction that only sweeps, in which other processes get the lock.
+const SWEEP_PAUSE: Duration = Duration::from_millis(5);
 
 #[derive(Clone)]
 pub(super) struct Threads {
-    writes: mpsc::Sender<Batch>,
+    writes: mpsc::Sender<Write>,
     reads: mpsc::Sender<Read>,
     /// The process that has the threads.
     process: u32,
+}
+
+enum Write {
+    Batch(Batch),
+    /// There are keys that have ended.
+    Sweep,
 }
 
 struct Batch {
@@ -72,8 +80,13 @@ impl Threads {
     pub(super) async fn write(&self, commits: Vec<Commit>, expires: SystemTime) -> Result<Vec<Outcome>> {
         self.check_process()?;
         let (answer, answered) = oneshot::channel();
-        self.writes.send(Batch { commits, expires, answer }).await.map_err(|_| ended())?;
+        self.writes.send(Write::Batch(Batch { commits, expires, answer })).await.map_err(|_| ended())?;
         answered.await.map_err(|_| ended())?
+    }
+
+    /// Has the writing thread sweep keys. If its queue is full, it does so anyway.
+    pub(super) fn sweep(&self) {
+        let _ = self.writes.try_send(Write::Sweep);
     }
 
     /// # Errors
@@ -92,20 +105,40 @@ fn ended() -> Error {
     Error::new(ErrorKind::Internal, "the thread of the store has ended")
 }
 
-fn run_writes(mut database: Database, cluster: &str, mut queue: mpsc::Receiver<Batch>) {
-    let mut batches = Vec::with_capacity(QUEUE);
-    while queue.blocking_recv_many(&mut batches, QUEUE) > 0 {
-        for Batch { answer, .. } in batches.extract_if(.., |batch| batch.commits.is_empty()) {
-            let _ = answer.send(database.store_id().map(|_| Vec::new()));
+fn run_writes(mut database: Database, cluster: &str, mut queue: mpsc::Receiver<Write>) {
+    let (mut writes, mut has_ended_keys) = (Vec::with_capacity(QUEUE), false);
+    loop {
+        if has_ended_keys && queue.is_empty() && !queue.is_closed() {
+            std::thread::sleep(SWEEP_PAUSE);
         }
-        // Skips writes whose callers have given up.
-        batches.retain(|batch| !batch.answer.is_closed());
-        if batches.is_empty() {
+        let only_sweeps = has_ended_keys && queue.is_empty() && !queue.is_closed();
+        if !only_sweeps && queue.blocking_recv_many(&mut writes, QUEUE) == 0 {
+            return;
+        }
+        let mut batches = Vec::new();
+        for write in writes.drain(..) {
+            match write {
+                // A process that only reads leaves the file as it is.
+                Write::Sweep => has_ended_keys = database.is_open(),
+                Write::Batch(Batch { commits, answer, .. }) if commits.is_empty() => {
+                    let _ = answer.send(database.store_id().map(|_| Vec::new()));
+                }
+                // Its caller has given up.
+                Write::Batch(batch) if batch.answer.is_closed() => {}
+                Write::Batch(batch) => batches.push(batch),
+            }
+        }
+        if !std::mem::take(&mut has_ended_keys) && batches.is_empty() {
             continue;
         }
         let written = database.write(|transaction| {
             let now = SystemTime::now();
             states::sweep_marks(transaction, now)?;
+            // Each commit may add a key, so the sweep must keep up with them.
+            for _ in 0..=batches.iter().map(|batch| batch.commits.len()).sum::<usize>() / keys::SWEPT_AT_ONCE
+            {
+                has_ended_keys = keys::sweep(transaction, now)?;
+            }
             let decide = |batch: &Batch| {
                 if now > batch.expires {
                     return Ok(Err(expired()));
@@ -116,8 +149,9 @@ fn run_writes(mut database: Database, cluster: &str, mut queue: mpsc::Receiver<B
             };
             batches.iter().map(decide).collect()
         });
+        has_ended_keys &= written.is_ok();
         let results = written.unwrap_or_else(|error| vec![Err(error); batches.len()]);
-        for (batch, result) in batches.drain(..).zip(results) {
+        for (batch, result) in batches.into_iter().zip(results) {
             let _ = batch.answer.send(result);
         }
     }

@@ -9,7 +9,7 @@ use crate::storage::commit::{
 use crate::storage::committer::only;
 use crate::storage::{ActorKey, Reminder, ReminderChange, ReminderStore, Tag, from_millis, whole_millis};
 
-const MINUTES: Duration = Duration::from_secs(300);
+pub(super) const MINUTES: Duration = Duration::from_secs(300);
 
 impl Check<'_> {
     /// `has_marks` is false for the adapter, which knows neither marks nor expiry.
@@ -28,35 +28,44 @@ impl Check<'_> {
             check.an_actor_without_a_state_has_a_tag().await?;
             check.late_commits_fail().await?;
         }
+        if let Some(queues) = store.queues() {
+            check.messages(queues).await?;
+            check.keys(queues).await?;
+        }
         Ok(())
     }
 }
 
-struct CheckCommits<'a> {
-    check: &'a Check<'a>,
+pub(super) struct CheckCommits<'a> {
+    pub(super) check: &'a Check<'a>,
     store: &'a dyn CommitStore,
-    now: SystemTime,
+    pub(super) now: SystemTime,
 }
 
-fn commit(actor: &ActorKey, over: Option<&Commit>, state: StateChange) -> Commit {
+pub(super) fn commit(actor: &ActorKey, over: Option<&Commit>, state: StateChange) -> Commit {
     let (expects, tag) = (over.and_then(head).map(|head| head.tag), Tag::random());
     let (silo, written) = (format!("silo {}", tag.0).into(), from_millis(fastrand::i64(0..1 << 40)));
     let record = Some(RecordChange { expects, tag, silo, written, state });
     Commit { actor: actor.clone(), record, conditions: Vec::new(), rows: Vec::new() }
 }
 
-fn set(data: &'static str) -> StateChange {
+/// Returns a commit that leaves the record alone.
+pub(super) fn rows(actor: &ActorKey, conditions: Vec<Condition>, rows: Vec<RowChange>) -> Commit {
+    Commit { actor: actor.clone(), record: None, conditions, rows }
+}
+
+pub(super) fn set(data: &'static str) -> StateChange {
     StateChange::Set { encoding: "my json".into(), schema: 7, data: data.into() }
 }
 
 /// Returns the head that a commit leaves on an actor that had no state.
-fn head(commit: &Commit) -> Option<Head> {
+pub(super) fn head(commit: &Commit) -> Option<Head> {
     let RecordChange { tag, silo, state, .. } = commit.record.clone()?;
     Some(Head { tag, silo, has_state: matches!(state, StateChange::Set { .. }) })
 }
 
 impl CheckCommits<'_> {
-    async fn decides(&self, batch: &[(&Commit, Outcome)], what: &str) -> Checked {
+    pub(super) async fn decides(&self, batch: &[(&Commit, Outcome)], what: &str) -> Checked {
         let (commits, expected): (Vec<_>, Vec<_>) =
             batch.iter().map(|(commit, outcome)| ((*commit).clone(), outcome.clone())).unzip();
         let results = self.store.commit(commits, self.now + MINUTES).await;
@@ -65,11 +74,11 @@ impl CheckCommits<'_> {
         Ok(())
     }
 
-    async fn stores(&self, commit: &Commit) -> Checked {
+    pub(super) async fn stores(&self, commit: &Commit) -> Checked {
         self.decides(&[(commit, Outcome::Stored)], "a commit with the right tag").await
     }
 
-    async fn read(&self, actor: &ActorKey) -> Checked<Found> {
+    pub(super) async fn read(&self, actor: &ActorKey) -> Checked<Found> {
         done("read", self.store.read(actor.clone()).await)
     }
 

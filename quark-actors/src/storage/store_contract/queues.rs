@@ -1,0 +1,363 @@
+//! The contract tests for messages.
+
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+
+use super::commits::{CheckCommits, MINUTES, commit, head, rows, set};
+use super::{Checked, done};
+use crate::storage::commit::{Commit, Condition, Found, Outcome, RowChange, StateChange};
+use crate::storage::queues::{
+    DueMessages, MessageId, PageSize, Progress, Queue, QueueStore, QueueSummary, StoredMessage,
+};
+use crate::storage::{ActorKey, PARTITIONS, from_millis};
+
+const ALL: PageSize = PageSize { queues: 100, each: 100, bytes: 1 << 20 };
+
+impl CheckCommits<'_> {
+    pub(super) async fn messages(&self, store: &dyn QueueStore) -> Checked {
+        let check = CheckQueues { commits: self, store };
+        check.messages_arrive_with_their_commit_once_and_in_order().await?;
+        check.a_condition_sees_place_and_version().await?;
+        check.messages_move_and_are_cleared().await?;
+        check.a_queue_is_due_with_its_first_message().await?;
+        check.pages_are_bounded_and_pass_over_no_queue().await?;
+        check.the_names_of_queues_are_kept_apart().await?;
+        check.a_commit_may_have_many_rows().await?;
+        check.lists_have_each_queue_once().await
+    }
+}
+
+struct CheckQueues<'a> {
+    commits: &'a CheckCommits<'a>,
+    store: &'a dyn QueueStore,
+}
+
+fn message(sender: &Queue, body: impl Into<Bytes>) -> StoredMessage {
+    let sent = from_millis(fastrand::i64(0..1 << 41));
+    let (id, sender, body) = (MessageId::random(), sender.clone(), body.into());
+    StoredMessage { id, sender, sent, body, progress: Progress::default() }
+}
+
+fn append(to: &ActorKey, queue: &Queue, message: &StoredMessage) -> RowChange {
+    RowChange::Append { to: to.clone(), queue: queue.clone(), message: message.clone() }
+}
+
+fn remove(queue: &Queue, message: &StoredMessage) -> RowChange {
+    RowChange::Remove { queue: queue.clone(), id: message.id }
+}
+
+fn clear(queue: &Queue, sender: Option<&Queue>) -> RowChange {
+    RowChange::Clear { queue: queue.clone(), sender: sender.cloned() }
+}
+
+/// Gives a message a new progress, and returns the row that stores it.
+fn postpone(queue: &Queue, message: &mut StoredMessage, due: SystemTime) -> RowChange {
+    message.progress = Progress { version: fastrand::u64(1 << 62..1 << 63), due, note: "a \n\0 note".into() };
+    RowChange::Update { queue: queue.clone(), id: message.id, progress: message.progress.clone() }
+}
+
+fn is_there(queue: &Queue, message: &StoredMessage, is_first: bool) -> Condition {
+    Condition::Message { queue: queue.clone(), id: message.id, version: message.progress.version, is_first }
+}
+
+fn from(sender: &str) -> Queue {
+    Queue::of(&ActorKey::new("Sender", sender))
+}
+
+impl CheckQueues<'_> {
+    fn actor(&self, id: &str) -> ActorKey {
+        self.commits.check.key("-queue", id)
+    }
+
+    async fn change(&self, actor: &ActorKey, changes: Vec<RowChange>) -> Checked {
+        let commit = rows(actor, Vec::new(), changes);
+        self.commits.decides(&[(&commit, Outcome::Stored)], "a commit without conditions").await
+    }
+
+    /// Reads a queue page by page.
+    async fn read(&self, actor: &ActorKey, queue: &Queue, most: usize) -> Checked<Vec<StoredMessage>> {
+        let (mut all, mut after) = (Vec::new(), None);
+        loop {
+            let page = self.store.read_queue(actor.clone(), queue.clone(), after, most).await;
+            let page = done("read_queue", page)?;
+            ensure!(page.len() <= most, "a page has {} messages instead of up to {most}", page.len());
+            let Some((last, _)) = page.last() else { return Ok(all) };
+            after = Some(*last);
+            all.extend(page.into_iter().map(|(_, message)| message));
+        }
+    }
+
+    /// Lists the queues of this run page by page.
+    async fn list(&self, partitions: &[u16], most: usize) -> Checked<Vec<QueueSummary>> {
+        let (mut all, mut after) = (Vec::new(), None);
+        loop {
+            let page = done("list_queues", self.store.list_queues(partitions.to_vec(), after, most).await)?;
+            let length = page.len();
+            ensure!(length <= most, "a list has {length} queues instead of up to {most}");
+            after = page.last().map(|last| (last.actor.clone(), last.queue.clone()));
+            let run = &self.commits.check.run;
+            all.extend(page.into_iter().filter(|summary| summary.actor.actor_type.starts_with(run)));
+            if length < most {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// Checks the messages of a queue, and its entry in the list.
+    async fn holds(
+        &self,
+        actor: &ActorKey,
+        queue: &Queue,
+        expected: &[&StoredMessage],
+        when: &str,
+    ) -> Checked {
+        let found = self.read(actor, queue, 2).await?;
+        ensure!(found.iter().eq(expected.iter().copied()), "{when}, a queue has {found:?}, not {expected:?}");
+        let listed = self.list(&[actor.partition()], 100).await?;
+        let listed = listed.iter().find(|listed| listed.actor == *actor && listed.queue == *queue);
+        let now = self.commits.now;
+        let summary =
+            expected.first().map(|first| (expected.len() as u64, first.sent, first.progress.due.max(now)));
+        ensure!(
+            listed.map(|listed| (listed.length, listed.sent, listed.due.max(now))) == summary,
+            "{when}, a list has {listed:?} instead of {summary:?}"
+        );
+        Ok(())
+    }
+
+    async fn due(&self, actor: &ActorKey, now: SystemTime, size: PageSize) -> Checked<DueMessages> {
+        done("due_messages", self.store.due_messages(actor.clone(), now, size).await)
+    }
+
+    async fn messages_arrive_with_their_commit_once_and_in_order(&self) -> Checked {
+        let [ann, bob] = ["ann", "bob"].map(|id| self.actor(id));
+        let queue = Queue::of(&ann);
+        let bodies = [(0..=255).collect(), Vec::new(), b"3".to_vec(), b"own".to_vec(), b"refused".to_vec()];
+        let [one, two, three, own, refused] = bodies.map(|body| message(&queue, body));
+        let sends = vec![append(&bob, &queue, &one), append(&ann, &queue, &own), append(&bob, &queue, &two)];
+        let first = Commit { rows: sends, ..commit(&ann, None, set("1")) };
+        let rival = Commit { rows: vec![append(&bob, &queue, &refused)], ..commit(&ann, None, set("2")) };
+        let unmet = rows(&ann, vec![is_there(&queue, &one, false)], rival.rows.clone());
+        let last = Commit {
+            rows: vec![append(&bob, &queue, &three)],
+            ..commit(&ann, Some(&first), StateChange::Delete)
+        };
+        let batch = [
+            (&first, Outcome::Stored),
+            (&first, Outcome::Stored),
+            (&rival, Outcome::OtherTag(head(&first))),
+            (&unmet, Outcome::Unmet(0)),
+            (&last, Outcome::Stored),
+        ];
+        self.commits.decides(&batch, "commits with messages").await?;
+        self.holds(&bob, &queue, &[&one, &two, &three], "after commits with messages").await?;
+        self.holds(&ann, &queue, &[&own], "after its actor was deleted").await?;
+        ensure!(self.commits.read(&bob).await? == Found::Nothing, "a message gave its receiver a tag");
+        self.change(&bob, vec![append(&bob, &queue, &two), remove(&queue, &one)]).await?;
+        self.commits.stores(&last).await?;
+        self.holds(&bob, &queue, &[&two, &three], "after a message was appended again").await?;
+        self.change(&bob, vec![clear(&queue, None)]).await?;
+        self.commits.stores(&last).await?;
+        self.holds(&bob, &queue, &[], "after a commit was repeated whose message was handled").await?;
+        self.change(&ann, vec![remove(&queue, &own)]).await
+    }
+
+    async fn a_condition_sees_place_and_version(&self) -> Checked {
+        let (actor, queue) = (self.actor("conditions"), from("a"));
+        let [one, mut two, three] = ["1", "2", "3"].map(|body| message(&queue, body));
+        self.change(&actor, [&one, &two, &three].map(|message| append(&actor, &queue, message)).into())
+            .await?;
+        let take = |message: &StoredMessage, is_first| {
+            rows(&actor, vec![is_there(&queue, message, is_first)], vec![remove(&queue, message)])
+        };
+        let (outdated, elsewhere) = (take(&two, false), vec![is_there(&Queue::JOBS, &one, false)]);
+        let mut update = take(&two, false);
+        update.rows = vec![postpone(&queue, &mut two, self.commits.now + MINUTES)];
+        let mut next_version = two.clone();
+        next_version.progress.version ^= 1;
+        let batch = [
+            (&take(&two, true), Outcome::Unmet(0)),
+            (&rows(&actor, elsewhere, Vec::new()), Outcome::Unmet(0)),
+            (&update, Outcome::Stored),
+            (&outdated, Outcome::Unmet(0)),
+            (&take(&next_version, false), Outcome::Unmet(0)),
+        ];
+        self.commits.decides(&batch, "conditions on messages").await?;
+        self.holds(&actor, &queue, &[&one, &two, &three], "after an update").await?;
+        let batch = [(&take(&one, true), Outcome::Stored), (&take(&one, true), Outcome::Unmet(0))];
+        self.commits.decides(&batch, "two commits for one message").await?;
+        let absent = vec![postpone(&queue, &mut one.clone(), self.commits.now), remove(&queue, &one)];
+        self.change(&actor, absent).await?;
+        self.holds(&actor, &queue, &[&two, &three], "after changes of a message that is gone").await?;
+        let batch = [(&take(&three, false), Outcome::Stored), (&take(&two, true), Outcome::Stored)];
+        self.commits.decides(&batch, "commits for the last messages").await?;
+        self.holds(&actor, &queue, &[], "after its last message").await
+    }
+
+    async fn messages_move_and_are_cleared(&self) -> Checked {
+        let (actor, aside) = (self.actor("moves"), Queue::ASIDE);
+        let (a, ab) = (from("a"), from("a:b"));
+        let [one, two, three, four] = [&a, &ab, &a, &aside].map(|sender| message(sender, "x"));
+        self.change(&actor, [&one, &three].map(|message| append(&actor, &a, message)).into()).await?;
+        self.change(&actor, vec![remove(&a, &one), append(&actor, &a, &one)]).await?;
+        self.holds(&actor, &a, &[&three, &one], "after a move to the end").await?;
+        let mut changes = vec![remove(&a, &one), remove(&a, &three)];
+        changes.extend([&one, &two, &three, &four].map(|message| append(&actor, &aside, message)));
+        self.change(&actor, changes).await?;
+        self.holds(&actor, &a, &[], "after its messages were moved").await?;
+        self.change(&actor, vec![clear(&a, None), clear(&aside, Some(&from("c")))]).await?;
+        self.holds(&actor, &aside, &[&one, &two, &three, &four], "after a move").await?;
+        self.change(&actor, vec![clear(&aside, Some(&a))]).await?;
+        self.holds(&actor, &aside, &[&two, &four], "after the messages of a sender were cleared").await?;
+        self.change(&actor, vec![clear(&aside, Some(&aside))]).await?;
+        self.holds(&actor, &aside, &[&two], "after the queue's own messages were cleared").await?;
+        self.change(&actor, vec![clear(&aside, None), append(&actor, &aside, &one)]).await?;
+        self.change(&actor, vec![clear(&aside, Some(&ab))]).await?;
+        self.holds(&actor, &aside, &[&one], "after an append to a cleared queue").await?;
+        self.change(&actor, vec![clear(&aside, Some(&a))]).await?;
+        self.holds(&actor, &aside, &[], "after its only sender was cleared").await
+    }
+
+    async fn a_queue_is_due_with_its_first_message(&self) -> Checked {
+        let (actor, now) = (self.actor("due"), self.commits.now);
+        let (a, b, soon, later) = (from("a"), from("b"), now + MINUTES, now + 2 * MINUTES);
+        let [mut a1, a2, b1, mut b2] = [&a, &a, &b, &b].map(|sender| message(sender, "x"));
+        let mut changes: Vec<_> =
+            [&a1, &a2, &b1, &b2].map(|message| append(&actor, &message.sender, message)).into();
+        changes
+            .extend([Queue::JOBS, Queue::ASIDE].map(|queue| append(&actor, &queue, &message(&a, "no turn"))));
+        changes.extend([postpone(&a, &mut a1, soon), postpone(&b, &mut b2, later)]);
+        self.change(&actor, changes).await?;
+        let is_due = async |at, queues: &[&[&StoredMessage]], next| {
+            let queue =
+                |all: &&[&StoredMessage]| (all[0].sender.clone(), all.iter().copied().cloned().collect());
+            let expected = DueMessages { queues: queues.iter().map(queue).collect(), has_more: false, next };
+            let mut found = self.due(&actor, at, ALL).await?;
+            found.queues.sort_by(|(one, _), (other, _)| one.cmp(other));
+            ensure!(found == expected, "due_messages returned {found:?} instead of {expected:?}");
+            Ok(())
+        };
+        is_due(SystemTime::UNIX_EPOCH, &[&[&b1, &b2]], Some(soon)).await?;
+        is_due(soon - Duration::from_millis(1), &[&[&b1, &b2]], Some(soon)).await?;
+        is_due(soon, &[&[&a1, &a2], &[&b1, &b2]], None).await?;
+        self.change(&actor, vec![remove(&b, &b1)]).await?;
+        is_due(now, &[], Some(soon)).await?;
+        self.change(&actor, vec![remove(&a, &a1)]).await?;
+        is_due(now, &[&[&a2]], Some(later)).await?;
+        self.change(&actor, [a, b, Queue::JOBS, Queue::ASIDE].map(|queue| clear(&queue, None)).into())
+            .await?;
+        is_due(later, &[], None).await
+    }
+
+    async fn pages_are_bounded_and_pass_over_no_queue(&self) -> Checked {
+        let (actor, now) = (self.actor("pages"), self.commits.now);
+        let queues: Vec<_> = (0..6).map(|i| from(&i.to_string())).collect();
+        let mut messages: Vec<_> = (0..60).map(|i| message(&queues[i % 6], "ten bytes!")).collect();
+        let mut changes: Vec<_> =
+            messages.iter().map(|message| append(&actor, &message.sender, message)).collect();
+        changes.push(postpone(&queues[5], &mut messages[5], now));
+        self.change(&actor, changes).await?;
+        for (size, lengths, has_more) in [
+            (PageSize { queues: 6, each: 10, bytes: 600 }, &[10; 6][..], false),
+            (PageSize { queues: 5, ..ALL }, &[10; 5], true),
+            (PageSize { each: 9, ..ALL }, &[9; 6], true),
+            (PageSize { bytes: 1, ..ALL }, &[1], true),
+            (PageSize { bytes: 100, ..ALL }, &[10], true),
+            (PageSize { bytes: 121, ..ALL }, &[10, 3], true),
+        ] {
+            let page = self.due(&actor, now, size).await?;
+            let found: Vec<_> = page.queues.iter().map(|(_, front)| front.len()).collect();
+            let found = (&found[..], page.has_more);
+            ensure!(found == (lengths, has_more), "with {size:?}, the lengths and has_more were {found:?}");
+        }
+        let mut served = Vec::new();
+        for _ in 0..6 {
+            let page = self.due(&actor, now, PageSize { queues: 2, each: 1, ..ALL }).await?;
+            self.change(&actor, page.queues.iter().map(|(queue, front)| remove(queue, &front[0])).collect())
+                .await?;
+            served.extend(page.queues.into_iter().map(|(queue, _)| queue));
+        }
+        for round in served.chunks(6) {
+            ensure!(
+                queues.iter().all(|queue| round.contains(queue)),
+                "a queue was passed over in {served:?}"
+            );
+        }
+        self.change(&actor, queues.iter().map(|queue| clear(queue, None)).collect()).await
+    }
+
+    async fn the_names_of_queues_are_kept_apart(&self) -> Checked {
+        let (sender, long) = (self.actor("sender"), "ü".repeat(1_000));
+        let similar = [
+            ("a", "b:c"),
+            ("a:b", "c"),
+            ("a%3Ab", "c"),
+            ("a", "b%3Ac"),
+            ("a", "b:c "),
+            ("a", "b"),
+            ("a", "b;"),
+        ];
+        let names = similar.into_iter().chain([("{x} 1", "{y} %1 *"), (&long[..1_000], &long)]);
+        let all: Vec<_> =
+            names.map(|(id, name)| (self.actor(id), message(&from(name), name.to_owned()))).collect();
+        self.change(&sender, all.iter().map(|(to, message)| append(to, &message.sender, message)).collect())
+            .await?;
+        for (actor, message) in &all {
+            self.holds(actor, &message.sender, &[message], "with similar names").await?;
+            let due = self.due(actor, self.commits.now, ALL).await?.queues;
+            ensure!(
+                due.contains(&(message.sender.clone(), vec![message.clone()])),
+                "{message:?} is not in {due:?}"
+            );
+            let is_own =
+                |(_, front): &(_, Vec<StoredMessage>)| all.contains(&(actor.clone(), front[0].clone()));
+            ensure!(due.iter().all(is_own), "{actor:?} has the messages of another actor: {due:?}");
+            self.change(actor, vec![clear(&message.sender, None)]).await?;
+        }
+        Ok(())
+    }
+
+    async fn a_commit_may_have_many_rows(&self) -> Checked {
+        let [ann, bob] = ["many", "more"].map(|id| self.actor(id));
+        let queue = Queue::of(&ann);
+        let messages: Vec<_> = (0..10_000).map(|i| message(&queue, i.to_string())).collect();
+        self.change(&ann, messages.iter().map(|message| append(&bob, &queue, message)).collect()).await?;
+        ensure!(
+            self.read(&bob, &queue, 10_000).await? == messages,
+            "10,000 messages of one commit were changed"
+        );
+        self.change(&bob, vec![clear(&queue, None)]).await?;
+        self.holds(&bob, &queue, &[], "after a long queue was cleared").await
+    }
+
+    async fn lists_have_each_queue_once(&self) -> Checked {
+        let (sender, queues) = (self.actor("sender"), [from("a"), Queue::JOBS, Queue::ASIDE]);
+        let actors: Vec<_> = (0..20).map(|i| self.actor(&i.to_string())).collect();
+        let pairs = || actors.iter().flat_map(|actor| queues.iter().map(move |queue| (actor, queue)));
+        self.change(&sender, pairs().map(|(to, queue)| append(to, queue, &message(queue, "x"))).collect())
+            .await?;
+        let partitions: Vec<_> = (0..PARTITIONS).collect();
+        let all = self.list(&partitions, 100).await?;
+        let has = |(actor, queue): (&_, &_)| all.iter().any(|one| (&one.actor, &one.queue) == (actor, queue));
+        ensure!(all.len() == 60 && pairs().all(has), "a list of 60 queues has {all:?}");
+        ensure!(all.is_sorted_by_key(|one| one.actor.partition()), "a list is not ordered by partition");
+        ensure!(all == self.list(&partitions, 7).await?, "a list depends on the size of its pages");
+        let mut some: Vec<_> = all.iter().step_by(7).map(|one| one.actor.partition()).collect();
+        some.dedup();
+        let of_some = all.iter().filter(|one| some.contains(&one.actor.partition()));
+        ensure!(self.list(&some, 2).await?.iter().eq(of_some), "the list of some partitions differs");
+        let gone = &all[30];
+        self.change(&gone.actor, vec![clear(&gone.queue, None)]).await?;
+        let after = Some((gone.actor.clone(), gone.queue.clone()));
+        let rest = done("list_queues", self.store.list_queues(partitions.clone(), after, 10_000).await)?;
+        let rest = rest.iter().filter(|one| actors.contains(&one.actor));
+        ensure!(rest.eq(&all[31..]), "a list did not go on after a queue that is gone");
+        for actor in &actors {
+            self.change(actor, queues.iter().map(|queue| clear(queue, None)).collect()).await?;
+        }
+        let left = self.list(&partitions, 100).await?;
+        ensure!(left.is_empty(), "a list has queues without messages: {left:?}");
+        Ok(())
+    }
+}
