@@ -1,5 +1,7 @@
 //! The attribute `#[actor]`, which makes the async methods of an `impl` block remotely callable.
 
+mod operations;
+
 use proc_macro::TokenStream;
 use quote::{format_ident, quote, quote_spanned};
 use syn::ext::IdentExt as _;
@@ -12,21 +14,25 @@ use syn::{
 /// Implements `Actor` for a type and generates a typed reference for calling it: `CartRef` for `Cart`.
 ///
 /// The argument `state = Basket` names the type of the state; the default is `()`. `name = "Cart"` overrides the name of the
-/// actor type, and `silence_timeout = Duration::from_secs(60)` that setting. Each `async fn` becomes a method that can be called from other silos and languages:
+/// actor type, and `silence_timeout`, `keep_keys`, `give_up_after` (each a `Duration`) and `max_jobs` those settings.
+/// Each `async fn` becomes a method that can be called from other silos and languages:
 ///
 /// - `async fn add(&self, basket: &mut Turn<Basket>, item: String) -> Result<u32>` is a turn.
 /// - `#[interleaved] async fn total(&self, basket: Beside<Basket>) -> u32` runs concurrently with turns.
+/// - `#[job] async fn ship(&self, basket: Beside<Basket>)` is a job: it runs like an interleaved method, but is started by a
+///   message, and begins again after a crash.
 /// - `on_activate` and `on_deactivate` run on activation and deactivation.
 /// - `fn upgrade(&self, schema: u32, state: Old) -> Option<Basket>` converts states stored with a different schema. `Old`
 ///   is any type that can be deserialized.
 ///
-/// Functions that are not `async`, and those whose names begin with `_`, cannot be called remotely. Timers and reminders can
-/// call an `async fn _name` if it takes a `&mut Turn`.
+/// Functions that are not `async`, and those whose names begin with `_`, cannot be called remotely. Timers, reminders and
+/// the actor's own messages can call an `async fn _name` if it takes a `&mut Turn`, or is a job.
 #[proc_macro_attribute]
 pub fn actor(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let mut state = None;
     let mut name = None;
     let mut silence_timeout = None;
+    let mut settings = Vec::new();
     let parser = syn::meta::parser(|meta| {
         if meta.path.is_ident("state") {
             state = Some(meta.value()?.parse()?);
@@ -34,16 +40,22 @@ pub fn actor(arguments: TokenStream, item: TokenStream) -> TokenStream {
             name = Some(meta.value()?.parse::<syn::LitStr>()?);
         } else if meta.path.is_ident("silence_timeout") {
             silence_timeout = Some(meta.value()?.parse()?);
+        } else if let Some(setting) =
+            meta.path.get_ident().filter(|name| operations::SETTINGS.iter().any(|known| name == known))
+        {
+            settings.push((setting.clone(), meta.value()?.parse()?));
         } else {
             return Err(meta.error(
-                "only `state = Type`, `name = \"Name\"` and `silence_timeout = duration` are possible",
+                "only `state = Type`, `name = \"Name\"`, `silence_timeout`, `keep_keys`, `give_up_after` and `max_jobs` are possible",
             ));
         }
         Ok(())
     });
     parse_macro_input!(arguments with parser);
     let block = parse_macro_input!(item as ItemImpl);
-    expand(state, name, silence_timeout, block).unwrap_or_else(|error| error.to_compile_error()).into()
+    expand(state, name, silence_timeout, &settings, block)
+        .unwrap_or_else(|error| error.to_compile_error())
+        .into()
 }
 
 /// Implements `Refusal` for a struct or an enum, and converts it to an `Error`, so that methods can return it.
@@ -71,7 +83,9 @@ pub fn derive_refusal(item: TokenStream) -> TokenStream {
 struct Method {
     signature: Signature,
     documentation: Vec<Attribute>,
+    /// Also true for a job.
     is_interleaved: bool,
+    is_job: bool,
     parameters: Vec<(Ident, Type)>,
 }
 
@@ -79,6 +93,7 @@ fn expand(
     state: Option<Type>,
     name: Option<syn::LitStr>,
     silence_timeout: Option<syn::Expr>,
+    settings: &[(Ident, syn::Expr)],
     mut block: ItemImpl,
 ) -> syn::Result<proc_macro2::TokenStream> {
     let silence_timeout =
@@ -93,6 +108,7 @@ fn expand(
     let this = &block.self_ty;
     let name = name.unwrap_or_else(|| syn::LitStr::new(&ident.to_string(), ident.span()));
     let (mut methods, mut private, mut hooks) = (Vec::new(), Vec::new(), Vec::new());
+    let mut private_jobs = Vec::new();
     for item in &mut block.items {
         let ImplItem::Fn(function) = item else { continue };
         if function.sig.ident == "upgrade" && function.sig.asyncness.is_none() {
@@ -106,7 +122,9 @@ fn expand(
             continue;
         }
         if function.sig.ident.to_string().starts_with('_') {
-            if takes_turn(function) {
+            if function.attrs.iter().any(|attribute| attribute.path().is_ident("job")) {
+                private_jobs.push(method(function)?);
+            } else if takes_turn(function) {
                 private.push(method(function)?);
             }
             continue;
@@ -133,7 +151,11 @@ fn expand(
         return Err(syn::Error::new_spanned(this, format!("{ident} has no `async fn` that could be called")));
     }
     let turns = methods.iter().filter(|method| !method.is_interleaved).map(|method| arm(this, method));
-    let beside = methods.iter().filter(|method| method.is_interleaved).map(|method| arm(this, method));
+    let beside = methods.iter().chain(&private_jobs).filter(|method| method.is_interleaved);
+    let beside = beside.map(|method| arm(this, method));
+    let all: Vec<_> = methods.iter().chain(&private).chain(&private_jobs).collect();
+    let (options, letters) = (operations::options(settings, &all), operations::letters(this, &name, &all));
+    let keys = operations::keys(&methods);
     let interleaved = methods.iter().filter(|method| method.is_interleaved);
     let interleaved = interleaved.map(|method| name_of(&method.signature.ident));
     let names = methods.iter().map(|method| name_of(&method.signature.ident)).collect::<Vec<_>>().join(", ");
@@ -161,12 +183,14 @@ fn expand(
         ))),
     };
     let reference = format_ident!("{ident}Ref");
-    let calls = methods.iter().map(call);
+    let calls = methods.iter().filter(|method| !method.is_job).map(call);
     let documentation = format!("Refers to a `{ident}` by its id.");
     Ok(quote! {
         #block
 
         #state_check
+
+        #letters
 
         impl ::quark_actors::Actor for #this {
             type State = #state;
@@ -176,6 +200,8 @@ fn expand(
             const PRIVATE: &'static [&'static str] = &[#(#private_names),*];
 
             #silence_timeout
+
+            #options
 
             async fn turn(
                 &self,
@@ -228,6 +254,8 @@ fn expand(
                 Self(self.0.timeout(timeout))
             }
 
+            #keys
+
             #(#calls)*
         }
     })
@@ -266,10 +294,13 @@ fn takes_turn(function: &ImplItemFn) -> bool {
     access(function).is_some_and(|(name, is_mutable)| is_mutable && name.ident == "Turn")
 }
 
-/// Reads a method and removes the attribute `#[interleaved]`.
+/// Reads a method and removes the attributes `#[interleaved]` and `#[job]`.
 fn method(function: &mut ImplItemFn) -> syn::Result<Method> {
     let before = function.attrs.len();
-    function.attrs.retain(|attribute| !attribute.path().is_ident("interleaved"));
+    let is_job = function.attrs.iter().any(|attribute| attribute.path().is_ident("job"));
+    function
+        .attrs
+        .retain(|attribute| !attribute.path().is_ident("interleaved") && !attribute.path().is_ident("job"));
     let mut inputs = function.sig.inputs.iter();
     let refused = |message: &str| syn::Error::new_spanned(&function.sig, message);
     if !matches!(inputs.next(), Some(FnArg::Receiver(receiver)) if receiver.mutability.is_none()) {
@@ -282,11 +313,11 @@ fn method(function: &mut ImplItemFn) -> syn::Result<Method> {
     }
     let is_interleaved = function.attrs.len() < before;
     if !is_interleaved && access(function).is_some_and(|(name, _)| name.ident == "Beside") {
-        return Err(refused("a method that takes `Beside` needs the attribute `#[interleaved]`"));
+        return Err(refused("a method that takes `Beside` needs the attribute `#[interleaved]` or `#[job]`"));
     }
     if is_interleaved && takes_turn(function) {
         return Err(refused(
-            "an `#[interleaved]` method takes `Beside<State>`, and changes the state with `in_turn`",
+            "an `#[interleaved]` method or a `#[job]` takes `Beside<State>`, and changes the state with `in_turn`",
         ));
     }
     let parameters = inputs.map(|input| match input {
@@ -298,6 +329,7 @@ fn method(function: &mut ImplItemFn) -> syn::Result<Method> {
     });
     Ok(Method {
         is_interleaved,
+        is_job,
         documentation: function.attrs.iter().filter(|one| one.path().is_ident("doc")).cloned().collect(),
         parameters: parameters.collect::<syn::Result<_>>()?,
         signature: function.sig.clone(),
@@ -376,7 +408,8 @@ mod tests {
     use syn::parse_quote;
 
     fn expanded(block: syn::ItemImpl) -> String {
-        super::expand(None, None, None, block).map_or_else(|error| error.to_string(), |code| code.to_string())
+        super::expand(None, None, None, &[], block)
+            .map_or_else(|error| error.to_string(), |code| code.to_string())
     }
 
     #[test]

@@ -73,6 +73,11 @@ struct Sent {
     fields: Fields,
 }
 
+/// Returns true for the error of a refusal, from any language.
+pub(crate) fn is_refusal(error: &Error) -> bool {
+    serde_json::from_slice::<Sent>(error.data()).is_ok()
+}
+
 /// Returns the name and the fields of a refusal.
 fn split<R: Refusal>(refusal: &R) -> serde_json::Result<(String, Fields)> {
     let whole = to_raw_value(refusal)?;

@@ -6,6 +6,7 @@ mod commit_and_rollback;
 pub(crate) mod interleaved_methods;
 pub(crate) mod method_arguments;
 pub(crate) mod method_errors;
+pub(crate) mod operations;
 pub(crate) mod turn;
 mod unknown_fields;
 
@@ -29,6 +30,7 @@ use self::turn::{Saves, Turn};
 use self::unknown_fields::UnknownFields;
 use crate::directory::ActorType;
 use crate::host::{Failure, Host, Job, Options, StoredState, TurnChanges, Work, open_store};
+use crate::operation::OperationOptions;
 
 /// Adds actors to a silo.
 pub trait WithActors: Sized {
@@ -109,6 +111,7 @@ impl<A: Actor> Shared<A> {
             saves: Saves { saver: job.saver(), before, is_unsure: false, error: None },
             is_turn: is_turn::<A>,
             reminder: job.due_call().cloned(),
+            operation: job.operation().cloned().map(Box::new),
             is_refused: false,
         })
     }
@@ -169,6 +172,10 @@ impl<A: Actor> Host for RustHost<A> {
     fn silence_timeout(&self) -> std::time::Duration {
         A::silence_timeout()
     }
+
+    fn operation_options(&self) -> OperationOptions {
+        A::operation_options()
+    }
 }
 
 /// Polls a job once inline, so that jobs start in order, and spawns a task if it is still pending.
@@ -200,9 +207,10 @@ async fn run<A: Actor>(shared: &Shared<A>, mut job: RustJob<A>) -> Option<RustJo
             let mut turn = live.begin_turn(shared, &job)?;
             let ended = {
                 let (method, arguments) = (request.method_name(), request.payload());
-                let run = pin!(RequestScope::of(&request).wrap(match turn.reminder {
-                    None => live.actor.turn(&mut turn, method, arguments).left_future(),
-                    Some(_) => live.actor.scheduled(&mut turn, method, arguments).right_future(),
+                let is_own = turn.operation.as_ref().is_some_and(|operation| operation.is_own);
+                let run = pin!(RequestScope::of(&request).wrap(match is_own {
+                    false => live.actor.turn(&mut turn, method, arguments).left_future(),
+                    true => live.actor.scheduled(&mut turn, method, arguments).right_future(),
                 }));
                 until_cancelled(&mut job, run).await
             };

@@ -1,9 +1,10 @@
-//! The side effects that a turn requests: timers, reminders and deactivation. They apply only if the turn succeeds.
+//! The side effects that a turn requests: timers, reminders, messages and deactivation. They apply only if the turn succeeds.
 
 use std::time::Duration;
 
 use quark_core::{Error, MAX_TIMEOUT, Result, Text};
 
+use crate::rows::Rows;
 use crate::schedule::{ReminderOp, Schedule};
 
 /// The settings of a timer. A [`Duration`] converts to a timer with that interval.
@@ -67,26 +68,43 @@ pub struct TurnChanges {
     /// The timers to set or, with `None`, to cancel, by method.
     timers: Vec<(Text, Option<Timer>)>,
     reminders: Vec<ReminderOp>,
+    rows: Rows,
+    /// This is the last turn of its job.
+    ends_job: bool,
 }
 
 /// The parts of [`TurnChanges`].
-type Parts = (Option<Then>, Vec<(Text, Option<Timer>)>, Vec<ReminderOp>);
+type Parts = (Option<Then>, Vec<(Text, Option<Timer>)>, Vec<ReminderOp>, Rows);
 
 impl TurnChanges {
-    pub(crate) fn of_reminders(reminders: Vec<ReminderOp>) -> Self {
-        Self { reminders, ..Self::default() }
+    /// Takes the changes that are stored, and leaves those that wait for the end of the turn.
+    pub(crate) fn take_stored(&mut self) -> Self {
+        let (reminders, rows) = (std::mem::take(&mut self.reminders), std::mem::take(&mut self.rows));
+        Self { reminders, rows, ..Self::default() }
     }
 
     pub(crate) fn then(&self) -> Option<Then> {
         self.then
     }
 
-    pub(crate) fn take_reminders(&mut self) -> Vec<ReminderOp> {
-        std::mem::take(&mut self.reminders)
+    pub(crate) fn take_timers(&mut self) -> Vec<(Text, Option<Timer>)> {
+        std::mem::take(&mut self.timers)
+    }
+
+    pub(crate) fn rows(&mut self) -> &mut Rows {
+        &mut self.rows
+    }
+
+    pub(crate) fn end_job(&mut self) {
+        self.ends_job = true;
+    }
+
+    pub(crate) fn ends_job(&self) -> bool {
+        self.ends_job
     }
 
     pub(crate) fn into_parts(self) -> Parts {
-        (self.then, self.timers, self.reminders)
+        (self.then, self.timers, self.reminders, self.rows)
     }
 
     /// Requests deactivation or deletion. An earlier deletion takes precedence.
@@ -122,10 +140,10 @@ impl TurnChanges {
         Ok(())
     }
 
-    /// Returns true if reminders were changed and not stored yet.
+    /// Returns true if reminders or messages were changed and not stored yet.
     #[must_use]
     pub fn has_reminders(&self) -> bool {
-        !self.reminders.is_empty()
+        !self.reminders.is_empty() || !self.rows.is_empty()
     }
 
     /// Cancels the reminder with this name, if there is one.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
-use quark_core::{Caller, Error, ErrorKind, PartStream, Result, Text};
+use quark_core::{Call, Caller, Error, ErrorKind, PartStream, Result, Text};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -21,13 +21,22 @@ pub struct ActorRef {
     actor_type: Text,
     id: Text,
     timeout: Option<Duration>,
+    key: Option<Text>,
+    retries: bool,
 }
 
 impl ActorRef {
     /// Refers to an actor, which need not exist yet.
     #[must_use]
     pub fn new(caller: &Caller, actor_type: impl Into<Text>, id: impl Into<Text>) -> Self {
-        Self { caller: caller.clone(), actor_type: actor_type.into(), id: id.into(), timeout: None }
+        Self {
+            caller: caller.clone(),
+            actor_type: actor_type.into(),
+            id: id.into(),
+            timeout: None,
+            key: None,
+            retries: false,
+        }
     }
 
     /// Sets the time limit of calls. Default 30 s, configurable.
@@ -37,13 +46,33 @@ impl ActorRef {
         self
     }
 
+    /// Gives calls a key; see [`Message::idempotency_key`](quark_core::Message::idempotency_key).
+    #[must_use]
+    pub fn idempotency_key(mut self, key: impl Into<Text>) -> Self {
+        self.key = Some(key.into());
+        self
+    }
+
+    /// Gives each call a new key; see [`Message::retry`](quark_core::Message::retry).
+    #[must_use]
+    pub fn retry(mut self) -> Self {
+        self.retries = true;
+        self
+    }
+
+    fn prepare(&self, method: &str, arguments: &impl Serialize) -> Result<Call> {
+        let actor = (self.actor_type.clone(), self.id.clone());
+        let call = self.caller.call(actor, method, encode_arguments(arguments)?).encoding(JSON);
+        let call = self.key.iter().cloned().fold(call, Call::idempotency_key);
+        Ok(if self.retries { call.retry() } else { call })
+    }
+
     /// Calls a method with positional arguments, a tuple.
     ///
     /// # Errors
     /// Those of any call, and `HANDLER_FAILED` with the actor's message.
     pub async fn call<R: DeserializeOwned>(&self, method: &str, arguments: impl Serialize) -> Result<R> {
-        let actor = (self.actor_type.clone(), self.id.clone());
-        let mut call = self.caller.call(actor, method, encode_arguments(&arguments)?).encoding(JSON);
+        let mut call = self.prepare(method, &arguments)?;
         if let Some(timeout) = self.timeout {
             call = call.timeout(timeout);
         }
@@ -62,8 +91,7 @@ impl ActorRef {
     /// `INVALID_ARGUMENT` if the arguments cannot be encoded, and immediate errors of the call. Later errors come with
     /// the first part.
     pub fn parts<T: DeserializeOwned>(&self, method: &str, arguments: impl Serialize) -> Result<Parts<T>> {
-        let actor = (self.actor_type.clone(), self.id.clone());
-        let mut call = self.caller.call(actor, method, encode_arguments(&arguments)?).encoding(JSON);
+        let mut call = self.prepare(method, &arguments)?;
         if let Some(timeout) = self.timeout {
             call = call.timeout(timeout);
         }
@@ -76,8 +104,8 @@ impl ActorRef {
     /// # Errors
     /// Those of [`Caller::notify`].
     pub async fn notify(&self, method: &str, arguments: impl Serialize) -> Result<()> {
-        let actor = (self.actor_type.clone(), self.id.clone());
-        self.caller.call(actor, method, encode_arguments(&arguments)?).encoding(JSON).one_way().await
+        let call = self.prepare(method, &arguments)?;
+        call.one_way().await
     }
 }
 

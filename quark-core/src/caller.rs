@@ -15,14 +15,16 @@ use crate::requests::handler::BoxFuture;
 use crate::routing::callback_calls::CallProgress;
 use crate::routing::explanation::Explanation;
 use crate::routing::exported_metrics::collect_metrics;
+use crate::routing::keyed_calls::{self, KeyedCall};
 use crate::routing::ownership::OwnershipWatch;
 use crate::routing::router::Router;
 use crate::silo_info::SiloInfo;
 use crate::telemetry::CounterValues;
 use crate::transport::Endings;
+use crate::types::call_key::CallKey;
 use crate::types::envelope::{Actor, Envelope, Text};
 use crate::types::envelope_pool::PooledEnvelope;
-use crate::types::error::Result;
+use crate::types::error::{Error, Result};
 use crate::types::health::Health;
 use crate::types::names::SiloId;
 
@@ -89,14 +91,14 @@ impl Caller {
         timeout: Option<Duration>,
         done: impl FnOnce(Result<Bytes>) + Send + 'static,
     ) -> CallHandle {
-        let message = Message { envelope: PooledEnvelope::from(envelope), timeout };
+        let message = Message { envelope: PooledEnvelope::from(envelope), timeout, key: None };
         Call { caller: self.clone(), message }.with(done)
     }
 
     /// Creates a request whose answer is read in parts. It is sent by [`begin`](PartStream::begin), or with the first
     /// [`next`](PartStream::next).
     pub fn call_in_parts(&self, envelope: Envelope, timeout: Option<Duration>) -> PartStream {
-        let message = Message { envelope: PooledEnvelope::from(envelope), timeout };
+        let message = Message { envelope: PooledEnvelope::from(envelope), timeout, key: None };
         PartStream::new(Call { caller: self.clone(), message })
     }
 
@@ -112,8 +114,15 @@ impl Caller {
     /// # }
     /// ```
     pub fn call_many(&self, calls: impl IntoIterator<Item = (usize, Message)>, endings: Arc<dyn Endings>) {
-        let calls = calls.into_iter().map(|(key, Message { envelope, timeout })| (key, envelope, timeout));
-        self.0.call_many(calls, &endings);
+        let mut calls = calls.into_iter().peekable();
+        while calls.peek().is_some() {
+            let plain = std::iter::from_fn(|| calls.next_if(|(_, message)| message.key.is_none()));
+            self.0.call_many(plain.map(|(key, message)| (key, message.envelope, message.timeout)), &endings);
+            if let Some((key, message)) = calls.next() {
+                let endings = endings.clone();
+                self.call_message(message).with(move |result| endings.ended(key, result));
+            }
+        }
     }
 
     /// Returns the id of this silo or client.
@@ -254,6 +263,7 @@ impl Caller {
 pub struct Message {
     envelope: PooledEnvelope,
     timeout: Option<Duration>,
+    key: Option<Box<CallKey>>,
 }
 
 impl Message {
@@ -261,7 +271,37 @@ impl Message {
     #[must_use]
     #[inline]
     pub fn new(actor: impl Into<Actor>, method: impl Into<Text>, payload: impl Into<Bytes>) -> Self {
-        Self { envelope: PooledEnvelope::request(actor.into(), method.into(), payload.into()), timeout: None }
+        Self {
+            envelope: PooledEnvelope::request(actor.into(), method.into(), payload.into()),
+            timeout: None,
+            key: None,
+        }
+    }
+
+    /// Makes the call take effect once, however often it is made with this key: the actor remembers its reply or refusal. Quark
+    /// repeats it after crashes and outages, until its deadline. Only for actors with a store.
+    #[must_use]
+    pub fn idempotency_key(mut self, key: impl Into<Text>) -> Self {
+        self.key = Some(Box::new(CallKey::given(key)));
+        self
+    }
+
+    /// Same as [`idempotency_key`](Self::idempotency_key), with a new key that lasts for this call. A given key stays.
+    #[must_use]
+    pub fn retry(mut self) -> Self {
+        self.key.get_or_insert_with(|| Box::new(CallKey::made()));
+        self
+    }
+
+    /// # Errors
+    /// `INVALID_ARGUMENT` if there is a key, which this kind of call cannot have.
+    fn check_no_key(&self, kind: &str) -> Result<()> {
+        let problem = || format!("{kind} cannot be repeated, because nothing is remembered of it");
+        match &self.key {
+            None => Ok(()),
+            Some(key) if key.is_made() => Err(Error::invalid("retry", true, &problem())),
+            Some(key) => Err(Error::invalid("idempotency_key", key.text(), &problem())),
+        }
     }
 
     /// Sets the time limit for the reply, after which the call fails. Default 30 s, configurable.
@@ -321,6 +361,18 @@ impl Call {
         self
     }
 
+    /// See [`Message::idempotency_key`].
+    pub fn idempotency_key(mut self, key: impl Into<Text>) -> Self {
+        self.message = self.message.idempotency_key(key);
+        self
+    }
+
+    /// See [`Message::retry`].
+    pub fn retry(mut self) -> Self {
+        self.message = self.message.retry();
+        self
+    }
+
     /// Turns the call into a one-way message; see [`Caller::notify`].
     pub fn one_way(self) -> Notification {
         Notification(self)
@@ -328,7 +380,17 @@ impl Call {
 
     /// Sends the call now and passes the result to `done`, under the rules of [`Caller::call_with`].
     pub fn with(self, done: impl FnOnce(Result<Bytes>) + Send + 'static) -> CallHandle {
-        let progress = self.caller.0.call_with(self.message.envelope, self.message.timeout, Box::new(done));
+        let (Message { envelope, timeout, key }, router) = (self.message, &self.caller.0);
+        let progress = match key {
+            None => router.call_with(envelope, timeout, Box::new(done)),
+            Some(key) => CallProgress::Keyed(KeyedCall::begin(
+                router.clone(),
+                envelope.into_envelope(),
+                *key,
+                timeout,
+                Box::new(done),
+            )),
+        };
         CallHandle { caller: self.caller, progress }
     }
 
@@ -374,10 +436,15 @@ impl IntoFuture for Call {
     type IntoFuture = BoxFuture<'static, Result<Bytes>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move {
-            let Message { envelope, timeout } = self.message;
-            self.caller.0.call(envelope, timeout).await?.into_result()
-        })
+        let (Message { envelope, timeout, key }, router) = (self.message, self.caller.0);
+        match key {
+            None => Box::pin(async move { router.call(envelope, timeout).await?.into_result() }),
+            Some(key) => {
+                Box::pin(
+                    async move { keyed_calls::call(&router, envelope.into_envelope(), *key, timeout).await },
+                )
+            }
+        }
     }
 }
 
@@ -403,7 +470,8 @@ impl IntoFuture for Notification {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let Message { envelope, timeout } = self.0.message;
+            self.0.message.check_no_key("a one-way call")?;
+            let Message { envelope, timeout, .. } = self.0.message;
             self.0.caller.0.notify(envelope, timeout).await
         })
     }

@@ -69,13 +69,15 @@ const LAYERS: &[&[&str]] = &[
 
 /// The same for `quark-actors`.
 const ACTOR_LAYERS: &[&[&str]] = &[
+    &["messages"],
     &["rust_actors"],
     &["host"],
     &["directory", "simulated_network"],
     &["handover", "delivery"],
     &["actor"],
     &["persist", "turn_changes", "options"],
-    &["schedule"],
+    &["rows"],
+    &["schedule", "letter", "operation"],
     &["storage", "typed_calls", "refusal"],
     &["clock", "codec"],
 ];

@@ -59,6 +59,10 @@ impl<T> Entry<T> {
         }
     }
 
+    pub(super) fn request(&self) -> Option<&Request> {
+        if let Self::Request(request) = self { Some(request) } else { None }
+    }
+
     pub(super) fn is_tick(&self) -> bool {
         matches!(self, Self::Tick(_))
     }
@@ -133,6 +137,13 @@ impl Failure {
     #[must_use]
     pub fn refusal(error: Error) -> Self {
         Self { error, changed: false, is_refusal: true }
+    }
+
+    /// Returns true for what an operation counts as a refusal: not arguments that do not fit, or the error of a nested call.
+    pub(crate) fn is_on_purpose(&self) -> bool {
+        self.is_refusal
+            && self.error.kind() == quark_core::ErrorKind::HandlerFailed
+            && self.error.inner().is_none()
     }
 }
 

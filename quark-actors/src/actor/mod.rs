@@ -12,6 +12,8 @@
 //!    state, and the present object ends if that comes back changed. After a deletion it gets none.
 //! 5. **Chains.** A request that would wait for a step which waits for it is refused. A step waits for nothing once its host has
 //!    reported.
+//! 6. **Operations.** The turn of a message or of a call with a key has one commit, also for a refusal. The failure of a message or
+//!    a job refuses no call.
 
 mod events;
 mod lifecycle;
@@ -37,9 +39,11 @@ use self::step::{RunningStep, Verdict};
 pub(crate) use self::survivors::Origin;
 use self::survivors::Survivors;
 use self::timers::Timers;
+use crate::operation::OperationKind;
 use crate::options::OnFailure;
 use crate::persist::{self, Change, Finding, NewState, RecordWriter, StoredState, Task};
-use crate::schedule::{ReminderOp, RunningReminder};
+use crate::rows::Rows;
+use crate::schedule::RunningReminder;
 use crate::storage::Reminder;
 use crate::storage::commit::{Found, Outcome};
 use crate::turn_changes::{Then, Timer, TurnChanges};
@@ -59,6 +63,8 @@ pub(crate) struct Actor<O, T> {
     /// The running step, or the last one.
     step: RunningStep,
     kind: TurnKind,
+    /// What the running turn belongs to, unless that is a reminder.
+    operation: Option<OperationKind>,
     activated_at: Duration,
     /// The time at which the last call ended.
     last_used: Duration,
@@ -97,6 +103,7 @@ enum Waiting<O> {
     Started(u64, O, Box<TurnChanges>),
     Saved(u64, Answer),
     TurnEnded(u64, Answer, Option<Then>, Vec<(Text, Option<Timer>)>),
+    Refused { number: u64, answer: Answer, changed: bool },
     Settled(u64, EndReason),
     Closed { number: u64, has_changes: bool, deletes: bool },
     Amended(Answer),
@@ -139,6 +146,7 @@ impl<O, T> Default for Actor<O, T> {
             origin: 0,
             step: RunningStep::default(),
             kind: TurnKind::Call,
+            operation: None,
             activated_at: Duration::ZERO,
             last_used: Duration::ZERO,
             idle_check: Duration::ZERO,
@@ -154,17 +162,31 @@ impl<O, T> Default for Actor<O, T> {
 impl<O: Clone, T> Actor<O, T> {
     // ---- The mailbox ---------------------------------------------------------------------------------------------
 
-    /// Adds a request to the mailbox, or refuses it. One that asks for a loan finds room, like a method on this silo.
-    pub(crate) fn accept(&mut self, cx: &mut Context<'_, O, T>, request: Request, is_loan: bool) {
-        let is_interleaved = cx.options.interleaved.iter().any(|name| name == request.method_name());
-        let (bytes, waiting) = (request.payload().len(), self.lifecycle.waiting());
-        let is_full = waiting >= cx.options.mailbox
-            || (waiting > 0 && self.waiting_bytes + bytes > cx.options.mailbox_bytes);
+    /// Adds a request to the mailbox, or refuses it. Loans and messages always find room, and take none from calls.
+    pub(crate) fn accept(
+        &mut self,
+        cx: &mut Context<'_, O, T>,
+        request: Request,
+        is_interleaved: bool,
+        is_guest: fn(&Request) -> bool,
+    ) {
+        let (bytes, mut waiting) = (request.payload().len(), self.lifecycle.waiting());
+        let is_over = |waiting, taken| {
+            waiting >= cx.options.mailbox || (waiting > 0 && taken + bytes > cx.options.mailbox_bytes)
+        };
+        let is_full = is_over(waiting, self.waiting_bytes) && !is_guest(&request) && {
+            let guests =
+                self.lifecycle.queue().filter_map(Entry::request).filter(|request| is_guest(request));
+            let (count, size) =
+                guests.fold((0, 0), |(count, size), guest| (count + 1, size + guest.payload().len()));
+            waiting -= count;
+            is_over(waiting, self.waiting_bytes - size)
+        };
         let runs_at_once = is_interleaved && self.is_serving();
         let chain = if runs_at_once { "" } else { &request.envelope().chain };
         let problem = self.admit(cx, chain).err().or_else(|| {
             let message = || format!("{waiting} requests wait for {} already", cx.record.name());
-            (is_full && !is_loan).then(|| Error::new(ErrorKind::Overloaded, message()))
+            is_full.then(|| Error::new(ErrorKind::Overloaded, message()))
         });
         if let Some(error) = problem {
             return cx.refuse(vec![Entry::Request(request)], |_| error);
@@ -282,7 +304,7 @@ impl<O: Clone, T> Actor<O, T> {
     }
 
     fn new_step(&mut self, cx: &Context<'_, O, T>) -> u64 {
-        (self.step, self.kind) = (RunningStep::begin(cx.elapsed), TurnKind::Call);
+        (self.step, self.kind, self.operation) = (RunningStep::begin(cx.elapsed), TurnKind::Call, None);
         self.step.number()
     }
 
@@ -300,10 +322,7 @@ impl<O: Clone, T> Actor<O, T> {
 
     fn begin_start(&mut self, cx: &mut Context<'_, O, T>, right: Right) {
         (self.origin, self.is_outdated) = (self.new_step(cx), false);
-        let first = self.lifecycle.queue().find_map(|entry| match entry {
-            Entry::Request(request) => Some(request),
-            Entry::Ticket(_) | Entry::Tick(_) => None,
-        });
+        let first = self.lifecycle.queue().find_map(Entry::request);
         let scope = Box::new(RequestScope::of_hook(first, self.turn(cx)));
         let task = Task::Open { is_contested: right == Right::Contested };
         self.write(cx, task, Waiting::Opened(self.origin, scope));
@@ -362,6 +381,13 @@ impl<O: Clone, T> Actor<O, T> {
         }
     }
 
+    /// Records what the running turn belongs to.
+    pub(crate) fn set_operation(&mut self, number: u64, kind: OperationKind) {
+        if self.is_with_host(number) {
+            self.operation = Some(kind);
+        }
+    }
+
     fn begin_end(&mut self, cx: &mut Context<'_, O, T>, reason: EndReason) {
         let number = self.new_step(cx);
         cx.report(Report::Ended(reason));
@@ -394,11 +420,17 @@ impl<O: Clone, T> Actor<O, T> {
     }
 
     /// Stores the changes of a step that goes on.
-    pub(crate) fn save(&mut self, cx: &mut Context<'_, O, T>, number: u64, saved: Success, answer: Answer) {
+    pub(crate) fn save(
+        &mut self,
+        cx: &mut Context<'_, O, T>,
+        number: u64,
+        mut saved: Success,
+        answer: Answer,
+    ) {
         if let Err(error) = self.check_in_time(cx, number).and_then(|()| self.check_up_to_date(cx)) {
             return cx.actions.push(Action::Answer(answer, Err(error)));
         }
-        let change = self.change(saved.state, None, saved.changes.into_parts().2);
+        let change = self.change(saved.state, saved.changes.take_stored());
         if let TurnKind::Reminder(reminder) = &mut self.kind {
             reminder.see(&change.reminders);
         }
@@ -432,7 +464,7 @@ impl<O: Clone, T> Actor<O, T> {
             return drop(self.failed(cx, number, Failure::new(error, true)));
         }
         self.step.take_back();
-        let change = self.change(success.state, None, success.changes.take_reminders());
+        let change = self.change(success.state, success.changes.take_stored());
         self.write(cx, Task::Save(change), Waiting::Started(number, object, Box::new(success.changes)));
     }
 
@@ -440,14 +472,11 @@ impl<O: Clone, T> Actor<O, T> {
     pub(crate) fn done(&mut self, cx: &mut Context<'_, O, T>, number: u64, success: Success, answer: Answer) {
         let Success { state, mut changes } = success;
         if let Err(error) = self.check_in_time(cx, number) {
-            let at = cx.actions.len();
-            let error = self.failed(cx, number, Failure::new(error, state.is_some()));
-            return cx.actions.insert(at, Action::Answer(answer, Err(error)));
+            return self.done_too_late(cx, number, Failure::new(error, state.is_some()), answer);
         }
         self.step.take_back();
         if self.lifecycle.phase() == Phase::Ending {
-            let (then, _, reminders) = changes.into_parts();
-            let mut change = self.change(state, then, reminders);
+            let mut change = self.change(state, changes);
             if let (false, Err(error)) = (change.is_empty(), self.check_up_to_date(cx)) {
                 cx.report(Report::LastChangeNotStored(error));
                 change = Change::default();
@@ -457,12 +486,38 @@ impl<O: Clone, T> Actor<O, T> {
         if let Some(then) = self.after_first_turn.take() {
             changes.end(then);
         }
-        let (then, timers, mut reminders) = changes.into_parts();
+        let (then, timers) = (changes.then(), changes.take_timers());
+        let mut change = self.change(state, changes);
         if let TurnKind::Reminder(reminder) = &mut self.kind {
-            reminder.finish(&mut reminders);
+            reminder.finish(&mut change.reminders);
         }
-        let change = self.change(state, then, reminders);
         self.write(cx, Task::EndTurn(change), Waiting::TurnEnded(number, answer, then, timers));
+    }
+
+    /// Ends a turn that stores only `rows`: a refusal, or an answer that was remembered. `changed` as in a [`Failure`].
+    pub(crate) fn done_without_state(
+        &mut self,
+        cx: &mut Context<'_, O, T>,
+        number: u64,
+        changed: bool,
+        rows: Rows,
+        answer: Answer,
+    ) {
+        if let Err(error) = self.check_in_time(cx, number) {
+            return self.done_too_late(cx, number, Failure::new(error, changed), answer);
+        }
+        self.step.take_back();
+        self.write(
+            cx,
+            Task::EndTurn(Change { rows, ..Change::default() }),
+            Waiting::Refused { number, answer, changed },
+        );
+    }
+
+    fn done_too_late(&mut self, cx: &mut Context<'_, O, T>, number: u64, failure: Failure, answer: Answer) {
+        let at = cx.actions.len();
+        let error = self.failed(cx, number, failure);
+        cx.actions.insert(at, Action::Answer(answer, Err(error)));
     }
 
     /// Ends a step that has not succeeded. Returns the error for its caller.
@@ -533,18 +588,32 @@ impl<O: Clone, T> Actor<O, T> {
         Ok(())
     }
 
-    fn change(
-        &mut self,
-        state: Option<StoredState>,
-        then: Option<Then>,
-        reminders: Vec<ReminderOp>,
-    ) -> Change {
+    /// # Errors
+    /// `INVALID_ARGUMENT` in a turn that has only one commit.
+    pub(crate) fn check_may_save(&self) -> Result<()> {
+        let what = match self.operation {
+            Some(OperationKind::KeyedCall) => "a call with a key",
+            Some(OperationKind::Message) => "a message",
+            _ => return Ok(()),
+        };
+        Err(Error::new(
+            ErrorKind::InvalidArgument,
+            format!("save() is not possible in {what}, which is stored once, at its end"),
+        ))
+    }
+
+    fn change(&mut self, state: Option<StoredState>, changes: TurnChanges) -> Change {
+        let (then, _, reminders, rows) = changes.into_parts();
         if matches!(self.kind, TurnKind::Loan) && state.is_some() {
             // The object's fields were made from the state before the loan.
             self.is_outdated = true;
             self.lifecycle.end(EndReason::Failed);
         }
-        Change { state: if then == Some(Then::Delete) { NewState::Deleted } else { state.into() }, reminders }
+        Change {
+            state: if then == Some(Then::Delete) { NewState::Deleted } else { state.into() },
+            reminders,
+            rows,
+        }
     }
 
     // ---- Ending steps --------------------------------------------------------------------------------------------
@@ -584,6 +653,12 @@ impl<O: Clone, T> Actor<O, T> {
     pub(crate) fn commit_ended(&mut self, cx: &mut Context<'_, O, T>, outcome: Result<Outcome>) {
         match self.writer.commit_ended(&cx.record, outcome) {
             Some(Finding::SetBack) => cx.report(Report::SetBack),
+            Some(Finding::Lost { ends_object }) => {
+                cx.report(Report::SetBack);
+                if ends_object {
+                    self.lifecycle.end(EndReason::Failed);
+                }
+            }
             Some(Finding::Conflict { winner, ends_object }) => {
                 if ends_object {
                     self.lifecycle.end(EndReason::Failed);
@@ -623,6 +698,18 @@ impl<O: Clone, T> Actor<O, T> {
                     None => self.turn_stored(cx, then, timers),
                 }
             }
+            Waiting::Refused { number, answer, changed } => {
+                let error = result.as_ref().err().cloned();
+                cx.actions.push(Action::Answer(answer, result));
+                let how = if error.is_some() {
+                    TurnEnd::Failed { changed: true }
+                } else {
+                    TurnEnd::Refused { changed }
+                };
+                if number == current {
+                    self.turn_over(cx, how, error.as_ref());
+                }
+            }
             Waiting::Settled(number, reason) if number == current => self.run(cx, number, Duty::End(reason)),
             Waiting::Closed { number, has_changes, deletes } => {
                 match result {
@@ -641,7 +728,7 @@ impl<O: Clone, T> Actor<O, T> {
 
     /// Lets a new object take calls, unless its changes could not be stored.
     fn go_live(&mut self, cx: &mut Context<'_, O, T>, object: O, changes: TurnChanges, error: Option<Error>) {
-        let (then, timers, _) = changes.into_parts();
+        let (then, timers, ..) = changes.into_parts();
         (self.object, self.after_first_turn, self.activated_at) = (Some(object), then, cx.elapsed);
         self.lifecycle.started();
         if !timers.is_empty() {
@@ -705,12 +792,19 @@ impl<O: Clone, T> Actor<O, T> {
         {
             self.write(cx, Task::Amend(Box::new(cleared)), Waiting::Nothing);
         }
-        let refused = self.lifecycle.turn_ended(how, cx.options.on_failure, cx.now);
+        let mut policy = cx.options.on_failure;
+        if matches!(self.operation, Some(OperationKind::Message | OperationKind::Job)) {
+            if matches!(how, TurnEnd::Failed { .. }) && policy != OnFailure::Resume {
+                self.lifecycle.end(EndReason::Failed);
+            }
+            policy = OnFailure::Resume;
+        }
+        let refused = self.lifecycle.turn_ended(how, policy, cx.now);
         if let Some(error) = error {
             let refused = self.unqueued(refused);
             let problem = format!("failed before: {}", error.message());
             cx.refuse(refused, |cx| cx.error(ErrorKind::ActivationFailed, &problem));
-            if cx.options.on_failure == OnFailure::Stop {
+            if policy == OnFailure::Stop {
                 self.cancel_timers();
             }
         }

@@ -7,14 +7,14 @@ use quark_core::{Delivered, Error, ErrorKind, Text};
 use crate::storage::Reminder;
 
 /// The number of consecutive silo crashes during a reminder's call after which it is set aside.
-const MAX_CRASHES: u32 = 5;
+pub(super) const MAX_CRASHES: u32 = 5;
 /// A one-shot reminder is set aside after failing for this long and at least [`MIN_ATTEMPTS`] times. Repeating reminders are
 /// retried forever.
 const MAX_FAILURE_TIME: Duration = Duration::from_secs(24 * 3600);
 const MIN_ATTEMPTS: u32 = 10;
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 /// A reminder overdue by more than this may already have been called by a silo that then died.
-const LATE: Duration = Duration::from_secs(2);
+pub(super) const LATE: Duration = Duration::from_secs(2);
 
 /// The failed attempts to deliver a reminder.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,8 +41,13 @@ impl Failures {
 
     /// Returns the time until the next attempt.
     pub(crate) fn pause(&self) -> Duration {
-        Duration::from_secs(1 << self.count.saturating_sub(1).min(6)).min(MAX_PAUSE)
+        pause(self.count)
     }
+}
+
+/// Returns the time until the next attempt, after this number of failed ones.
+pub(super) fn pause(failures: u32) -> Duration {
+    Duration::from_secs(1 << failures.saturating_sub(1).min(6)).min(MAX_PAUSE)
 }
 
 /// The action to take for a due reminder.

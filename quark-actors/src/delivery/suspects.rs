@@ -1,4 +1,4 @@
-//! Reminders that may be what kills their silo.
+//! Reminders, messages and jobs that may be what kills their silo.
 //!
 //! A crash takes all running reminders with it. So a reminder that was running in two crashes runs alone among such suspects, and
 //! only then do further crashes count against it.
@@ -30,7 +30,7 @@ impl Suspects {
     ///
     /// # Errors
     /// `OVERLOADED` if other suspects take long.
-    pub(super) async fn admit(&self, crashes: u32) -> Result<Option<OwnedSemaphorePermit>> {
+    pub(crate) async fn admit(&self, crashes: u32) -> Result<Option<OwnedSemaphorePermit>> {
         let Some(further) = crashes.checked_sub(SUSPECT_FROM) else { return Ok(None) };
         tokio::time::sleep(HEAD_START * further.min(10)).await;
         let permit = tokio::time::timeout(PATIENCE, self.0.clone().acquire_owned()).await;

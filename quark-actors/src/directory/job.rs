@@ -8,16 +8,22 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_core::host::{self, RequestScope};
+use quark_core::host::{self, CallKey, RequestScope};
 use quark_core::{Error, ErrorKind, Request, Result, Text};
 use tokio::sync::oneshot;
 
 use super::loans::Loan;
+use super::one_commit::{OneCommit, Subject};
+use super::saver::{SaveTarget, Saver};
 use super::slot::{ActorOf, Object, Slot};
-use super::visit::{Asked, Visit, Wish};
+use super::visit::{Asked, Purpose, Visit, Wish};
 use crate::actor::{Answer, Duty, EndReason, Failure, Step, Success};
+use crate::delivery::keys::{KeyUse, KeyedAttempt};
 use crate::delivery::{self, DueCall};
+use crate::letter::Letter;
+use crate::operation::{Operation, OperationOptions};
 use crate::persist::StoredState;
+use crate::storage::queues::MessageId;
 use crate::turn_changes::{Then, TurnChanges};
 
 /// The default of [`Host::silence_timeout`].
@@ -49,6 +55,11 @@ pub trait Host: Sized + Send + Sync + 'static {
         SILENCE_TIMEOUT
     }
 
+    /// Returns the settings for keys, messages and [jobs of actors](crate::messages::OperationKind::Job). Asked once.
+    fn operation_options(&self) -> OperationOptions {
+        OperationOptions::default()
+    }
+
     /// Changes the number of jobs that were given up and still run. A host with a limited number of threads replaces theirs.
     fn add_stuck(&self, _change: isize) {}
 }
@@ -78,7 +89,7 @@ pub struct Job<H: Host> {
     has_saved: AtomicBool,
     work: Option<Work<H>>,
     scope: Option<RequestScope>,
-    due_call: Option<Box<DueCall>>,
+    due_call: Option<Box<(DueCall, Operation)>>,
     role: Role<H>,
 }
 
@@ -87,6 +98,8 @@ enum Role<H: Host> {
     Step,
     /// The turn of a timer or a reminder, with its method. No caller sees its failure.
     Unawaited(Text),
+    /// The turn of a message, or of a call with a key.
+    OneCommit(Box<OneCommit>),
     Interleaved(Arc<Visit<H>>),
     /// The turn of an interleaved method on the actor's object.
     Granted(Wish<H>),
@@ -96,16 +109,23 @@ enum Role<H: Host> {
 }
 
 impl<H: Host> Job<H> {
-    pub(super) fn new(slot: Arc<Slot<H>>, step: Step<Object<H>, Asked<H>>) -> Self {
+    /// `purpose` is that of the step's request. The turn of a call with a key goes on with [`call_with_key`](Self::call_with_key).
+    pub(super) fn new(slot: Arc<Slot<H>>, step: Step<Object<H>, Asked<H>>, purpose: Purpose) -> Self {
         let Step { number, duty, mut object, state } = step;
         let hook = || Some(RequestScope::of_hook(None, slot.turn(number)));
         let (work, role, scope) = match duty {
             Duty::Start(scope) => (Work::Start, Role::Step, Some(*scope)),
             Duty::End(reason) => (Work::End(reason), Role::Step, hook()),
-            Duty::Turn(request) => (Work::Turn(request), Role::Step, None),
+            Duty::Turn(request) => match purpose {
+                Purpose::Errand(errand) => {
+                    let (turn, request) = OneCommit::begin(Subject::Message(errand), request);
+                    (Work::Turn(request), Role::OneCommit(Box::new(turn)), None)
+                }
+                _ => (Work::Turn(request), Role::Step, None),
+            },
             Duty::Tick(method) => (Work::Timer(method.clone()), Role::Unawaited(method), hook()),
             Duty::Interleaved(request) => {
-                let visit = Visit::begin(&slot, number, object.as_ref(), &request);
+                let visit = Visit::begin(&slot, number, object.as_ref(), &request, purpose);
                 (Work::Interleaved(request), Role::Interleaved(visit), None)
             }
             Duty::Granted { ticket, is_loan } => {
@@ -177,7 +197,8 @@ impl<H: Host> Job<H> {
                 host::redirect(&mut request, method.clone(), arguments, encoding);
                 slot.tell(|actor, _| actor.call_reminder(number, due.running));
                 (self.work, self.role) = (Some(Work::Turn(request)), Role::Unawaited(method));
-                self.due_call = Some(Box::new(due.call));
+                let operation = Operation::reminder(&slot.key(), &due.call.reminder, due.call.due);
+                self.due_call = Some(Box::new((due.call, operation)));
                 return self.run();
             }
             Ok(None) => drop(request.reply(Bytes::new())),
@@ -185,6 +206,46 @@ impl<H: Host> Job<H> {
         }
         self.role = Role::Over;
         slot.tell(|actor, cx| actor.skip(cx, number));
+    }
+
+    /// Gives the turn of a call with a key its remembered answer, or else runs it.
+    pub(super) async fn call_with_key(mut self, key: CallKey, operation: Operation) {
+        let Some(Work::Turn(request)) = self.work.take() else { return };
+        let (slot, number) = (self.slot.clone(), self.number);
+        let directory = slot.directory();
+        let looked_up = async {
+            let link = directory.link().ok_or_else(super::slot::silo_ended)?;
+            let usage = KeyUse {
+                method: request.method_name(),
+                arguments: request.payload(),
+                parameters: directory.operations.parameters_of(request.method_name()),
+                is_message: false,
+                time_left: request.time_left(),
+                may_take: directory.options.turn_timeout,
+                keep_keys: directory.operations.keep_keys,
+            };
+            let attempt = KeyedAttempt::new(key, &usage, link.now().await?);
+            let stored = if attempt.may_be_repeated() {
+                link.load_key(slot.key(), attempt.name().clone()).await?
+            } else {
+                None
+            };
+            let remembered = attempt.recall(stored)?;
+            Ok((Subject::Key(attempt, operation), remembered))
+        };
+        self.role = Role::Over;
+        match looked_up.await {
+            Ok((subject, None)) => {
+                let (turn, request) = OneCommit::begin(subject, request);
+                (self.work, self.role) = (Some(Work::Turn(request)), Role::OneCommit(Box::new(turn)));
+                self.run();
+            }
+            Ok((subject, Some(remembered))) => subject.repeat(&slot, number, request, remembered),
+            Err(error) => {
+                request.refuse(error);
+                slot.tell(|actor, cx| actor.skip(cx, number));
+            }
+        }
     }
 
     /// Returns the host of the actor's type.
@@ -214,7 +275,62 @@ impl<H: Host> Job<H> {
     /// Returns the reminder that triggered this job, if any. A reminder's method name may begin with `_`.
     #[must_use]
     pub fn due_call(&self) -> Option<&DueCall> {
-        self.due_call.as_deref()
+        self.due_call.as_deref().map(|(call, _)| call)
+    }
+
+    /// Returns the operation that this job runs, or whose interleaved method takes this turn.
+    #[must_use]
+    pub fn operation(&self) -> Option<&Operation> {
+        match (&self.role, self.visit().map(|visit| visit.purpose())) {
+            (Role::OneCommit(turn), _) => Some(turn.operation()),
+            (_, Some(Purpose::Errand(errand))) => Some(errand.operation()),
+            (_, Some(Purpose::Keyed(keyed))) => Some(&keyed.1),
+            _ => self.due_call.as_deref().map(|(_, operation)| operation),
+        }
+    }
+
+    /// Returns true if this is the [job of an actor](crate::messages::OperationKind::Job), or a turn of one, and its run was cancelled.
+    #[must_use]
+    pub fn is_cancelled(&self) -> bool {
+        self.visit().and_then(|visit| visit.errand()).is_some_and(|errand| errand.is_cancelled())
+    }
+
+    fn visit(&self) -> Option<&Arc<Visit<H>>> {
+        match &self.role {
+            Role::Interleaved(visit) => Some(visit),
+            Role::Granted(wish) | Role::Loan(wish, _) => Some(wish.visit()),
+            _ => None,
+        }
+    }
+
+    /// Adds a message to the changes of a turn or a hook.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` without a store that keeps messages, and for a letter that could never be handled;
+    /// `PAYLOAD_TOO_LARGE` beyond the limits of a commit.
+    pub fn enqueue(&self, changes: &mut TurnChanges, letter: Letter) -> Result<MessageId> {
+        self.saver().enqueue(changes, letter)
+    }
+
+    /// Same as [`Letter::on_error`], for a message that is among the changes already.
+    ///
+    /// # Errors
+    /// Those of [`enqueue`](Self::enqueue); `INVALID_ARGUMENT` if the message was saved meanwhile.
+    pub fn on_error(&self, changes: &mut TurnChanges, message: MessageId, instead: Letter) -> Result<()> {
+        self.saver().on_error(changes, message, instead)
+    }
+
+    /// Has the changes end the actor's running job, and drop those that wait.
+    pub fn cancel_jobs(&self, changes: &mut TurnChanges) {
+        self.saver().cancel_jobs(changes);
+    }
+
+    /// Makes this the last turn of the actor's job that takes it, which ends in the same commit.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` in any other turn.
+    pub fn finish_job(&self, changes: &mut TurnChanges) -> Result<()> {
+        self.saver().finish_job(changes)
     }
 
     /// Checks that the actor can have reminders.
@@ -286,10 +402,14 @@ impl<H: Host> Job<H> {
     }
 
     /// Sets the function that cancels the running step when it takes too long. A step without one is given up together with its
-    /// object.
+    /// object. Of interleaved work, only the [job of an actor](crate::messages::OperationKind::Job) is ever cancelled, also just after its end.
     pub fn on_cancel(&self, cancel: impl FnOnce() + Send + 'static) {
         match &self.role {
-            Role::Interleaved(_) => {}
+            Role::Interleaved(visit) => visit
+                .errand()
+                .into_iter()
+                .zip([cancel])
+                .for_each(|(errand, cancel)| errand.set_cancel(Box::new(cancel))),
             Role::Loan(_, Some(loan)) => loan.set_cancel(Box::new(cancel)),
             _ => self.slot.tell(|actor, cx| actor.set_cancel(cx, self.number, Box::new(cancel))),
         }
@@ -324,7 +444,7 @@ impl<H: Host> Job<H> {
             Role::Loan(_, Some(loan)) => loan.clone(),
             _ => self.slot.clone(),
         };
-        Saver { target, number: self.number }
+        Saver::new(target, self.number, self.visit().and_then(|visit| visit.errand()).cloned())
     }
 
     /// Submits the job to the host, for callers that cannot run it themselves.
@@ -366,13 +486,20 @@ impl<H: Host> Job<H> {
     pub(super) fn succeed(
         mut self,
         answer: impl FnOnce(Result<()>) + Send + 'static,
-        success: Success,
+        mut success: Success,
     ) -> Option<Self> {
         let answer = move |stored: Result<bool>| answer(stored.map(drop));
         self.object = None;
+        let errand = self.visit().and_then(|visit| visit.errand()).cloned();
         let answer: Answer = match std::mem::replace(&mut self.role, Role::Over) {
             Role::Step | Role::Over => Box::new(answer),
+            Role::OneCommit(turn) => {
+                answer(Ok(true));
+                turn.succeed(&self.slot, self.number, success);
+                return None;
+            }
             Role::Interleaved(visit) => {
+                errand.inspect(|errand| errand.ended(None));
                 answer(Ok(true));
                 return self.end_visit(&visit);
             }
@@ -405,6 +532,10 @@ impl<H: Host> Job<H> {
                 }
             }
         };
+        let answer = match errand {
+            Some(errand) => errand.guard(&mut success.changes, answer),
+            None => answer,
+        };
         self.slot.apply(|actor, cx| actor.done(cx, self.number, success, answer)).1.finish(&self.slot)
     }
 
@@ -428,21 +559,30 @@ impl<H: Host> Job<H> {
 
     fn fail(&mut self, answer: impl FnOnce(Error), failure: Failure) -> Option<Self> {
         self.object = None;
-        let role = std::mem::replace(&mut self.role, Role::Over);
-        match &role {
+        let role = match std::mem::replace(&mut self.role, Role::Over) {
             Role::Interleaved(visit) => {
+                visit.errand().inspect(|errand| errand.ended(Some(&failure)));
                 answer(failure.error);
-                return self.end_visit(visit);
+                return self.end_visit(&visit);
             }
             Role::Loan(_, Some(loan)) => {
                 answer(loan.failed(failure));
                 return None;
             }
-            _ => {}
-        }
+            Role::OneCommit(turn) if failure.is_on_purpose() => {
+                answer(failure.error.clone());
+                turn.refuse(&self.slot, self.number, failure);
+                return None;
+            }
+            role => role,
+        };
         let (error, aftermath) = self.slot.apply(|actor, cx| actor.failed(cx, self.number, failure));
-        if let Role::Unawaited(method) = &role {
-            self.slot.directory().report_unawaited(self.slot.id(), method, &error);
+        match role {
+            Role::Unawaited(ref method) => {
+                self.slot.directory().report_unawaited(self.slot.id(), method, &error)
+            }
+            Role::OneCommit(turn) => turn.fail(error.clone()),
+            _ => {}
         }
         answer(error);
         aftermath.finish(&self.slot)
@@ -481,55 +621,5 @@ impl<H: Host> Turns<H> {
                 self.slot.directory().host.refuse(ticket, error);
             }
         }
-    }
-}
-
-/// Stores the changes of one running step.
-pub(crate) struct Saver {
-    target: Arc<dyn SaveTarget>,
-    number: u64,
-}
-
-impl Saver {
-    /// See [`Job::save_changes`].
-    pub(crate) fn save(
-        &self,
-        state: Option<Bytes>,
-        changes: &mut TurnChanges,
-        answer: impl FnOnce(Result<()>) + Send + 'static,
-    ) {
-        let reminders = TurnChanges::of_reminders(changes.take_reminders());
-        self.target.clone().save(self.number, state, reminders, Box::new(|saved| answer(saved.map(drop))));
-    }
-
-    /// See [`Job::check_reminders`].
-    pub(crate) fn check_reminders(&self) -> Result<()> {
-        self.target.check_reminders()
-    }
-}
-
-trait SaveTarget: Send + Sync {
-    fn save(self: Arc<Self>, number: u64, state: Option<Bytes>, changes: TurnChanges, answer: Answer);
-    fn check_reminders(&self) -> Result<()>;
-}
-
-impl<H: Host> SaveTarget for Slot<H> {
-    fn save(self: Arc<Self>, number: u64, state: Option<Bytes>, changes: TurnChanges, answer: Answer) {
-        let success = self.directory().success(state, changes);
-        self.tell(|actor, cx| actor.save(cx, number, success, answer));
-    }
-
-    fn check_reminders(&self) -> Result<()> {
-        self.directory().check_reminders()
-    }
-}
-
-impl<H: Host> SaveTarget for Loan<H> {
-    fn save(self: Arc<Self>, _number: u64, state: Option<Bytes>, changes: TurnChanges, answer: Answer) {
-        Self::save(&self, self.directory().success(state, changes), answer);
-    }
-
-    fn check_reminders(&self) -> Result<()> {
-        self.directory().check_reminders()
     }
 }

@@ -23,6 +23,9 @@ use super::visit::{Asked, Visit};
 use crate::actor::{Answer, Cancel, Claim, Failure, Success, Ticket};
 use crate::persist::StoredState;
 use crate::schedule::Schedule;
+use crate::storage::ActorKey;
+use crate::storage::commit::RowChange;
+use crate::storage::queues::{Queue, StoredMessage};
 use crate::turn_changes::{Then, Timer, TurnChanges};
 
 pub(super) const LEND: &str = "quark.lend";
@@ -84,6 +87,11 @@ impl<H: Host> Borrowings<H> {
 pub(super) fn borrow<H: Host>(ticket: Ticket<Asked<H>>) {
     let Ticket { claim, method: mut asked, .. } = ticket;
     let (slot, scope) = (asked.visit().slot().clone(), asked.visit().scope());
+    // A job begins again at the new owner.
+    if let Some(errand) = asked.visit().errand().cloned() {
+        errand.cancel();
+        return asked.refuse(errand.cancelled_error());
+    }
     if !H::TAKES_LOANS {
         return asked.refuse(gone_error(&slot));
     }
@@ -165,6 +173,10 @@ impl<H: Host> Loan<H> {
 
     pub(super) fn state(&self) -> Option<StoredState> {
         self.state.lock().expect("no panic while locked").clone()
+    }
+
+    pub(super) fn slot(&self) -> &Slot<H> {
+        self.visit.slot()
     }
 
     pub(super) fn directory(&self) -> &Directory<H> {
@@ -346,6 +358,42 @@ struct WireChanges {
     problem: Option<String>,
     #[prost(bool, tag = "9")]
     is_refusal: bool,
+    #[prost(message, repeated, tag = "10")]
+    messages: Vec<WireMessage>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct WireMessage {
+    #[prost(string, tag = "1")]
+    actor_type: String,
+    #[prost(string, tag = "2")]
+    actor_id: String,
+    #[prost(string, tag = "3")]
+    queue: String,
+    #[prost(string, tag = "4")]
+    sender: String,
+    /// Absent if the actor's jobs are cancelled instead.
+    #[prost(bytes = "bytes", optional, tag = "5")]
+    body: Option<Bytes>,
+}
+
+impl WireMessage {
+    fn of(change: &RowChange) -> Self {
+        let RowChange::Append { to, queue, message } = change else { return Self::default() };
+        Self {
+            actor_type: to.actor_type.to_string(),
+            actor_id: to.actor_id.to_string(),
+            queue: queue.name().to_owned(),
+            sender: message.sender.name().to_owned(),
+            body: Some(message.body.clone()),
+        }
+    }
+
+    fn into_change(self) -> RowChange {
+        let Some(body) = self.body else { return RowChange::Clear { queue: Queue::JOBS, sender: None } };
+        let (to, queue) = (ActorKey::new(self.actor_type, self.actor_id), Queue::named(self.queue));
+        RowChange::Append { to, queue, message: StoredMessage::new(Queue::named(self.sender), body) }
+    }
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -376,7 +424,7 @@ struct WireReminder {
 
 impl WireChanges {
     fn of(success: Success) -> Self {
-        let (then, timers, reminders) = success.changes.into_parts();
+        let (then, timers, reminders, rows) = success.changes.into_parts();
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         let timers = timers.into_iter().map(|(method, timer)| WireTimer {
             method: method.into(),
@@ -404,6 +452,7 @@ impl WireChanges {
             deletes: then == Some(Then::Delete),
             timers: timers.collect(),
             reminders: reminders.collect(),
+            messages: rows.changes().iter().map(WireMessage::of).collect(),
             ..Self::default()
         }
     }
@@ -440,6 +489,7 @@ impl WireChanges {
                 None => changes.cancel_reminder(name),
             }
         }
+        this.messages.into_iter().for_each(|message| changes.rows().push(message.into_change()));
         let state = this.state.map(|data| StoredState { data, schema: this.schema.unwrap_or_default() });
         Ok(Ok(Success { state, changes }))
     }

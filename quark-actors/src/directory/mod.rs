@@ -2,9 +2,13 @@
 
 mod concessions;
 mod deadlines;
+mod errand;
 mod job;
 mod loans;
 mod metrics;
+mod one_commit;
+mod post;
+mod saver;
 mod slot;
 mod table;
 mod visit;
@@ -16,6 +20,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quark_core::host::CallKey;
 use quark_core::metrics::MetricSet;
 use quark_core::{
     BoxFuture, Caller, Error, ErrorKind, Handler, HashRanges, Request, Result, SiloBuilder, Text, host,
@@ -25,22 +30,27 @@ use tokio::time::Instant;
 
 use self::concessions::Concessions;
 use self::deadlines::Deadlines;
-pub(crate) use self::job::Saver;
 pub use self::job::{Host, Job, SILENCE_TIMEOUT, Turns, Work};
 use self::loans::Borrowings;
 use self::metrics::TypeMetrics;
+use self::post::{Kind, Post};
+pub(crate) use self::saver::Saver;
 use self::slot::{ActorOf, Cx, Slot};
 use self::table::Table;
 use self::visit::{Asked, Visits};
 use self::watchdog::Watchdog;
 use crate::actor::{EndReason, Entry, Luggage, Right, Success, Ticket};
+use crate::delivery::messages::{self, intake};
 use crate::delivery::{self, REMIND};
 use crate::handover::{self, Handover, Residents, RingKey};
+use crate::letter::Body;
+use crate::operation::OperationOptions;
 use crate::options::Options;
 use crate::persist::{Policy, Signature, StoreLink};
 use crate::storage::health::StoreHealth;
 use crate::storage::measured::MeasuredStore;
-use crate::storage::{Committer, Store};
+use crate::storage::queues::Queue;
+use crate::storage::{Committer, Store, no_queues};
 use crate::turn_changes::TurnChanges;
 
 /// The prefix of Quark's own methods.
@@ -63,6 +73,7 @@ pub struct ActorType<H: Host>(Arc<Directory<H>>);
 pub(crate) struct Directory<H: Host> {
     this: Weak<Self>,
     options: Options,
+    operations: OperationOptions,
     policy: Policy,
     host: H,
     link: Option<StoreLink>,
@@ -79,6 +90,7 @@ pub(crate) struct Directory<H: Host> {
     watchdog: Watchdog<H>,
     visits: Visits<H>,
     borrowings: Borrowings<H>,
+    post: Post,
     handover: Arc<Handover>,
     concessions: Concessions,
     store_health: Arc<StoreHealth>,
@@ -112,9 +124,12 @@ impl<H: Host> ActorType<H> {
         let link = committer.zip(options.store.clone()).map(|(committer, store)| {
             StoreLink::new(committer, store, options.clock.clone(), options.encoding.clone())
         });
+        let operations = host.operation_options().clamped();
         Self(Arc::new_cyclic(|this: &Weak<Directory<H>>| Directory {
             this: this.clone(),
             deadlines: Deadlines::new(&options.clock, epoch),
+            post: Post::new(&options.clock, operations.max_jobs),
+            operations,
             options,
             policy,
             host,
@@ -144,6 +159,17 @@ impl<H: Host> ActorType<H> {
                 .storage_id_with_retries(move || store.id()),
             None => silo,
         };
+        let silo = match &this.link {
+            Some(link) => messages::reader::add_to(silo, link, &this.options.clock),
+            None => silo,
+        };
+        let silo = match this.check_queues() {
+            Err(error) if !this.operations.jobs.is_empty() => {
+                let message = format!("{} has jobs: {}", this.name(), error.message());
+                silo.storage_id(move || std::future::ready(Err(Error::new(error.kind(), &message))))
+            }
+            _ => silo,
+        };
         silo.before_requests(move |caller| this.begin(caller))
     }
 }
@@ -153,6 +179,7 @@ impl<H: Host> Directory<H> {
         let _ = self.caller.set(caller.clone());
         tokio::spawn(wake_actors(self.this.clone()));
         tokio::spawn(watch_steps(self.this.clone()));
+        tokio::spawn(begin_rounds(self.this.clone()));
         self.handover.start(caller);
     }
 
@@ -163,21 +190,101 @@ impl<H: Host> Directory<H> {
         if method.starts_with(SYSTEM) && method != REMIND && method != loans::LEND {
             return self.answer_system(request);
         }
-        let (given, own) = (&request.envelope().encoding, &self.options.encoding);
-        if !given.is_empty() && given != own {
-            let error = Error::invalid("encoding", &**given, &format!("{} takes {own}", self.name()));
-            return request.refuse(error);
-        }
+        let is_interleaved = match self.check_request(&request) {
+            Ok(is_interleaved) => is_interleaved,
+            Err(error) => return request.refuse(error),
+        };
         let (id, claim) =
             (request.envelope().actor_id.clone(), (method == loans::LEND).then(|| loans::claim_of(&request)));
+        let is_guest = |request: &Request| request.method_name() == loans::LEND || errand::is_errand(request);
         self.deliver(&id, |actor, cx| {
             match claim.map_or(Ok(()), |claim| actor.check_life(cx, claim.origin)) {
                 // Read with the table locked, so that a stop finds every actor that has accepted a request.
                 _ if self.stage() != SERVING => cx.give_back(vec![Entry::Request(request)]),
                 Err(error) => cx.refuse(vec![Entry::Request(request)], |_| error),
-                Ok(()) => actor.accept(cx, host::queued(request), claim.is_some()),
+                Ok(()) => actor.accept(cx, host::queued(request), is_interleaved, is_guest),
             }
         });
+    }
+
+    /// Returns true if the request's method runs beside turns.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` if the type cannot take the request; `NOT_OWNER` for the errand of another silo.
+    fn check_request(&self, request: &Request) -> Result<bool> {
+        let (method, whole) = (request.method_name(), &*request.envelope().encoding);
+        let (key, errand) = (CallKey::split(whole), errand::split(whole));
+        let given = key.as_ref().map(|(encoding, _)| *encoding).or(errand.map(|(encoding, _)| encoding));
+        self.check_encoding(given.unwrap_or(whole))?;
+        let is_job = self.operations.is_job(method);
+        match errand {
+            Some((_, number)) if !self.post.errands().has(number) => return Err(errand::elsewhere()),
+            None if is_job => {
+                return Err(Error::invalid("method", method, "is a job: start it with enqueue"));
+            }
+            _ => {}
+        }
+        if let Some((_, key)) = key {
+            key.check()?;
+            self.check_queues()?;
+            if request.is_one_way() || method.starts_with(SYSTEM) {
+                return Err(Error::invalid(
+                    "idempotency_key",
+                    key.text(),
+                    "this kind of call cannot have a key",
+                ));
+            }
+        }
+        Ok(is_job || self.options.interleaved.iter().any(|name| name == method))
+    }
+
+    fn check_encoding(&self, given: &str) -> Result<()> {
+        let own = &self.options.encoding;
+        if given.is_empty() || given == own {
+            Ok(())
+        } else {
+            Err(Error::invalid("encoding", given, &format!("{} takes {own}", self.name())))
+        }
+    }
+
+    /// Returns the queue in which a message from outside would wait.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` if the type cannot take it.
+    fn queue_for(&self, body: &Body) -> Result<Queue> {
+        self.check_encoding(&body.encoding)?;
+        let method = &*body.method;
+        if self.operations.is_job(method) {
+            return Ok(Queue::JOBS);
+        }
+        if method.starts_with(SYSTEM) || self.options.interleaved.iter().any(|name| name == method) {
+            return Err(Error::invalid(
+                "method",
+                method,
+                "takes no turn, so it cannot take a message; make it a turn or a job",
+            ));
+        }
+        Ok(Queue::OUTSIDE)
+    }
+
+    /// Handles the request to store a message from outside.
+    async fn take_in(self: Arc<Self>, mut request: Request) {
+        let taken = async {
+            self.check_queues()?;
+            let silo = self.caller().zip(self.link()).ok_or_else(slot::silo_ended)?;
+            intake::take_in(
+                &request,
+                silo,
+                &self.operations,
+                |body| self.queue_for(body),
+                || self.post.alarm().work(),
+            )
+            .await
+        };
+        match taken.await {
+            Ok(()) => drop(request.reply(Bytes::new())),
+            Err(error) => request.refuse(error),
+        }
     }
 
     fn ask_turn(&self, id: &Text, ticket: Box<Ticket<Asked<H>>>) {
@@ -192,7 +299,7 @@ impl<H: Host> Directory<H> {
 
     /// Gives an event to the actor with this id, which is added if necessary.
     fn deliver(&self, id: &Text, event: impl FnOnce(&mut ActorOf<H>, &mut Cx<'_, H>)) {
-        let new = || Slot::new(self.this.upgrade().expect("it is borrowed"), id.clone());
+        let new = || Slot::new(self.strong(), id.clone());
         let (slot, ((), aftermath)) = self.table.with(id, new, |slot| slot.apply(event));
         aftermath.finish(&slot).into_iter().for_each(Job::run);
     }
@@ -202,6 +309,14 @@ impl<H: Host> Directory<H> {
         let reply: Bytes = match request.method_name() {
             loans::RUN => return self.borrowings.run(request),
             loans::SAVE => return loans::save(self, request),
+            intake::ENQUEUE => return self.spawn(self.strong().take_in(request)),
+            messages::WAKE => {
+                if self.check_queues().is_ok() {
+                    let kind = if request.payload() == messages::JOBS { Kind::Jobs } else { Kind::Messages };
+                    self.post.wake(&self.strong(), kind, request.envelope().actor_id.clone());
+                }
+                Bytes::new()
+            }
             watchdog::WAITS => {
                 watchdog::answer(self.find(request.actor_id()).as_deref(), request.payload()).into()
             }
@@ -226,6 +341,7 @@ impl<H: Host> Directory<H> {
     /// Ends all actors and hands them over. Turns that still run at the deadline are cut off.
     async fn leave(&self, deadline: Instant) {
         self.stage.fetch_max(DRAINING, Ordering::AcqRel);
+        self.post.cancel_jobs(|_| true);
         self.handover.leave(deadline).await;
         // With nobody to take them, actors stay for their calls. A fifth of the time is left for their last writes.
         let last_calls = deadline - deadline.saturating_duration_since(Instant::now()) / 5;
@@ -242,10 +358,10 @@ impl<H: Host> Directory<H> {
         let has_left = || self.live_count.load(Ordering::Acquire) == 0 && self.handover.is_done();
         if until(deadline, has_left).await {
             // Interleaved methods go on, and the new owners call this silo for their turns.
-            until(deadline, || self.visits.is_empty()).await;
+            until(deadline, || self.visits.is_empty() && self.post.is_idle()).await;
         } else {
             self.table.all(|_| true).iter().for_each(|slot| slot.tell(ActorOf::<H>::cut_off));
-            until(Instant::now() + SHUTDOWN_GRACE, has_left).await;
+            until(Instant::now() + SHUTDOWN_GRACE, || has_left() && self.post.is_idle()).await;
         }
     }
 
@@ -304,6 +420,17 @@ impl<H: Host> Directory<H> {
         Err(Error::new(ErrorKind::InvalidArgument, format!("storage: {problem}")))
     }
 
+    fn check_queues(&self) -> Result<()> {
+        match &self.link {
+            None => {
+                let problem = "messages, jobs and keys need a store: give the silo storage=, such as sqlite:PATH or redis://HOST";
+                Err(Error::new(ErrorKind::InvalidArgument, format!("storage: {problem}")))
+            }
+            Some(link) if !link.has_queues() => Err(no_queues()),
+            Some(_) => Ok(()),
+        }
+    }
+
     /// Logs and counts the failure of a turn that has no caller.
     fn report_unawaited(&self, id: &str, method: &str, error: &Error) {
         if let Some(caller) = self.caller() {
@@ -348,6 +475,14 @@ impl<H: Host> Directory<H> {
         self.stage.load(Ordering::Acquire)
     }
 
+    fn strong(&self) -> Arc<Self> {
+        self.this.upgrade().expect("it is borrowed")
+    }
+
+    fn is_serving(&self) -> bool {
+        self.stage() == SERVING
+    }
+
     fn is_dropped(&self) -> bool {
         self.stage() == DROPPED
     }
@@ -363,6 +498,7 @@ impl<H: Host> Directory<H> {
 
 impl<H: Host> Residents for Directory<H> {
     fn end_all_within(&self, ranges: &HashRanges, reason: EndReason) -> Vec<RingKey> {
+        self.post.cancel_jobs(|id| ranges.contains(quark_core::hash_actor(self.name(), id)));
         let there = self.table.all(|slot| ranges.contains(slot.ring_key().0));
         let leaving = there.into_iter().filter(|slot| slot.tell(|actor, cx| actor.leave(cx, reason)));
         leaving.map(|slot| slot.ring_key().clone()).collect()
@@ -431,6 +567,8 @@ impl<H: Host> Drop for ActorType<H> {
         self.0.stage.store(DROPPED, Ordering::Release);
         self.0.table.take_all().iter().for_each(Slot::shut_down);
         self.0.deadlines.alarm().end();
+        self.0.post.alarm().end();
+        self.0.post.cancel_jobs(|_| true);
         self.0.watchdog.clear();
     }
 }
@@ -455,6 +593,15 @@ async fn wake_actors<H: Host>(directory: Weak<Directory<H>>) {
         while let Some((deadline, slot)) = this.deadlines.take_due(now) {
             slot.upgrade().into_iter().for_each(|slot| slot.wake(deadline));
         }
+    }
+}
+
+/// Begins the rounds that have waited for a retry, until the type is dropped.
+async fn begin_rounds<H: Host>(directory: Weak<Directory<H>>) {
+    let Some(alarm) = directory.upgrade().map(|this| this.post.alarm().clone()) else { return };
+    while alarm.wait().await {
+        let Some(this) = directory.upgrade() else { return };
+        [Kind::Messages, Kind::Jobs].into_iter().for_each(|kind| this.post.begin_rounds(&this, kind));
     }
 }
 

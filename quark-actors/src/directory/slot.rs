@@ -3,20 +3,22 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use quark_core::host::{self, Turn};
-use quark_core::{Delivered, Error, ErrorKind, Text, hash_actor};
+use quark_core::host::{self, CallKey, Turn};
+use quark_core::{Delivered, Error, ErrorKind, Request, Text, hash_actor};
 
 use super::deadlines::Deadline;
 use super::job::{Host, Job};
-use super::visit::Asked;
+use super::visit::{Asked, Purpose};
 use super::watchdog::Watch;
-use super::{Directory, loans};
+use super::{Directory, errand, loans};
 use crate::actor::{Action, Actions, Actor, Context, Duty, Entry, RareAction, Report, Right, Step};
 use crate::clock::WorkGuard;
-use crate::delivery::{self, REMIND};
+use crate::delivery::{self, REMIND, messages};
 use crate::handover::RingKey;
+use crate::operation::{Operation, OperationKind};
 use crate::persist::{self, Draft};
 use crate::storage::ActorKey;
+use crate::storage::commit::Outcome;
 
 pub(super) type Object<H> = Arc<<H as Host>::Object>;
 pub(super) type ActorOf<H> = Actor<Object<H>, Asked<H>>;
@@ -199,9 +201,11 @@ impl<H: Host> Slot<H> {
         rest: &mut Vec<Aftermath<H>>,
     ) -> Option<Job<H>> {
         let number = step.number;
-        if let Duty::Turn(request) | Duty::Interleaved(request) = &mut step.duty
-            && !host::start_in_place(request, tokio::time::Instant::now().into_std())
-        {
+        let purpose = match &mut step.duty {
+            Duty::Turn(request) | Duty::Interleaved(request) => self.take_up(request),
+            _ => Some(Purpose::Plain),
+        };
+        let Some(purpose) = purpose else {
             let is_turn = matches!(step.duty, Duty::Turn(_));
             let skip = |actor: &mut ActorOf<H>, cx: &mut Cx<'_, H>| match is_turn {
                 true => actor.skip(cx, number),
@@ -209,20 +213,58 @@ impl<H: Host> Slot<H> {
             };
             rest.push(self.apply(skip).1);
             return None;
-        }
+        };
         if !H::TAKES_LOANS && matches!(step.duty, Duty::Granted { is_loan: true, .. }) {
             let Duty::Granted { ticket, .. } = step.duty else { return None };
             self.refuse(vec![Entry::Ticket(ticket)], &loans::gone_error(self));
             rest.push(self.apply(|actor, cx| actor.skip(cx, number)).1);
             return None;
         }
-        let job = Job::new(self.clone(), step);
-        match job.request().map(quark_core::Request::method_name) {
+        let keyed = if let (Purpose::Keyed(keyed), Duty::Turn(_)) = (&purpose, &step.duty) {
+            Some(keyed.clone())
+        } else {
+            None
+        };
+        let kind = match (&step.duty, &purpose) {
+            (Duty::Turn(_), Purpose::Keyed(_)) => Some(OperationKind::KeyedCall),
+            (Duty::Turn(_), Purpose::Errand(_)) => Some(OperationKind::Message),
+            (Duty::Granted { ticket, .. }, _) => ticket.method.visit().errand().map(|_| OperationKind::Job),
+            _ => None,
+        };
+        if let Some(kind) = kind {
+            rest.push(self.apply(|actor, _| actor.set_operation(number, kind)).1);
+        }
+        let job = Job::new(self.clone(), step, purpose);
+        if let Some((key, operation)) = keyed.map(Arc::unwrap_or_clone) {
+            self.directory.spawn(job.call_with_key(key, operation));
+            return None;
+        }
+        match job.request().map(Request::method_name) {
             Some(REMIND) => self.directory.spawn(job.call_reminder()),
             Some(loans::LEND) => self.directory.spawn(loans::lend(job)),
             _ => return Some(job),
         }
         None
+    }
+
+    /// Starts a request, and takes its key or errand from behind its encoding. Returns `None` if its caller has given up.
+    fn take_up(&self, request: &mut Request) -> Option<Purpose> {
+        if !host::start_in_place(request, tokio::time::Instant::now().into_std()) {
+            return None;
+        }
+        let whole = &request.envelope().encoding;
+        let (encoding, purpose) = if let Some((encoding, key)) = CallKey::split(whole) {
+            let operation = Operation::keyed_call(&self.key(), request.method_name(), key.text());
+            (encoding, Purpose::Keyed(Arc::new((key, operation))))
+        } else if let Some((encoding, number)) = errand::split(whole) {
+            (encoding, Purpose::Errand(self.directory.post.errands().begin(number)?))
+        } else {
+            return Some(Purpose::Plain);
+        };
+        let (method, arguments, encoding) =
+            (request.method_name().into(), request.payload().clone(), encoding.into());
+        host::redirect(request, method, arguments, encoding);
+        Some(purpose)
     }
 
     fn perform(self: &Arc<Self>, action: RareAction<Object<H>, Asked<H>>) {
@@ -232,6 +274,7 @@ impl<H: Host> Slot<H> {
             RareAction::Commit(draft) => directory.spawn(self.clone().commit(draft)),
             RareAction::Refuse(entries, error) => self.refuse(entries, &error),
             RareAction::GiveBack(entries) => entries.into_iter().for_each(|entry| match entry {
+                Entry::Request(request) if errand::is_errand(&request) => request.refuse(errand::elsewhere()),
                 Entry::Request(request) => request.give_back(),
                 Entry::Ticket(ticket) => loans::borrow(*ticket),
                 Entry::Tick(_) => {}
@@ -290,6 +333,7 @@ impl<H: Host> Slot<H> {
 
     async fn commit(self: Arc<Self>, draft: Draft) {
         let Some(caller) = self.directory.caller() else { return };
+        let (wake, cancels_job) = (messages::waker(draft.rows()), draft.cancels_job());
         let sent = match self.directory.link() {
             Some(link) => link.commit(self.key(), caller.id().as_str().into(), draft).await,
             None => Err(silo_ended()),
@@ -297,7 +341,18 @@ impl<H: Host> Slot<H> {
         if let Ok((_, Some(first_due))) = sent {
             delivery::notify(caller, &self.directory.options.clock, self.key().partition(), first_due);
         }
-        self.tell(|actor, cx| actor.commit_ended(cx, sent.map(|(outcome, _)| outcome)));
+        let (outcome, post) = (sent.map(|(outcome, _)| outcome), &self.directory.post);
+        let is_stored = outcome == Ok(Outcome::Stored);
+        let may_be_stored =
+            is_stored || outcome.as_ref().is_err_and(|error| error.delivered() != Delivered::No);
+        let cancelled = if cancels_job && may_be_stored { post.job_of(self.id()) } else { None };
+        // A test clock must not see a gap between the answer and the messages.
+        let _work = post.alarm().work();
+        self.tell(|actor, cx| actor.commit_ended(cx, outcome));
+        cancelled.inspect(|job| job.cancel());
+        if may_be_stored {
+            wake(caller, || post.alarm().work());
+        }
     }
 
     fn report(&self, report: Report) {

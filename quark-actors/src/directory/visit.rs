@@ -4,12 +4,14 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use quark_core::host::RequestScope;
+use quark_core::host::{CallKey, RequestScope};
 use quark_core::{Error, ErrorKind, PartSender, Request, Text};
 
+use super::errand::Errand;
 use super::job::Host;
 use super::slot::{Object, Slot};
 use crate::actor::{Claim, Ticket};
+use crate::operation::Operation;
 use crate::persist::StoredState;
 
 /// The number of looks at an answer within the time for which it may be silent.
@@ -27,6 +29,17 @@ pub(super) struct Visit<H: Host> {
     /// The number of turns that the method waits for or holds.
     turns: AtomicU32,
     has_asked: AtomicBool,
+    purpose: Purpose,
+}
+
+/// What a method runs for.
+#[derive(Clone)]
+pub(super) enum Purpose {
+    Plain,
+    /// A call with a key. An interleaved one may only read.
+    Keyed(Arc<(CallKey, Operation)>),
+    /// A message or a job.
+    Errand(Arc<Errand>),
 }
 
 impl<H: Host> Visit<H> {
@@ -35,6 +48,7 @@ impl<H: Host> Visit<H> {
         origin: u64,
         object: Option<&Object<H>>,
         request: &Request,
+        purpose: Purpose,
     ) -> Arc<Self> {
         let chain = Some(&request.envelope().chain).filter(|chain| !chain.is_empty());
         let this = Arc::new(Self {
@@ -46,6 +60,7 @@ impl<H: Host> Visit<H> {
             parts: quark_core::host::parts_of(request),
             turns: AtomicU32::new(0),
             has_asked: AtomicBool::new(false),
+            purpose,
         });
         slot.directory().visits.add(&this);
         this
@@ -57,6 +72,15 @@ impl<H: Host> Visit<H> {
 
     pub(super) fn origin(&self) -> u64 {
         self.origin
+    }
+
+    pub(super) fn purpose(&self) -> &Purpose {
+        &self.purpose
+    }
+
+    /// Returns the run of the job that this method is.
+    pub(super) fn errand(&self) -> Option<&Arc<Errand>> {
+        if let Purpose::Errand(errand) = &self.purpose { Some(errand) } else { None }
     }
 
     pub(super) fn scope(&self) -> Option<RequestScope> {
@@ -85,6 +109,17 @@ impl<H: Host> Visit<H> {
     /// Asks for a turn, wherever the actor is now.
     pub(super) fn ask(self: &Arc<Self>, ticket: H::Ticket) {
         let directory = self.slot.directory();
+        let allowed = match &self.purpose {
+            Purpose::Plain => Ok(()),
+            Purpose::Keyed(_) => {
+                let message = "an interleaved method that was called with a key can take no turn, because it may run again";
+                Err(Error::new(ErrorKind::InvalidArgument, message))
+            }
+            Purpose::Errand(errand) => errand.check_may_take_turn(),
+        };
+        if let Err(error) = allowed {
+            return directory.host.refuse(ticket, error);
+        }
         let object = self.object.upgrade().filter(|_| H::TAKES_LOANS || !self.is_orphaned());
         let Some(object) = object else {
             return directory.host.refuse(ticket, super::loans::gone_error(&self.slot));

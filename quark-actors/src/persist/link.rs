@@ -8,11 +8,22 @@ use tokio::time::Instant;
 
 use super::writer::Draft;
 use crate::clock::Clock;
+use crate::rows::Rows;
 use crate::schedule::ReminderOp;
-use crate::storage::commit::{Commit, Condition, Found, Outcome, RecordChange, RowChange};
+use crate::storage::commit::{Commit, Condition, Found, Outcome, RecordChange, RowChange, StateChange};
+use crate::storage::queues::{DueMessages, PageSize, Queue, QueueSummary, StoredKey, StoredMessage};
 use crate::storage::{ActorKey, Committer, ReminderChange, Store, whole_millis};
 
+/// A reading of the store's clock.
+#[derive(Clone, Copy)]
+pub(crate) struct Moment {
+    pub(crate) real: SystemTime,
+    /// With the advances of a test clock.
+    pub(crate) shown: SystemTime,
+}
+
 /// The way from the writers of a type to its store.
+#[derive(Clone)]
 pub(crate) struct StoreLink {
     committer: Committer,
     store: Arc<dyn Store>,
@@ -36,19 +47,78 @@ impl StoreLink {
         silo: Text,
         draft: Draft,
     ) -> Result<(Outcome, Option<Duration>)> {
-        let Draft { tags, state, reminders, amends, .. } = draft;
+        let Draft { tags, state, reminders, amends, mut rows } = draft;
+        if state == StateChange::Delete && self.has_queues() {
+            let own = Queue::of(&actor);
+            rows.push(RowChange::Clear { queue: Queue::JOBS, sender: Some(own.clone()) });
+            rows.push(RowChange::Clear { queue: own, sender: None });
+        }
+        let (mut conditions, mut rows) = self.dated(rows).await?;
         let (mut reminders, first_due) = self.schedule(reminders).await?;
-        let mut conditions = Vec::new();
         if let Some(reminder) = amends {
             conditions.push(Condition::ReminderDue { name: reminder.name.clone(), due: reminder.due });
             reminders.push(ReminderChange::Set(*reminder));
         }
         let written = whole_millis(SystemTime::now());
         let record = tags.map(|(expects, tag)| RecordChange { expects, tag, silo, written, state });
-        let rows = reminders.into_iter().map(RowChange::Reminder).collect();
+        rows.extend(reminders.into_iter().map(RowChange::Reminder));
         let outcome = self.committer.commit(Commit { actor, record, conditions, rows }).await?;
         let first_due = first_due.filter(|_| outcome == Outcome::Stored);
         Ok((outcome, first_due))
+    }
+
+    /// Commits rows of messages or keys that depend on no state. Returns false if a condition does not hold.
+    pub(crate) async fn commit_rows(&self, actor: ActorKey, rows: Rows) -> Result<bool> {
+        let (conditions, rows) = self.dated(rows).await?;
+        Ok(self.committer.commit(Commit { actor, record: None, conditions, rows }).await? == Outcome::Stored)
+    }
+
+    async fn dated(&self, rows: Rows) -> Result<(Vec<Condition>, Vec<RowChange>)> {
+        let now = if rows.is_empty() { SystemTime::UNIX_EPOCH } else { self.now().await?.shown };
+        Ok(rows.into_commit(now))
+    }
+
+    pub(crate) async fn now(&self) -> Result<Moment> {
+        let real = self.committer.now().await?;
+        Ok(Moment { real, shown: whole_millis(real + self.clock.ahead()) })
+    }
+
+    pub(crate) fn has_queues(&self) -> bool {
+        self.committer.has_queues()
+    }
+
+    pub(crate) fn lane(&self, partition: u16) -> u64 {
+        self.committer.lane(partition)
+    }
+
+    pub(crate) async fn load_key(&self, actor: ActorKey, name: Text) -> Result<Option<StoredKey>> {
+        self.committer.read_rows("load_key", |store| store.load_key(actor, name)).await
+    }
+
+    pub(crate) async fn due_messages(
+        &self,
+        actor: ActorKey,
+        now: SystemTime,
+        size: PageSize,
+    ) -> Result<DueMessages> {
+        self.committer.read_rows("next_messages", |store| store.due_messages(actor, now, size)).await
+    }
+
+    pub(crate) async fn first_message(&self, actor: ActorKey, queue: Queue) -> Result<Option<StoredMessage>> {
+        let mut page = self
+            .committer
+            .read_rows("next_messages", |store| store.read_queue(actor, queue, None, 1))
+            .await?;
+        Ok(page.pop().map(|(_, message)| message))
+    }
+
+    pub(crate) async fn list_queues(
+        &self,
+        partitions: Vec<u16>,
+        after: Option<(ActorKey, Queue)>,
+        most: usize,
+    ) -> Result<Vec<QueueSummary>> {
+        self.committer.read_rows("list_queues", |store| store.list_queues(partitions, after, most)).await
     }
 
     /// Gives reminders their times on the store's clock.

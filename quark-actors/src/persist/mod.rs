@@ -8,7 +8,7 @@ mod policy;
 mod tags;
 mod writer;
 
-pub(crate) use self::link::StoreLink;
+pub(crate) use self::link::{Moment, StoreLink};
 pub(crate) use self::policy::{Context, Policy};
 pub(crate) use self::tags::Signature;
 pub use self::writer::StoredState;

@@ -11,7 +11,8 @@
 //!    of a new tag *settles* it: afterwards it is either stored and confirmed, or can never be. An actor that leaves in doubt
 //!    tells its next owner to fence.
 //! 6. **Own tags.** A commit that finds another tag of this activation is built again on that tag. If the tag is an older one, the
-//!    store was set back, and the commit brings the whole state.
+//!    store was set back, and the commit brings the whole state. Not so once the activation has written messages or keys: it
+//!    cannot bring those, so that is a conflict.
 //! 7. **Conflict.** Any other tag ends the writes of the object. So does its deletion.
 
 use std::collections::VecDeque;
@@ -22,6 +23,7 @@ use quark_core::{Delivered, Error, ErrorKind, Result, Text};
 
 use super::Context;
 use super::tags::OwnTags;
+use crate::rows::Rows;
 use crate::schedule::ReminderOp;
 use crate::storage::commit::{Found, Head, Outcome, StateChange};
 use crate::storage::{Reminder, Tag};
@@ -40,6 +42,7 @@ pub struct StoredState {
 pub(crate) struct Change {
     pub(crate) state: NewState,
     pub(crate) reminders: Vec<ReminderOp>,
+    pub(crate) rows: Rows,
 }
 
 #[derive(Default)]
@@ -58,7 +61,11 @@ impl From<Option<StoredState>> for NewState {
 
 impl Change {
     pub(crate) fn is_empty(&self) -> bool {
-        matches!(self.state, NewState::Same) && self.reminders.is_empty()
+        matches!(self.state, NewState::Same) && !self.has_rows()
+    }
+
+    fn has_rows(&self) -> bool {
+        !self.reminders.is_empty() || !self.rows.is_empty()
     }
 }
 
@@ -100,6 +107,18 @@ pub(crate) struct Draft {
     pub(super) reminders: Vec<ReminderOp>,
     /// A reminder that must still have its time.
     pub(super) amends: Option<Box<Reminder>>,
+    pub(super) rows: Rows,
+}
+
+impl Draft {
+    pub(crate) fn rows(&self) -> &Rows {
+        &self.rows
+    }
+
+    /// Returns true if the commit ends the actor's running job.
+    pub(crate) fn cancels_job(&self) -> bool {
+        self.state == StateChange::Delete || self.rows.cancels_jobs()
+    }
 }
 
 /// What the answer to a commit has shown.
@@ -107,6 +126,8 @@ pub(crate) struct Draft {
 pub(crate) enum Finding {
     /// The store has lost writes.
     SetBack,
+    /// The store has lost writes that cannot be made again.
+    Lost { ends_object: bool },
     /// Somebody else has written the record.
     Conflict {
         /// The silo that has, unless it left no trace.
@@ -137,6 +158,7 @@ struct Sent {
     /// The state that the store has if it takes the commit.
     state: Option<StoredState>,
     deletes: bool,
+    has_rows: bool,
 }
 
 /// A commit that may be stored or not.
@@ -147,6 +169,8 @@ struct Doubt {
     /// The tags that settle it, on top of itself and on top of anything else. So each tag stands for one content.
     if_stored: Tag,
     if_not: Tag,
+    /// Its task has not ended yet.
+    is_new: bool,
 }
 
 /// The reason why an object may write no more.
@@ -162,7 +186,17 @@ struct Trouble {
     barrier: Option<Barrier>,
     /// The reminders of a failed save. They are stored if their turn succeeds after all.
     carried: Vec<ReminderOp>,
+    /// Its messages, likewise.
+    carried_rows: Rows,
+    /// Those of the save in doubt. They are carried if it turns out not to be stored.
+    rows_in_doubt: Rows,
     loss: Option<Error>,
+}
+
+impl Trouble {
+    fn drop_carried(&mut self) {
+        (self.carried, self.carried_rows, self.rows_in_doubt) = Default::default();
+    }
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -194,6 +228,8 @@ pub(crate) struct RecordWriter<W> {
     has_record: bool,
     own_tags: OwnTags,
     is_unsaved: bool,
+    /// This activation may have written messages or keys.
+    has_written_rows: bool,
     /// An earlier owner has left a commit in doubt.
     must_fence: bool,
     is_leaving: bool,
@@ -215,6 +251,7 @@ impl<W> Default for RecordWriter<W> {
             has_record: false,
             own_tags: OwnTags::default(),
             is_unsaved: false,
+            has_written_rows: false,
             must_fence: false,
             is_leaving: false,
             wake: Wake::Unset,
@@ -315,6 +352,9 @@ impl<W> RecordWriter<W> {
             }
             Task::Amend(_) => return Err(Need::Amend),
             Task::Settle => return if self.doubt().is_some() { Err(Need::Settle) } else { Ok(Ok(true)) },
+            Task::EndTurn(_) | Task::Save(_) | Task::Close(_) if self.are_carried_rows_in_doubt() => {
+                return Err(Need::Settle);
+            }
             Task::EndTurn(change) => {
                 self.add_carried(change);
                 (change, false)
@@ -349,7 +389,7 @@ impl<W> RecordWriter<W> {
         if self.doubt().is_some() {
             return Err(Need::Settle);
         }
-        let is_state_only = matches!(change.state, NewState::Set(_)) && change.reminders.is_empty();
+        let is_state_only = matches!(change.state, NewState::Set(_)) && !change.has_rows();
         if cx.policy.has_store && !(is_deferrable && is_state_only) {
             return Err(Need::Write);
         }
@@ -359,7 +399,15 @@ impl<W> RecordWriter<W> {
     fn add_carried(&mut self, change: &mut Change) {
         if let Some(trouble) = &mut self.trouble {
             change.reminders.splice(..0, trouble.carried.drain(..));
+            let later = std::mem::replace(&mut change.rows, std::mem::take(&mut trouble.carried_rows));
+            change.rows.append(later);
         }
+    }
+
+    fn are_carried_rows_in_doubt(&self) -> bool {
+        self.trouble
+            .as_ref()
+            .is_some_and(|trouble| trouble.doubt.is_some() && !trouble.rows_in_doubt.is_empty())
     }
 
     /// Removes from a change what would change nothing.
@@ -391,11 +439,18 @@ impl<W> RecordWriter<W> {
 
     /// Ends a task. Returns its result as the waiter gets it.
     fn finish(&mut self, task: &mut Task, result: Result<bool>) -> Result<bool> {
+        let doubt = self.trouble.as_mut().and_then(|trouble| trouble.doubt.as_mut());
+        let is_in_doubt = doubt.is_some_and(|doubt| std::mem::take(&mut doubt.is_new));
         match (&mut *task, &result) {
-            (Task::Save(change), Err(_)) => self.trouble().carried.append(&mut change.reminders),
+            (Task::Save(change), Err(_)) => {
+                let trouble = self.trouble();
+                trouble.carried.append(&mut change.reminders);
+                let kept = if is_in_doubt { &mut trouble.rows_in_doubt } else { &mut trouble.carried_rows };
+                kept.append(std::mem::take(&mut change.rows));
+            }
             (Task::Settle, _) if self.trouble.is_some() => {
                 let trouble = self.trouble();
-                trouble.carried.clear();
+                trouble.drop_carried();
                 if let Err(error) = &result {
                     // The hook's changes would build on a state that may not be the stored one.
                     trouble.barrier.get_or_insert_with(|| Barrier::Failed(error.clone()));
@@ -415,7 +470,8 @@ impl<W> RecordWriter<W> {
         let leaves = self.is_leaving;
         self.is_leaving &= !self.queue.is_empty();
         if let Some(trouble) = &mut self.trouble {
-            (trouble.barrier, trouble.carried) = (None, Vec::new());
+            trouble.barrier = None;
+            trouble.drop_carried();
         }
         if let (true, Some(error)) = (leaves, error) {
             // A failed commit of the unsaved state may still arrive, too.
@@ -450,8 +506,21 @@ impl<W> RecordWriter<W> {
 
     fn send(&mut self, cx: &Context<'_>, need: Need, task: Option<&Task>) -> Action<W> {
         let is_background = task.is_none();
-        let mut sent = Sent { need, is_background, tag: None, state: self.state.clone(), deletes: false };
-        let mut draft = Draft { tags: None, state: StateChange::Keep, reminders: Vec::new(), amends: None };
+        let mut sent = Sent {
+            need,
+            is_background,
+            tag: None,
+            state: self.state.clone(),
+            deletes: false,
+            has_rows: false,
+        };
+        let mut draft = Draft {
+            tags: None,
+            state: StateChange::Keep,
+            reminders: Vec::new(),
+            amends: None,
+            rows: Rows::default(),
+        };
         let mut writes_state = need == Need::Flush;
         match (need, task) {
             (Need::Read, _) => {
@@ -461,10 +530,12 @@ impl<W> RecordWriter<W> {
             (Need::Amend, Some(Task::Amend(reminder))) => draft.amends = Some(reminder.clone()),
             (Need::Write, Some(Task::Save(change) | Task::EndTurn(change) | Task::Close(change))) => {
                 draft.reminders.clone_from(&change.reminders);
+                (draft.rows, sent.has_rows) = (change.rows.clone(), !change.rows.is_empty());
                 sent.deletes = matches!(change.state, NewState::Deleted);
                 sent.state = match &change.state {
                     NewState::Set(state) => Some(state.clone()),
                     NewState::Deleted => None,
+                    NewState::Same if change.reminders.is_empty() => sent.state,
                     // Silos of format 1 delete reminders only together with a record.
                     NewState::Same => {
                         sent.state.or_else(|| Some(cx.policy.state(cx.policy.default_state.clone())))
@@ -509,7 +580,7 @@ impl<W> RecordWriter<W> {
             Err(error) => return self.decide(Err(error)),
         };
         (self.tag, self.has_record, self.state) = (tag, state.is_some(), state);
-        self.own_tags = OwnTags::new(cx.policy.signature, tag);
+        (self.own_tags, self.has_written_rows) = (OwnTags::new(cx.policy.signature, tag), false);
         let is_contested = matches!(self.queue.front(), Some((Task::Open { is_contested: true }, _)));
         let is_fenced = tag.is_some_and(|tag| cx.policy.signature.is_on(tag));
         self.stage =
@@ -520,6 +591,11 @@ impl<W> RecordWriter<W> {
         let sent = *self.sent.take()?;
         match outcome {
             Ok(Outcome::Stored) => self.stored(sent),
+            Ok(Outcome::Unmet(_)) if sent.need == Need::Write => {
+                let problem = "its message, job or key was dealt with meanwhile, or its time is over";
+                let message = format!("the turn of {} is not stored: {problem}", cx.name());
+                self.decide(Err(Error::new(ErrorKind::Conflict, message)));
+            }
             Ok(Outcome::Unmet(_)) => self.decide(Ok(false)),
             Ok(Outcome::OtherTag(head)) => return self.refused(cx, &sent, head),
             Err(error) => self.failed(sent, error),
@@ -530,12 +606,20 @@ impl<W> RecordWriter<W> {
     fn stored(&mut self, sent: Sent) {
         let Some(tag) = sent.tag else { return self.decide(Ok(true)) };
         self.tag = Some(tag);
+        self.has_written_rows |= sent.has_rows;
         match sent.need {
             Need::Fence => (self.stage, self.must_fence) = (Stage::Open, false),
-            Need::Settle => match self.trouble().doubt.take() {
-                Some(doubt) if doubt.if_stored == tag => self.adopt_stored(doubt.state, doubt.deletes),
-                _ => {}
-            },
+            Need::Settle => {
+                let trouble = self.trouble();
+                let rows = std::mem::take(&mut trouble.rows_in_doubt);
+                match trouble.doubt.take() {
+                    Some(doubt) if doubt.if_stored == tag => self.adopt_stored(doubt.state, doubt.deletes),
+                    _ => {
+                        let later = std::mem::replace(&mut trouble.carried_rows, rows);
+                        trouble.carried_rows.append(later);
+                    }
+                }
+            }
             Need::Flush => {
                 // Turns may have gone on meanwhile.
                 (self.has_record, self.is_unsaved) = (sent.state.is_some(), sent.state != self.state);
@@ -564,8 +648,9 @@ impl<W> RecordWriter<W> {
             // A commit of the unsaved state needs no decision: the next one replaces it.
             (Need::Write, Some(tag)) if is_in_doubt => {
                 let (if_stored, if_not) = (self.own_tags.next(), self.own_tags.next());
-                let Sent { state, deletes, .. } = sent;
-                self.trouble().doubt = Some(Doubt { tag, state, deletes, if_stored, if_not });
+                let Sent { state, deletes, has_rows, .. } = sent;
+                self.trouble().doubt = Some(Doubt { tag, state, deletes, if_stored, if_not, is_new: true });
+                self.has_written_rows |= has_rows;
             }
             (Need::Fence, _) => self.must_fence |= is_in_doubt,
             _ => {}
@@ -587,13 +672,15 @@ impl<W> RecordWriter<W> {
         let (expected, found) = (position(self.tag), position(head.as_ref().map(|head| head.tag)));
         // A mark is swept after a while, and some stores keep none.
         let may_be_absent = !self.has_record || self.doubt().is_some_and(|doubt| doubt.deletes);
-        if found.is_some() || head.is_none() && self.tag.is_some() && may_be_absent {
+        let is_set_back = found.is_some() && found < expected;
+        let is_lost = is_set_back && self.has_written_rows;
+        if !is_lost && (found.is_some() || head.is_none() && self.tag.is_some() && may_be_absent) {
             (self.tag, self.has_record) = head.map_or((None, false), |head| (Some(head.tag), head.has_state));
-            let is_set_back = found.is_some() && found < expected;
             self.is_unsaved |= is_set_back;
             return is_set_back.then_some(Finding::SetBack);
         }
         let reason = match &head {
+            _ if is_lost => "the store was set back".to_owned(),
             Some(head) if head.has_state || !self.has_record => format!("silo {} stored first", head.silo),
             _ => "it was deleted".to_owned(),
         };
@@ -610,7 +697,8 @@ impl<W> RecordWriter<W> {
             }
         }
         self.forget_if_stored();
-        Some(Finding::Conflict { winner: head.map(|head| head.silo), ends_object })
+        let winner = head.map(|head| head.silo);
+        Some(if is_lost { Finding::Lost { ends_object } } else { Finding::Conflict { winner, ends_object } })
     }
 
     fn decide(&mut self, result: Result<bool>) {

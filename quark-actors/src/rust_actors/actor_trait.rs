@@ -9,6 +9,7 @@ use super::interleaved_methods::Beside;
 use super::method_errors::MethodError;
 use super::turn::Turn;
 use crate::actor::EndReason;
+use crate::operation::OperationOptions;
 
 /// An actor type. Implemented by the attribute [`actor`](crate::actor).
 pub trait Actor: Send + Sync + 'static {
@@ -20,13 +21,19 @@ pub trait Actor: Send + Sync + 'static {
     const INTERLEAVED: &'static [&'static str];
     /// The remotely callable methods with their signatures.
     const METHODS: &'static [(&'static str, &'static str)];
-    /// The methods that only timers and reminders can call.
+    /// The methods that only timers, reminders and the actor's own messages can call.
     const PRIVATE: &'static [&'static str] = &[];
 
     /// Returns how long an answer in parts may send nothing once its object has ended.
     #[must_use]
     fn silence_timeout() -> std::time::Duration {
         crate::host::SILENCE_TIMEOUT
+    }
+
+    /// Returns the settings for keys, messages and jobs.
+    #[must_use]
+    fn operation_options() -> OperationOptions {
+        OperationOptions::default()
     }
 
     /// Runs a method as a turn.

@@ -8,6 +8,7 @@ use super::method_errors::{MethodError, caller_error};
 use super::turn::Turn;
 use super::{Live, RustJob, decode};
 use crate::host::Failure;
+use crate::operation::OperationKind;
 
 pub(super) fn end_turn<A: Actor>(
     job: RustJob<A>,
@@ -23,7 +24,11 @@ pub(super) fn end_turn<A: Actor>(
             let error = Error::from("the turn returned `Err`");
             // A reminder is repeated after an error.
             value = turn.reminder.is_none().then(|| (error.clone(), reply));
-            (error, false, encoded.ok())
+            (
+                error,
+                turn.operation.as_ref().is_some_and(|operation| operation.kind == OperationKind::Message),
+                encoded.ok(),
+            )
         }
         (Ok(reply), Ok(encoded)) => {
             let changed = turn.saves.changed(encoded);
@@ -32,7 +37,7 @@ pub(super) fn end_turn<A: Actor>(
         }
         (Ok(_), Err(error)) => (error, true, None),
         (Err(error), encoded) => {
-            let is_failure = matches!(error, MethodError::Failed(_));
+            let is_failure = error.is_failure(turn.operation.as_deref());
             (caller_error(error, turn.saves.error.as_ref()), is_failure, encoded.ok())
         }
     };

@@ -12,11 +12,12 @@ use serde::Serialize;
 use tokio::sync::oneshot;
 
 use super::actor_trait::Actor;
-use super::method_errors::{caller_error, panicked};
+use super::method_errors::{MethodError, caller_error, panicked};
 use super::turn::Turn;
 use super::{Live, RustHost, RustJob, Shared, answer};
 use crate::codec::encode;
 use crate::host::{Failure, TurnChanges, Turns};
+use crate::operation::{Operation, OperationKind};
 
 /// The context of an interleaved method: a copy of the last stored state, and a way to request turns.
 pub struct Beside<S> {
@@ -28,6 +29,7 @@ pub struct Beside<S> {
     pub(crate) not_stored: Arc<Mutex<Option<Error>>>,
     /// The sender for a streamed reply; an error if the caller expects a single reply.
     pub(crate) parts: Result<PartSender>,
+    pub(crate) operation: Option<Operation>,
 }
 
 /// Lets an interleaved method request turns of its actor.
@@ -130,7 +132,19 @@ pub(super) async fn run_interleaved<A: Actor>(
     let not_stored = Arc::new(Mutex::new(None));
     let parts = request.parts();
     let reader = parts.as_ref().ok().cloned();
-    let beside = Beside { stored, id, caller, turns, not_stored: not_stored.clone(), parts };
+    let beside = Beside {
+        stored,
+        id,
+        caller,
+        turns,
+        not_stored: not_stored.clone(),
+        parts,
+        operation: job.operation().cloned(),
+    };
+    let (cancel, cancelled) = oneshot::channel();
+    if job.operation().is_some_and(|operation| operation.kind == OperationKind::Job) {
+        job.on_cancel(move || cancel.send(()).unwrap_or(()));
+    }
     let scope = RequestScope::of(&request);
     let method = live.actor.interleaved(beside, request.method_name(), request.payload());
     let left = async {
@@ -141,6 +155,7 @@ pub(super) async fn run_interleaved<A: Actor>(
     };
     let ended = tokio::select! {
         ended = AssertUnwindSafe(scope.wrap(method)).catch_unwind() => ended,
+        Ok(()) = cancelled => Ok(Err(MethodError::Failed(Error::new(ErrorKind::Cancelled, "the job was cancelled")))),
         () = left => Ok(Ok(Bytes::new())),
     };
     match ended.unwrap_or_else(|panic| Err(panicked(&*panic))) {
@@ -149,8 +164,9 @@ pub(super) async fn run_interleaved<A: Actor>(
             // The method has run, and its earlier turns may be stored. So a turn that was denied is its own failure.
             let own = not_stored.lock().expect("no panic while locked").take();
             let own = own.filter(|error| error.delivered() != Delivered::No);
-            let error = caller_error(error, own.as_ref());
-            job.failed(|error| answer(request, Err(error)), Failure::new(error, false))
+            let is_refusal = !error.is_failure(job.operation());
+            let failure = Failure { error: caller_error(error, own.as_ref()), changed: false, is_refusal };
+            job.failed(|error| answer(request, Err(error)), failure)
         }
     }
 }

@@ -10,6 +10,8 @@ use futures_util::FutureExt as _;
 use quark_core::{Error, ErrorKind, Result};
 
 use crate::host::{Host, Job};
+use crate::operation::Operation;
+use crate::refusal::is_refusal;
 
 /// The reason why a method gave no reply. A method may return it, to choose between a refusal and a failure.
 #[derive(Debug)]
@@ -23,6 +25,17 @@ pub enum MethodError {
 }
 
 impl MethodError {
+    /// For messages, jobs and keys, only a [`Refusal`](crate::Refusal) declines: any other error may be over by the next attempt.
+    pub(super) fn is_failure(&self, operation: Option<&Operation>) -> bool {
+        match self {
+            Self::Rejected(_) => false,
+            Self::Refused(error) => {
+                operation.is_some_and(Operation::needs_explicit_refusal) && !is_refusal(error)
+            }
+            Self::Failed(_) => true,
+        }
+    }
+
     pub(crate) fn into_inner(self) -> Error {
         let (Self::Rejected(error) | Self::Refused(error) | Self::Failed(error)) = self;
         error

@@ -11,6 +11,7 @@ use super::method_errors::is_err;
 use super::unknown_fields::UnknownFields;
 use crate::directory::Saver;
 use crate::host::{DueCall, Then};
+use crate::operation::Operation;
 use crate::schedule::Schedule;
 use crate::turn_changes::{Timer, TurnChanges};
 
@@ -26,6 +27,7 @@ pub struct Turn<S> {
     /// Returns true for a method that timers and reminders can call.
     pub(crate) is_turn: fn(&str) -> bool,
     pub(crate) reminder: Option<DueCall>,
+    pub(crate) operation: Option<Box<Operation>>,
     /// The turn has returned an `Err` as its value. Its caller gets that, but nothing is stored.
     pub(crate) is_refused: bool,
 }

@@ -108,6 +108,19 @@ pub struct StoredMessage {
     pub progress: Progress,
 }
 
+impl StoredMessage {
+    /// Creates a message whose time is set when its commit is sent.
+    pub(crate) fn new(sender: Queue, body: Bytes) -> Self {
+        Self {
+            id: MessageId::random(),
+            sender,
+            sent: SystemTime::UNIX_EPOCH,
+            body,
+            progress: Progress::default(),
+        }
+    }
+}
+
 /// The attempts to handle a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {

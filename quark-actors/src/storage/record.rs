@@ -84,7 +84,7 @@ impl Record {
     }
 }
 
-pub(super) fn to_millis(time: SystemTime) -> i64 {
+pub(crate) fn to_millis(time: SystemTime) -> i64 {
     let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
@@ -94,6 +94,6 @@ pub(crate) fn whole_millis(time: SystemTime) -> SystemTime {
     from_millis(to_millis(time))
 }
 
-pub(super) fn from_millis(millis: i64) -> SystemTime {
+pub(crate) fn from_millis(millis: i64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_millis(millis.try_into().unwrap_or_default())
 }

@@ -122,9 +122,13 @@ impl PartStream {
     pub(super) fn new(call: Call) -> Self {
         let Call { caller, mut message } = call;
         message.envelope.encoding = format!("{}{WANTS_PARTS}", message.envelope.encoding).into();
+        let state = match message.check_no_key("a call for parts") {
+            Ok(()) => StreamState::New(Some(Box::new(message))),
+            Err(error) => StreamState::Ended(Err(error)),
+        };
         Self {
             caller,
-            state: StreamState::New(Some(Box::new(message))),
+            state,
             ready: VecDeque::new(),
             count: 0,
             poll: None,
@@ -146,6 +150,9 @@ impl PartStream {
     /// Errors that are known immediately: `INVALID_ARGUMENT`, `NOT_RUNNING` and others. Later ones come with the first
     /// part.
     pub fn begin(mut self) -> Result<Self> {
+        if let StreamState::Ended(Err(error)) = &self.state {
+            return Err(error.clone());
+        }
         self.request_parts();
         if let Some(poll) = &mut self.poll
             && let Ok(answer) = poll.answer.try_recv()

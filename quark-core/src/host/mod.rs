@@ -30,7 +30,8 @@ pub use log_queue::{
 };
 pub use request_operations::{
     can_forward, end_turn, forward, interrupt_parts, parts_of, parts_progress, queued, redirect, refuse,
-    refuse_in_place, report_unawaited, set_turn, share_answer, start_in_place, unless_abandoned, waited,
+    refuse_in_place, report_unawaited, set_turn, share_answer, stand_in, start_in_place, unless_abandoned,
+    waited,
 };
 pub use request_scope::{RequestScope, inheriting};
 pub use runtime::{
@@ -39,6 +40,7 @@ pub use runtime::{
 };
 
 pub use crate::process::fork::{ProcessGeneration, after_fork_in_child, is_forked};
+pub use crate::types::call_key::CallKey;
 pub use crate::types::names::{check_cluster, name_from_utf8};
 pub use crate::types::trace_context::new_traceparent;
 pub use crate::wakeups::{DeferredWakeups, run as batch, run_foreign as batch_of_foreign};
@@ -58,4 +60,26 @@ pub fn set_actor_problem(caller: &crate::Caller, actor_type: &str, reason: Optio
 #[must_use]
 pub fn silo_data<T: Default + Send + Sync + 'static>(caller: &crate::Caller) -> std::sync::Arc<T> {
     caller.0.host_data()
+}
+
+/// Checks the names of a call.
+///
+/// # Errors
+/// `INVALID_ARGUMENT` naming the type, the id or the method.
+pub fn check_call(actor_type: &str, actor_id: &str, method: &str) -> crate::Result<()> {
+    crate::types::names::check_actor(actor_type, actor_id)?;
+    crate::types::names::check_method(method)
+}
+
+/// Makes attempts as for a call with a key, until the timeout. `attempt` gets the key and the time that is left.
+///
+/// # Errors
+/// That of the last attempt; with `delivered=unknown` if an attempt was in doubt.
+pub async fn repeat<F: Future<Output = crate::Result<bytes::Bytes>>>(
+    caller: &crate::Caller,
+    key: CallKey,
+    timeout: Option<std::time::Duration>,
+    attempt: impl FnMut(&CallKey, std::time::Duration) -> F,
+) -> crate::Result<bytes::Bytes> {
+    crate::routing::keyed_calls::repeat(&caller.0, key, timeout, attempt).await
 }

@@ -106,3 +106,13 @@ pub fn parts_progress(parts: &crate::PartSender) -> Option<(u64, bool)> {
 pub fn interrupt_parts(parts: &crate::PartSender, error: crate::Error) {
     parts.0.fail(error);
 }
+
+/// Returns a copy of a request to give to the method, for a host that must see the answer before the caller does. The copy's
+/// answer goes to `receive`; the request itself is still to be answered.
+#[must_use]
+pub fn stand_in(
+    request: &mut crate::Request,
+    receive: impl FnOnce(crate::Result<bytes::Bytes>) + Send + 'static,
+) -> crate::Request {
+    request.stand_in(Box::new(receive))
+}

@@ -58,6 +58,18 @@ impl RequestScope {
         self.0.has_trace()
     }
 
+    /// Returns the correlation id, the traceparent and the tracestate that calls inherit.
+    #[must_use]
+    pub fn trace(&self) -> [&str; 3] {
+        self.0.trace()
+    }
+
+    /// Returns true in the context of an actor's turn or hook that has not returned.
+    #[must_use]
+    pub fn is_in_turn(&self) -> bool {
+        self.0.is_in_turn()
+    }
+
     /// Runs a future in this context; calls that it makes inherit it.
     pub fn wrap<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
         self.0.scope(future)

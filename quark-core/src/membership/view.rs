@@ -128,6 +128,13 @@ impl View {
         &self.rings.of_type(actor_type).ring
     }
 
+    /// Returns true if the silos on the ring of a type run it as actors, not with handlers.
+    #[must_use]
+    pub fn has_actors(&self, actor_type: &str) -> bool {
+        let first = self.ring(actor_type).silos().next().and_then(|silo| self.silo(silo.as_str()));
+        first.is_some_and(|silo| silo.actors.iter().any(|name| name == actor_type))
+    }
+
     /// The ranges that a silo owns, as the [`Drain`] that would keep them.
     pub(crate) fn owned_by(&self, silo: &SiloId) -> Drain {
         let declared = self.rings.declared.iter();

@@ -100,6 +100,19 @@ impl RequestContext {
         self.lineage.as_ref().is_some_and(|lineage| !lineage.traceparent.is_empty())
     }
 
+    pub(crate) fn trace(&self) -> [&str; 3] {
+        let trace = self.lineage.as_ref().map(|lineage| (&*lineage.traceparent, &*lineage.tracestate));
+        let (traceparent, tracestate) = trace.unwrap_or_default();
+        [&self.correlation_id, traceparent, tracestate]
+    }
+
+    pub(crate) fn is_in_turn(&self) -> bool {
+        self.lineage.as_ref().is_some_and(|lineage| {
+            let has_returned = lineage.method_run.as_ref().is_some_and(|run| run.has_ended());
+            lineage.turn.as_ref().is_some_and(|turn| turn.number != 0) && !has_returned
+        })
+    }
+
     /// Runs a handler's future in the context of the request.
     pub(crate) fn scope<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
         CURRENT.scope(self, future)

@@ -14,3 +14,4 @@ pub(crate) mod parts_send_buffer;
 pub(crate) mod per_actor_order;
 pub(crate) mod request;
 pub(crate) mod responder;
+mod stand_in;

@@ -15,6 +15,7 @@ use crate::requests::answers_in_parts::{PartSender, PartsTable};
 use crate::requests::call_chain::{MethodRun, Turn};
 use crate::requests::early_answer::EarlyAnswer;
 use crate::requests::responder::{FailureReporter, ReplyRoute, Responder, dropped_error};
+use crate::requests::stand_in::StandIn;
 use crate::types::argument_checks::MAX_TIMEOUT;
 use crate::types::envelope::{Envelope, Text};
 use crate::types::envelope_pool::PooledEnvelope;
@@ -134,6 +135,14 @@ impl Request {
         let (answer, route) = EarlyAnswer::new(self.0.reply_route.clone(), self.response_head());
         self.0.reply_route = route;
         Some(answer)
+    }
+
+    /// Returns a copy for the handler, which takes over the turn. Its answer goes to `receive`.
+    pub(crate) fn stand_in(&mut self, receive: Box<dyn FnOnce(Result<Bytes>) + Send>) -> Self {
+        let route = StandIn::before(self.0.reply_route.clone(), receive);
+        let mut copy = Self::new(Envelope::clone(&self.0.envelope).into(), self.0.deadline, route, true);
+        (copy.0.origin, copy.0.method_run) = (self.0.origin.clone(), self.0.method_run.take());
+        copy
     }
 
     /// Returns the silo that forwarded the request, if any.

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::Notify;
 
+use super::keyed_calls::KeyedCall;
 use crate::transport::{Dispatch, Engine, Peer, Ticket};
 use crate::types::error::{Delivered, Error, ErrorKind, Result, not_running};
 
@@ -32,6 +33,7 @@ pub(crate) enum CallProgress {
     Ended,
     Sent(Ticket),
     Queued(Arc<QueuedCall>),
+    Keyed(Arc<KeyedCall>),
 }
 
 impl From<Option<Ticket>> for CallProgress {
@@ -106,6 +108,7 @@ impl CallProgress {
     pub(crate) fn cancel(&self, engine: &Engine) -> bool {
         let ticket = match self {
             Self::Ended => return false,
+            Self::Keyed(call) => return call.cancel(),
             Self::Sent(ticket) => *ticket,
             Self::Queued(waiting) => {
                 let mut state = waiting.lock();

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::callback_calls::{CallProgress, ResultCallback};
 use super::explanation::Explanation;
 use super::forwarding::{OneWayForwards, Owners, forward_call};
+use super::keyed_calls::key_for_handler;
 use super::ownership::{OwnershipWatch, OwnershipWatches, ServingState, resolve_ring_type};
 use super::peer_lookup::Routes;
 use super::placement::{Placements, check_not_in_policy};
@@ -30,6 +31,7 @@ use crate::transport::{
     Completion, Dispatch, Endings, Engine, MAX_SEND_BATCH, OneWayHandoff, Peer, PendingCall, QueuedRequest,
     Recipient, RequestReceiver, SharedCompletion, Ticket, begin_call_span, prepare_request,
 };
+use crate::types::call_key::CallKey;
 use crate::types::envelope::Envelope;
 use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, ErrorKind, Result};
@@ -472,6 +474,13 @@ impl Router {
     ) {
         let (actor_type, actor_id) = (request.actor_type(), request.actor_id());
         if let Err(error) = check_actor(actor_type, actor_id) {
+            return self.engine.refuse(request, error);
+        }
+        if CallKey::split(&request.envelope().encoding).is_some()
+            && !self.actors.iter().any(|run| run == actor_type)
+        {
+            // The caller's view had actors of this type. Its next attempt decides by a newer one.
+            let error = Error::new(ErrorKind::NoHandler, key_for_handler(actor_type).message());
             return self.engine.refuse(request, error);
         }
         let anywhere = request.envelope().anywhere || !self.placements.is_by_ring(actor_type);

@@ -1,0 +1,117 @@
+//! Decides which actors have their queues read now: a limited number at once, each in its turn. No I/O, clocks or locks.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+
+use quark_core::Text;
+use tokio::time::Instant;
+
+/// Beyond this many actors, wake-ups are dropped. The reader of their partition repeats them.
+const MAX_ACTORS: usize = 100_000;
+
+/// What follows a round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Next {
+    Again,
+    At(Instant),
+    Nothing,
+}
+
+enum Stage {
+    Ready,
+    Running { is_woken: bool },
+    Later(Instant),
+}
+
+pub(crate) struct Rounds {
+    /// The number of further rounds that may run.
+    free: usize,
+    actors: HashMap<Text, Stage>,
+    /// Each with the time of its wake-up, unless it follows a round.
+    ready: VecDeque<(Text, Option<Instant>)>,
+    later: BTreeSet<(Instant, Text)>,
+}
+
+impl Rounds {
+    pub(crate) fn new(at_once: usize) -> Self {
+        Self { free: at_once, actors: HashMap::new(), ready: VecDeque::new(), later: BTreeSet::new() }
+    }
+
+    pub(crate) fn wake(&mut self, id: Text, now: Instant) {
+        let is_full = self.actors.len() >= MAX_ACTORS;
+        match self.actors.get_mut(&id) {
+            Some(Stage::Ready) => {}
+            Some(Stage::Running { is_woken }) => *is_woken = true,
+            Some(Stage::Later(time)) => {
+                self.later.remove(&(*time, id.clone()));
+                self.make_ready(id, Some(now));
+            }
+            None if is_full => {
+                // One that only waits for a retry gives way.
+                if let Some((_, other)) = self.later.pop_last() {
+                    self.actors.remove(&other);
+                    self.make_ready(id, Some(now));
+                }
+            }
+            None => self.make_ready(id, Some(now)),
+        }
+    }
+
+    fn make_ready(&mut self, id: Text, woken: Option<Instant>) {
+        self.actors.insert(id.clone(), Stage::Ready);
+        self.ready.push_back((id, woken));
+    }
+
+    /// Returns an actor whose round begins, and the time of its wake-up. Call it until it returns `None`.
+    pub(crate) fn begin(&mut self, now: Instant) -> Option<(Text, Option<Instant>)> {
+        while self.later.first().is_some_and(|(time, _)| *time <= now)
+            && let Some((_, id)) = self.later.pop_first()
+        {
+            self.make_ready(id, None);
+        }
+        let free = self.free.checked_sub(1)?;
+        let (id, woken) = self.ready.pop_front()?;
+        self.free = free;
+        self.actors.insert(id.clone(), Stage::Running { is_woken: false });
+        Some((id, woken))
+    }
+
+    pub(crate) fn ended(&mut self, id: Text, next: Next) {
+        self.free += 1;
+        match (self.actors.remove(&id), next) {
+            (Some(Stage::Running { is_woken: true }), _) | (_, Next::Again) => self.make_ready(id, None),
+            (_, Next::At(time)) => {
+                self.actors.insert(id.clone(), Stage::Later(time));
+                self.later.insert((time, id));
+            }
+            (_, Next::Nothing) => {}
+        }
+    }
+
+    /// Returns the time at which [`begin`](Self::begin) must be called again.
+    pub(crate) fn next_due(&self) -> Option<Instant> {
+        self.later.first().map(|(time, _)| *time)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_busy_actor_goes_behind_the_others_and_misses_no_wake_up() {
+        let (mut rounds, now) = (Rounds::new(1), Instant::now());
+        let begin = |rounds: &mut Rounds, now| rounds.begin(now).map(|(id, _)| id.to_string());
+        ["a", "b", "b"].into_iter().for_each(|id| rounds.wake(id.into(), now));
+        assert_eq!((begin(&mut rounds, now).as_deref(), begin(&mut rounds, now)), (Some("a"), None));
+        rounds.wake("a".into(), now);
+        rounds.ended("a".into(), Next::Nothing);
+        assert_eq!(begin(&mut rounds, now).unwrap(), "b");
+        let later = now + Duration::from_secs(1);
+        rounds.ended("b".into(), Next::At(later));
+        assert_eq!(begin(&mut rounds, now).unwrap(), "a");
+        rounds.ended("a".into(), Next::Nothing);
+        assert_eq!((begin(&mut rounds, now), begin(&mut rounds, later).as_deref()), (None, Some("b")));
+    }
+}

@@ -1,0 +1,391 @@
+//! Brings the stored messages and jobs of one type to its actors on this silo.
+//!
+//! A *round* reads the fronts of one actor's queues, and tries their messages: those of a queue one after another, the queues side
+//! by side. So the mailbox holds at most one message of each, and calls get their share. Jobs have rounds of their own, one for
+//! each run.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, SystemTime};
+
+use futures_util::future::join_all;
+use quark_core::{Caller, Error, ErrorKind, MAX_TIMEOUT, Result, Text, host};
+use tokio::time::{Instant, timeout};
+
+use super::Directory;
+use super::errand::{Errand, Errands};
+use super::job::Host;
+use crate::clock::{Alarm, Clock, WorkGuard};
+use crate::delivery::Suspects;
+use crate::delivery::messages::{self, Attempt, Next, Rounds, Runner};
+use crate::persist::StoreLink;
+use crate::rows::Rows;
+use crate::storage::ActorKey;
+use crate::storage::queues::{PageSize, Queue, StoredMessage};
+
+/// The number of actors of a type that handle messages at once.
+const MAX_ROUNDS: usize = 1_024;
+const PAGE: PageSize = PageSize { queues: 16, each: 32, bytes: 256 << 10 };
+/// The pause after a round that has met a move, a conflict or an outage.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// How long the next job of an actor waits for one that was cancelled.
+const CANCEL_GRACE: Duration = Duration::from_secs(5);
+/// How long a job that was running in crashes keeps other suspects from running.
+const PROBATION: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Messages,
+    Jobs,
+}
+
+pub(super) struct Post {
+    /// By [`Kind`].
+    rounds: [Mutex<Rounds>; 2],
+    running: AtomicUsize,
+    alarm: Arc<Alarm>,
+    errands: Errands,
+    /// The running job of each actor.
+    jobs: Mutex<BTreeMap<Text, Arc<Errand>>>,
+}
+
+impl Post {
+    pub(super) fn new(clock: &Clock, max_jobs: usize) -> Self {
+        Self {
+            rounds: [MAX_ROUNDS, max_jobs].map(|at_once| Mutex::new(Rounds::new(at_once))),
+            running: AtomicUsize::new(0),
+            alarm: Alarm::new(clock.clone()),
+            errands: Errands::default(),
+            jobs: Mutex::default(),
+        }
+    }
+
+    pub(super) fn alarm(&self) -> &Arc<Alarm> {
+        &self.alarm
+    }
+
+    pub(super) fn errands(&self) -> &Errands {
+        &self.errands
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.running.load(Ordering::Acquire) == 0
+    }
+
+    fn rounds(&self, kind: Kind) -> MutexGuard<'_, Rounds> {
+        self.rounds[kind as usize].lock().expect("no panic while locked")
+    }
+
+    fn jobs(&self) -> MutexGuard<'_, BTreeMap<Text, Arc<Errand>>> {
+        self.jobs.lock().expect("no panic while locked")
+    }
+
+    pub(super) fn job_of(&self, id: &str) -> Option<Arc<Errand>> {
+        self.jobs().get(id).cloned()
+    }
+
+    /// Ends the runs of the jobs of the actors that match. The jobs stay stored.
+    pub(super) fn cancel_jobs(&self, matches: impl Fn(&str) -> bool) {
+        let jobs: Vec<_> =
+            self.jobs().iter().filter(|(id, _)| matches(id)).map(|(_, job)| job.clone()).collect();
+        jobs.iter().for_each(|job| job.cancel());
+    }
+
+    pub(super) fn wake<H: Host>(&self, directory: &Arc<Directory<H>>, kind: Kind, id: Text) {
+        self.rounds(kind).wake(id, self.alarm.now());
+        self.begin_rounds(directory, kind);
+    }
+
+    /// Begins the rounds that are due, as far as there is room.
+    pub(super) fn begin_rounds<H: Host>(&self, directory: &Arc<Directory<H>>, kind: Kind) {
+        loop {
+            let mut rounds = self.rounds(kind);
+            let Some((id, woken)) = rounds.begin(self.alarm.now()) else {
+                return rounds.next_due().into_iter().for_each(|due| self.alarm.set(due));
+            };
+            drop(rounds);
+            self.running.fetch_add(1, Ordering::AcqRel);
+            let (owner, work) = (directory.clone(), self.alarm.work());
+            directory.spawn(async move {
+                let (post, mut work) = (&owner.post, work);
+                let next = Round::run(&owner, kind, id.clone(), woken, &mut work).await;
+                post.rounds(kind).ended(id, next);
+                post.begin_rounds(&owner, kind);
+                post.running.fetch_sub(1, Ordering::AcqRel);
+            });
+        }
+    }
+}
+
+/// How an attempt has ended for its queue.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    /// The message has left the queue.
+    Gone,
+    /// The queue must be read again.
+    Changed,
+    Interrupted,
+}
+
+struct Round<'a, H: Host> {
+    directory: &'a Directory<H>,
+    caller: &'a Caller,
+    link: &'a StoreLink,
+    actor: ActorKey,
+}
+
+impl<H: Host> Round<'_, H> {
+    async fn run(
+        directory: &Directory<H>,
+        kind: Kind,
+        id: Text,
+        woken: Option<Instant>,
+        work: &mut WorkGuard,
+    ) -> Next {
+        let (Some(caller), Some(link)) = (directory.caller(), directory.link()) else { return Next::Nothing };
+        let round = Round { directory, caller, link, actor: ActorKey::new(directory.name().clone(), id) };
+        let next = match kind {
+            _ if !round.is_here() => Ok(Next::Nothing),
+            Kind::Messages => round.handle_messages(woken).await,
+            Kind::Jobs => round.run_job(work).await,
+        };
+        if round.is_here() {
+            return next.unwrap_or_else(|_| round.soon());
+        }
+        let owner = caller.owner(&round.actor.actor_type, &round.actor.actor_id).ok().flatten();
+        if owner.is_some_and(|owner| owner != *caller.id()) {
+            let queue = if kind == Kind::Jobs { Queue::JOBS } else { Queue::OUTSIDE };
+            messages::wake(caller, round.actor, &queue, directory.post.alarm.work());
+            return Next::Nothing;
+        }
+        // The silo may only be cut off for a moment.
+        if directory.is_serving() { round.soon() } else { Next::Nothing }
+    }
+
+    fn is_here(&self) -> bool {
+        self.directory.is_serving()
+            && self.caller.owns(&self.actor.actor_type, &self.actor.actor_id).unwrap_or(false)
+    }
+
+    fn soon(&self) -> Next {
+        Next::At(self.directory.post.alarm.now() + RETRY_DELAY)
+    }
+
+    fn at(&self, due: SystemTime, now: SystemTime) -> Next {
+        Next::At(self.directory.post.alarm.now() + due.duration_since(now).unwrap_or_default())
+    }
+
+    fn after(&self, ending: Ending) -> Next {
+        match ending {
+            Ending::Gone => Next::Nothing,
+            Ending::Changed => Next::Again,
+            Ending::Interrupted => self.soon(),
+        }
+    }
+
+    async fn handle_messages(&self, woken: Option<Instant>) -> Result<Next> {
+        let now = self.link.now().await?.shown;
+        let woken = woken.map(|woken| now - self.directory.post.alarm.now().saturating_duration_since(woken));
+        let page = self.link.due_messages(self.actor.clone(), now, PAGE).await?;
+        let retry = page.next.map_or(Next::Nothing, |due| self.at(due, now));
+        let queues =
+            page.queues.into_iter().map(|(queue, messages)| self.handle_queue(queue, messages, woken));
+        let endings = join_all(queues).await;
+        if endings.contains(&Ending::Interrupted) {
+            return Ok(self.soon());
+        }
+        Ok(if page.has_more {
+            Next::Again
+        } else {
+            endings.into_iter().map(|end| self.after(end)).fold(retry, Next::min)
+        })
+    }
+
+    async fn handle_queue(
+        &self,
+        queue: Queue,
+        messages: Vec<StoredMessage>,
+        mut woken: Option<SystemTime>,
+    ) -> Ending {
+        for message in messages {
+            let attempt = Attempt::new(self.actor.clone(), queue.clone(), message);
+            let ending = match self.directory.operations.is_job(attempt.method()) {
+                true => self.store(attempt.moved(Queue::JOBS), Ending::Gone).await,
+                false => self.attempt(attempt, woken.take(), &mut WorkGuard::default()).await,
+            };
+            match ending.unwrap_or(Ending::Interrupted) {
+                Ending::Gone => {}
+                ending => return ending,
+            }
+        }
+        Ending::Gone
+    }
+
+    async fn run_job(&self, work: &mut WorkGuard) -> Result<Next> {
+        let Some(job) = self.link.first_message(self.actor.clone(), Queue::JOBS).await? else {
+            return Ok(Next::Nothing);
+        };
+        let (attempt, now) =
+            (Attempt::new(self.actor.clone(), Queue::JOBS, job), self.link.now().await?.shown);
+        if attempt.due() > now {
+            return Ok(self.at(attempt.due(), now));
+        }
+        Ok(match self.attempt(attempt, None, work).await? {
+            Ending::Interrupted => self.soon(),
+            Ending::Gone | Ending::Changed => Next::Again,
+        })
+    }
+
+    /// `work` is dropped while a job runs, because test clocks do not wait for jobs.
+    async fn attempt(
+        &self,
+        mut attempt: Attempt,
+        woken: Option<SystemTime>,
+        work: &mut WorkGuard,
+    ) -> Result<Ending> {
+        let now = self.link.now().await?.shown;
+        attempt.count_crash(self.caller);
+        if let Some(obstacle) = attempt.obstacle(now) {
+            return self.give_up(&attempt, &obstacle).await;
+        }
+        let permit = host::silo_data::<Suspects>(self.caller).admit(attempt.crashes()).await?;
+        if !self.is_here() {
+            return Ok(Ending::Interrupted);
+        }
+        if attempt.needs_claim(woken) {
+            let claim = attempt.claim(Runner::of(self.caller), now + self.directory.operations.keep_keys);
+            if !self.link.commit_rows(self.actor.clone(), claim).await? {
+                return Ok(Ending::Changed);
+            }
+        }
+        let errand = Errand::new(attempt);
+        if !errand.attempt().is_job() {
+            let result = self.call(&errand).await;
+            drop(permit);
+            return self.conclude(&errand, result).await;
+        }
+        let post = &self.directory.post;
+        post.jobs().insert(self.actor.actor_id.clone(), errand.clone());
+        // A move, a stop or `cancel_jobs` may have come just before the job was listed.
+        let first = self.link.first_message(self.actor.clone(), Queue::JOBS).await;
+        if !self.is_here()
+            || !first.is_ok_and(|first| first.is_some_and(|first| first.id == errand.attempt().id()))
+        {
+            errand.cancel();
+        }
+        if let Some(permit) = permit {
+            let errand = errand.clone();
+            tokio::spawn(async move { drop((timeout(PROBATION, errand.cancelled()).await, permit)) });
+        }
+        drop(std::mem::take(work));
+        let mut call = std::pin::pin!(self.call(&errand));
+        let result = tokio::select! {
+            biased;
+            () = errand.cancelled() => None,
+            result = &mut call => Some(result),
+        };
+        *work = post.alarm.work();
+        let is_running = result.is_none() && errand.has_begun();
+        let ending = self.conclude(&errand, result.unwrap_or_else(|| Err(errand.cancelled_error()))).await;
+        if is_running && self.is_here() {
+            let _ = timeout(CANCEL_GRACE, call).await;
+        }
+        errand.cancel();
+        post.jobs().remove(&self.actor.actor_id);
+        ending
+    }
+
+    /// Calls the method.
+    async fn call(&self, errand: &Arc<Errand>) -> Result<()> {
+        let Some(body) = errand.attempt().body() else { return Ok(()) };
+        if errand.attempt().is_job() != self.directory.operations.is_job(&body.method) {
+            return Err(Error::invalid("method", &body.method, "is not a job any more"));
+        }
+        self.directory.queue_for(body)?;
+        let listed = self.directory.post.errands.list(errand.clone());
+        let actor = (self.actor.actor_type.clone(), self.actor.actor_id.clone());
+        let call = self
+            .caller
+            .call(actor, &*body.method, body.arguments.clone())
+            .encoding(listed.behind(&body.encoding));
+        let call = call
+            .correlation_id(&*body.correlation_id)
+            .traceparent(&*body.traceparent)
+            .tracestate(&*body.tracestate);
+        match call.timeout(MAX_TIMEOUT).await {
+            // Nobody gets the result.
+            Err(error) if error.kind() == ErrorKind::PayloadTooLarge && errand.has_returned() => Ok(()),
+            result => result.map(drop),
+        }
+    }
+
+    /// Stores what the errand's own commits have not.
+    async fn conclude(&self, errand: &Errand, result: Result<()>) -> Result<Ending> {
+        let attempt = errand.attempt();
+        if errand.is_over() {
+            if let (Err(error), true, false) = (&result, attempt.is_job(), errand.is_cancelled()) {
+                self.directory.report_unawaited(&self.actor.actor_id, attempt.method(), error);
+            }
+            return Ok(Ending::Gone);
+        }
+        let error = match result {
+            _ if errand.is_cancelled() => errand.cancelled_error(),
+            Ok(()) if errand.has_returned() => return self.store(attempt.done(), Ending::Gone).await,
+            Ok(()) => Error::new(ErrorKind::HandlerFailed, "the method returned an error as its value"),
+            Err(error) => error,
+        };
+        if errand.is_refused() && !errand.is_cancelled() {
+            return self.give_up(attempt, &error).await;
+        }
+        if is_circumstance(&error) || !self.is_here() {
+            if let Some(rows) = attempt.interrupted() {
+                self.link.commit_rows(self.actor.clone(), rows).await?;
+            }
+            return Ok(if errand.is_cancelled() { Ending::Changed } else { Ending::Interrupted });
+        }
+        self.directory.report_unawaited(&self.actor.actor_id, attempt.method(), &error);
+        match attempt.failed(&error, self.link.now().await?.shown, self.directory.operations.give_up_after) {
+            Some(rows) => self.store(rows, Ending::Changed).await,
+            None => self.give_up(attempt, &error).await,
+        }
+    }
+
+    async fn give_up(&self, attempt: &Attempt, error: &Error) -> Result<Ending> {
+        let ending = self.store(attempt.given_up(error), Ending::Gone).await?;
+        if ending == Ending::Gone {
+            attempt.report_given_up(error);
+        }
+        Ok(ending)
+    }
+
+    /// Commits rows by themselves. Returns `ending` if their message was still there.
+    async fn store(&self, rows: Rows, ending: Ending) -> Result<Ending> {
+        let wake = messages::waker(&rows);
+        if !self.link.commit_rows(self.actor.clone(), rows).await? {
+            return Ok(Ending::Changed);
+        }
+        wake(self.caller, || self.directory.post.alarm.work());
+        Ok(ending)
+    }
+}
+
+/// Returns true for the errors that are no failure of the message. Those of its nested calls come as `HANDLER_FAILED`.
+fn is_circumstance(error: &Error) -> bool {
+    use ErrorKind::*;
+    matches!(
+        error.kind(),
+        Cancelled
+            | Conflict
+            | ConnectionLost
+            | Isolated
+            | NoHandler
+            | NoSilo
+            | NotOwner
+            | NotRunning
+            | Overloaded
+            | StorageUnavailable
+            | Timeout
+            | Unreachable
+    )
+}

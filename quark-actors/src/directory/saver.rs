@@ -1,0 +1,145 @@
+//! A handle to one running step, which does not name the type of its host: saves for it, and checks what it wants stored.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quark_core::{Error, ErrorKind, Result};
+
+use super::errand::Errand;
+use super::job::Host;
+use super::loans::Loan;
+use super::slot::{ActorOf, Slot, silo_ended};
+use crate::actor::Answer;
+use crate::letter::{Addressed, Letter};
+use crate::storage::commit::RowChange;
+use crate::storage::queues::{MessageId, Queue};
+use crate::turn_changes::TurnChanges;
+
+/// Its methods are those of [`Job`](super::Job) with the same names.
+pub(crate) struct Saver {
+    target: Arc<dyn SaveTarget>,
+    number: u64,
+    /// The job that takes this turn.
+    errand: Option<Arc<Errand>>,
+}
+
+impl Saver {
+    pub(super) fn new(target: Arc<dyn SaveTarget>, number: u64, errand: Option<Arc<Errand>>) -> Self {
+        Self { target, number, errand }
+    }
+
+    pub(crate) fn save(
+        &self,
+        state: Option<Bytes>,
+        changes: &mut TurnChanges,
+        answer: impl FnOnce(Result<()>) + Send + 'static,
+    ) {
+        // A save that is refused must leave the changes to the end of the turn.
+        if let Err(error) = self.target.check_may_save() {
+            return answer(Err(error));
+        }
+        let (mut changes, answer): (_, Answer) =
+            (changes.take_stored(), Box::new(|saved| answer(saved.map(drop))));
+        let answer = match self.errand.clone() {
+            Some(errand) => errand.guard(&mut changes, answer),
+            None => answer,
+        };
+        self.target.clone().save(self.number, state, changes, answer);
+    }
+
+    pub(crate) fn check_reminders(&self) -> Result<()> {
+        self.target.place().check_reminders()
+    }
+
+    pub(crate) fn enqueue(&self, changes: &mut TurnChanges, letter: Letter) -> Result<MessageId> {
+        let (letter, sender, queue) = self.target.place().seal(letter)?;
+        changes.rows().enqueue(&letter, sender, queue)
+    }
+
+    pub(crate) fn on_error(
+        &self,
+        changes: &mut TurnChanges,
+        message: MessageId,
+        instead: Letter,
+    ) -> Result<()> {
+        changes.rows().on_error(message, self.target.place().seal(instead)?.0)
+    }
+
+    pub(crate) fn cancel_jobs(&self, changes: &mut TurnChanges) {
+        if self.target.place().has_queues() {
+            changes.rows().push(RowChange::Clear { queue: Queue::JOBS, sender: None });
+        }
+    }
+
+    pub(crate) fn finish_job(&self, changes: &mut TurnChanges) -> Result<()> {
+        if self.errand.is_none() {
+            return Err(Error::new(ErrorKind::InvalidArgument, "only the turn of a job can be its last one"));
+        }
+        changes.end_job();
+        Ok(())
+    }
+}
+
+pub(super) trait SaveTarget: Send + Sync {
+    fn save(self: Arc<Self>, number: u64, state: Option<Bytes>, changes: TurnChanges, answer: Answer);
+    fn check_may_save(&self) -> Result<()>;
+    fn place(&self) -> &dyn Place;
+}
+
+/// An actor on this silo.
+pub(super) trait Place {
+    fn check_reminders(&self) -> Result<()>;
+    fn has_queues(&self) -> bool;
+    /// Checks a letter of the actor. Returns it with its sender and its queue.
+    fn seal(&self, letter: Letter) -> Result<(Addressed, Queue, Queue)>;
+}
+
+impl<H: Host> Place for Slot<H> {
+    fn check_reminders(&self) -> Result<()> {
+        self.directory().check_reminders()
+    }
+
+    fn has_queues(&self) -> bool {
+        self.directory().check_queues().is_ok()
+    }
+
+    fn seal(&self, letter: Letter) -> Result<(Addressed, Queue, Queue)> {
+        let (directory, author) = (self.directory(), self.key());
+        directory.check_queues()?;
+        let letter = letter.seal(Some(&author), directory.caller().ok_or_else(silo_ended)?)?;
+        let (sender, to) = (Queue::of(&author), letter.to());
+        let is_job = to.actor_type == author.actor_type && directory.queue_for(&letter.body)? == Queue::JOBS;
+        // Its own jobs go where `cancel_jobs` finds them. Those for others keep their order with earlier messages.
+        let queue = if is_job && to == author { Queue::JOBS } else { sender.clone() };
+        Ok((letter, sender, queue))
+    }
+}
+
+impl<H: Host> SaveTarget for Slot<H> {
+    fn save(self: Arc<Self>, number: u64, state: Option<Bytes>, changes: TurnChanges, answer: Answer) {
+        let success = self.directory().success(state, changes);
+        self.tell(|actor, cx| actor.save(cx, number, success, answer));
+    }
+
+    fn check_may_save(&self) -> Result<()> {
+        self.read(ActorOf::<H>::check_may_save)
+    }
+
+    fn place(&self) -> &dyn Place {
+        self
+    }
+}
+
+impl<H: Host> SaveTarget for Loan<H> {
+    fn save(self: Arc<Self>, _number: u64, state: Option<Bytes>, changes: TurnChanges, answer: Answer) {
+        Self::save(&self, self.directory().success(state, changes), answer);
+    }
+
+    fn check_may_save(&self) -> Result<()> {
+        Ok(())
+    }
+
+    fn place(&self) -> &dyn Place {
+        self.slot()
+    }
+}
