@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use quark_core::{Delivered, Error, RedisClient, RedisCommand, RedisConnection, RedisValue, Result};
 
 use super::checks::{Checks, is_outage};
+use super::format;
 
 /// Operations fail at once for this long after a failed connection attempt. Otherwise each would make an attempt of its own,
 /// one after the other.
@@ -43,6 +44,9 @@ impl LazyConnection {
 
     /// Sends commands once, and waits for `replicas`. Returns a result for each.
     pub(super) async fn send(&self, commands: Vec<RedisCommand>, replicas: u16) -> Vec<Result<RedisValue>> {
+        if commands.is_empty() {
+            return Vec::new();
+        }
         let connection = match self.connected().await {
             Ok(connection) => connection,
             Err(error) => return vec![Err(error); commands.len()],
@@ -54,7 +58,7 @@ impl LazyConnection {
         results.into_iter().map(|result| result.map_err(|error| self.checks.named(&error))).collect()
     }
 
-    /// Runs commands that only read. Tries twice, because Redis may have closed an idle connection.
+    /// Runs commands that may be repeated. Tries twice, because Redis may have closed an idle connection.
     pub(super) async fn read(&self, commands: Vec<RedisCommand>) -> Result<Vec<RedisValue>> {
         match self.send(commands.clone(), 0).await.into_iter().collect() {
             Err(error) if is_outage(&error) => self.send(commands, 0).await.into_iter().collect(),
@@ -65,6 +69,16 @@ impl LazyConnection {
     /// Returns the connection, if one is open and leads to a Redis Cluster.
     pub(super) fn cluster(&self) -> Option<Arc<RedisConnection>> {
         self.open().filter(|connection| connection.is_cluster())
+    }
+
+    /// Returns a number that is the same for the partitions of one server.
+    pub(super) fn shard(&self, cluster: &str, partition: u16) -> u64 {
+        self.cluster().map_or(0, |nodes| nodes.server_of(&format::partition_key(cluster, partition, "")))
+    }
+
+    /// Returns the error for stored data that has none of the known forms.
+    pub(super) fn unreadable(&self, what: &str, key: &str) -> Error {
+        self.checks.problem(&format!("has an unreadable {what} in the key {key}"))
     }
 
     /// Repeats the checks in the background, if they are due. If they fail, the next operation connects again and meets the

@@ -11,7 +11,8 @@
 //! <cluster>:{1a3}:reminders        sorted set: "Cart:ann:close" with the score 0, for lists and deletions
 //! ```
 //!
-//! `1a3` is the partition of the actor. The braces make it the hash tag in a Redis Cluster.
+//! `1a3` is the partition of the actor. The braces make it the hash tag in a Redis Cluster. [`mail_format`](super::mail_format)
+//! has the forms of messages and keys.
 
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ pub(super) fn mark_key(cluster: &str, actor: &ActorKey) -> String {
     format!("{cluster}:{{{:03x}}}:mark:{}", actor.partition(), index_entry(actor))
 }
 
-/// Returns a key of a partition: `actors`, `due`, `rem` or `reminders`.
+/// Returns a key of a partition, such as `actors`.
 pub(super) fn partition_key(cluster: &str, partition: u16, name: &str) -> String {
     format!("{cluster}:{{{partition:03x}}}:{name}")
 }
@@ -77,13 +78,13 @@ pub(super) fn parse_mark(mark: &[u8]) -> Option<(Tag, Text)> {
     Some((Tag(tag.parse().ok()?), silo.into()))
 }
 
-/// Returns the entry that names a reminder in the sorted sets and the hash of its partition. With an empty `name`,
-/// returns the prefix of all the actor's entries.
-pub(super) fn reminder_entry(actor: &ActorKey, name: &str) -> String {
+/// Returns the entry that names a reminder, a queue or a key in the sorted sets and hashes of its partition. With an empty
+/// `name`, returns the prefix of all the actor's entries.
+pub(super) fn row_entry(actor: &ActorKey, name: &str) -> String {
     format!("{}:{}:{name}", escape(&actor.actor_type, ':'), escape(&actor.actor_id, ':'))
 }
 
-pub(super) fn parse_reminder_entry(entry: &[u8]) -> Option<(ActorKey, Text)> {
+pub(super) fn parse_row_entry(entry: &[u8]) -> Option<(ActorKey, Text)> {
     let mut parts = std::str::from_utf8(entry).ok()?.splitn(3, ':');
     let (actor_type, actor_id, name) = (parts.next()?, parts.next()?, parts.next()?);
     Some((ActorKey::new(unescape(actor_type, ':'), unescape(actor_id, ':')), name.into()))
@@ -151,8 +152,8 @@ mod tests {
     fn keys_and_reminders_never_change() {
         let actor = ActorKey::new("A:b", "c:{d} e");
         assert_eq!(partition_key("quark", 7, "due"), "quark:{007}:due");
-        assert_eq!(reminder_entry(&actor, "f:g"), "A%3Ab:c%3A{d} e:f:g");
-        assert_eq!(parse_reminder_entry(b"A%3Ab:c%3A{d} e:f:g"), Some((actor, "f:g".into())));
+        assert_eq!(row_entry(&actor, "f:g"), "A%3Ab:c%3A{d} e:f:g");
+        assert_eq!(parse_row_entry(b"A%3Ab:c%3A{d} e:f:g"), Some((actor, "f:g".into())));
         let reminder = Reminder {
             name: "close".into(),
             due: from_millis(1_700_000_000_123),

@@ -7,14 +7,15 @@ use super::format;
 use crate::storage::names;
 
 /// The maximum number of partitions that one pipeline searches.
-const MAX_PARTITIONS: u16 = 64;
+const MAX_PARTITIONS: usize = 64;
 
-/// Scans the sorted set `index` of each partition, starting after `after`. Returns up to `most` entries with their
+/// Scans the sorted set `index` of each of these ascending partitions, starting after `after`. Returns up to `most` entries with their
 /// partitions, filtered by `actor_type` if given.
 pub(super) async fn find(
     connection: &LazyConnection,
     cluster: &str,
     index: &str,
+    partitions: &[u16],
     actor_type: Option<&str>,
     after: Option<(u16, String)>,
     most: usize,
@@ -25,35 +26,46 @@ pub(super) async fn find(
         Some(name) => (format!("[{name}:"), format!("({name};")),
         None => ("-".to_owned(), "+".to_owned()),
     };
-    let mut first = after.as_ref().map_or(0, |(partition, _)| *partition);
-    let mut after = after.map(|(_, name)| name).filter(|after| start[1..] <= **after);
+    let first = after.as_ref().map_or(0, |(partition, _)| *partition);
+    let mut left = &partitions[partitions.partition_point(|partition| *partition < first)..];
+    let after = after.map(|(_, name)| name).filter(|after| start[1..] <= **after);
     let mut found = Vec::new();
     // Start with few partitions, since one may fill the page; then grow the batch, since many may be empty.
     let mut count = 1;
-    while found.len() < most && first < names::PARTITIONS {
-        let partitions = first..(first + count).min(names::PARTITIONS);
-        let search = |partition| {
-            let after = after.as_ref().filter(|_| partition == first);
+    while found.len() < most && !left.is_empty() {
+        let partitions;
+        (partitions, left) = left.split_at(count.min(left.len()));
+        let search = |partition: &u16| {
+            let after = after.as_ref().filter(|_| *partition == first);
             let start = after.map_or(start.clone(), |after| format!("({after}"));
-            let key = format::partition_key(cluster, partition, index);
+            let key = format::partition_key(cluster, *partition, index);
             let command = RedisCommand::new("ZRANGEBYLEX").arg(key).arg(start).arg(&end);
-            command.arg("LIMIT").arg("0").arg((most - found.len()).to_string())
+            command.arg("LIMIT").arg("0").arg(limit(most - found.len()).to_string())
         };
-        let lists = connection.read(partitions.clone().map(search).collect()).await?;
-        for (partition, list) in partitions.clone().zip(&lists) {
+        let lists = connection.read(partitions.iter().map(search).collect()).await?;
+        for (partition, list) in partitions.iter().zip(&lists) {
             let names = entries(list).map(|name| String::from_utf8_lossy(name).into_owned());
-            found.extend(names.map(|name| (partition, name)));
+            found.extend(names.map(|name| (*partition, name)));
         }
-        (first, after, count) = (partitions.end, None, (count * 2).min(MAX_PARTITIONS));
+        count = (count * 2).min(MAX_PARTITIONS);
     }
     found.truncate(most);
     Ok(found)
 }
 
+/// Returns a count that Redis and Lua take for what it is.
+pub(super) fn limit(count: usize) -> u32 {
+    count.try_into().unwrap_or(u32::MAX)
+}
+
+/// Returns the values in a list.
+pub(super) fn items(list: &RedisValue) -> Option<&[RedisValue]> {
+    if let RedisValue::List(items) = list { Some(items) } else { None }
+}
+
 /// Iterates over the strings in a list.
 pub(super) fn entries(list: &RedisValue) -> impl Iterator<Item = &[u8]> {
-    let entries = if let RedisValue::List(entries) = list { &entries[..] } else { &[] };
-    entries.iter().filter_map(|entry| match entry {
+    items(list).unwrap_or_default().iter().filter_map(|entry| match entry {
         RedisValue::Bytes(entry) => Some(&entry[..]),
         _ => None,
     })

@@ -1,10 +1,16 @@
 //! The store in Redis.
 
 mod checks;
+mod claims;
+mod commits;
 mod connection;
 mod format;
+mod keys;
 mod listing;
-mod scripts;
+mod mail_format;
+mod queues;
+mod relay;
+mod script;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -13,16 +19,26 @@ use std::time::{Duration, SystemTime};
 use quark_core::{BoxFuture, Error, RedisClient, RedisCommand, RedisUrl, RedisValue, Result, Text};
 
 use self::checks::Checks;
+use self::commits::Setup;
 use self::connection::LazyConnection;
+use self::keys::Keys;
 use self::listing::entries;
+use self::queues::Queues;
+use self::relay::Relay;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
+use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
 use super::{
-    ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
-    StoreOptions, Tag, from_millis, single_writes,
+    ActorKey, DueReminder, MAX_LIST_BYTES, PARTITIONS, Record, Reminder, ReminderChange, ReminderStore,
+    Store, StoreOptions, Tag, from_millis, single_writes,
 };
 
 /// The maximum number of records, reminders or partitions that one pipeline reads.
 const MAX_READS: usize = 64;
+
+/// Returns the server's Unix time in microseconds.
+const TIME: &str = "
+local time = redis.call('TIME')
+return time[1] * 1000000 + time[2]";
 
 #[derive(Clone)]
 pub(super) struct RedisStore(Arc<Inner>);
@@ -32,6 +48,9 @@ struct Inner {
     /// With replicas, this is another connection, because `WAIT` blocks it.
     writes: Arc<LazyConnection>,
     checks: Arc<Checks>,
+    keys: Arc<Keys>,
+    /// Only in a Redis Cluster.
+    relay: Option<Arc<Relay>>,
     cluster: String,
     replicas: u16,
     max_state: usize,
@@ -46,8 +65,11 @@ impl RedisStore {
         };
         let reads = connection()?;
         let writes = if replicas > 0 { connection()? } else { reads.clone() };
+        let keys = Arc::new(Keys::new(cluster, reads.clone()));
+        let relay =
+            url.is_cluster().then(|| Arc::new(Relay::new(cluster, reads.clone(), writes.clone(), replicas)));
         let (cluster, max_state) = (cluster.to_owned(), options.max_state);
-        Ok(Self(Arc::new(Inner { reads, writes, checks, cluster, replicas, max_state })))
+        Ok(Self(Arc::new(Inner { reads, writes, checks, keys, relay, cluster, replicas, max_state })))
     }
 
     /// Runs an operation that holds the store, so that its future can outlive the handle.
@@ -80,8 +102,11 @@ impl CommitStore for RedisStore {
     }
 
     fn lane(&self, partition: u16) -> u64 {
-        let key = || format::partition_key(&self.0.cluster, partition, "");
-        self.0.reads.cluster().map_or(0, |cluster| cluster.server_of(&key()))
+        self.0.reads.shard(&self.0.cluster, partition)
+    }
+
+    fn queues(&self) -> Option<&dyn QueueStore> {
+        Some(self)
     }
 
     fn max_state(&self) -> Option<usize> {
@@ -91,7 +116,50 @@ impl CommitStore for RedisStore {
     fn problem(&self) -> Option<String> {
         self.0.reads.check_if_due();
         self.0.writes.check_if_due();
-        self.0.checks.recent_loss()
+        self.0.checks.recent_loss().or_else(|| self.0.relay.as_ref()?.problem())
+    }
+}
+
+impl QueueStore for RedisStore {
+    fn load_key(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<StoredKey>>> {
+        self.run(|store| async move { store.keys.load(&actor, name).await })
+    }
+
+    fn due_messages(
+        &self,
+        actor: ActorKey,
+        now: SystemTime,
+        size: PageSize,
+    ) -> BoxFuture<'static, Result<DueMessages>> {
+        self.run(|store| async move { store.queues().due(&actor, now, size).await })
+    }
+
+    fn read_queue(
+        &self,
+        actor: ActorKey,
+        queue: Queue,
+        after: Option<u64>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<(u64, StoredMessage)>>> {
+        self.run(|store| async move { store.queues().read(&actor, &queue, after, most).await })
+    }
+
+    /// Silos call this at intervals, so its first page also sweeps keys and empties outboxes, unless this process only reads.
+    fn list_queues(
+        &self,
+        partitions: Vec<u16>,
+        after: Option<(ActorKey, Queue)>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<QueueSummary>>> {
+        self.run(|store| async move {
+            if after.is_none() && store.checks.is_prepared() {
+                store.keys.begin_sweep(&partitions);
+                if let Some(relay) = &store.relay {
+                    relay.recover(&partitions).await;
+                }
+            }
+            store.queues().list(&partitions, after, most).await
+        })
     }
 }
 
@@ -151,7 +219,7 @@ impl ReminderStore for RedisStore {
 
     fn load_reminder(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<Reminder>>> {
         self.run(move |store| async move {
-            let load = store.reminder_command(actor.partition(), &format::reminder_entry(&actor, &name));
+            let load = store.reminder_command(actor.partition(), &format::row_entry(&actor, &name));
             store.reminder(&actor, &name, &store.reads.read(vec![load]).await?[0])
         })
     }
@@ -181,19 +249,40 @@ impl ReminderStore for RedisStore {
 }
 
 impl Inner {
+    fn queues(&self) -> Queues<'_> {
+        Queues::new(&self.cluster, &self.reads)
+    }
+
+    /// Returns entries of an index, with those of all partitions in one order.
+    async fn search(
+        &self,
+        index: &str,
+        actor_type: Option<&str>,
+        after: Option<(u16, String)>,
+        most: usize,
+    ) -> Result<Vec<(u16, String)>> {
+        let all: Vec<_> = (0..PARTITIONS).collect();
+        listing::find(&self.reads, &self.cluster, index, &all, actor_type, after, most).await
+    }
+
     async fn commit(&self, batch: &[Commit], expires: SystemTime) -> Vec<Result<Outcome>> {
         if !self.checks.is_prepared()
             && let Err(error) = self.reads.prepare(self.replicas).await
         {
             return vec![Err(error); batch.len()];
         }
-        let in_full = |commit| scripts::commit(&self.cluster, commit, expires);
+        let (has_outboxes, has_replicas) = (self.relay.is_some(), self.replicas > 0);
+        let setup = Setup { cluster: &self.cluster, has_outboxes, has_replicas };
+        let in_full = |commit| commits::in_full(setup, commit, expires);
         // A short command that is undecided comes again after the others, which would reorder the commits of one actor.
         let are_apart = batch.iter().map(|commit| &commit.actor).collect::<HashSet<_>>().len() == batch.len();
-        let short = |commit| are_apart.then(|| scripts::replace(&self.cluster, commit, expires)).flatten();
+        let short = |commit| are_apart.then(|| commits::replace(&self.cluster, commit, expires)).flatten();
         let commands = batch.iter().map(|commit| short(commit).unwrap_or_else(|| in_full(commit)));
-        let mut results = self.writes.send(commands.collect(), self.replicas).await;
-        let is_undecided = |at: &usize| results[*at].as_ref().is_ok_and(|value| *value == scripts::UNDECIDED);
+        // The outboxes are read in the same pipeline, so that one `WAIT` confirms them too.
+        let delivery = self.relay.as_ref().map(|relay| relay.delivery(batch)).unwrap_or_default();
+        let mut results = self.writes.send(commands.chain(delivery.reads()).collect(), self.replicas).await;
+        delivery.finish(results.split_off(batch.len())).await;
+        let is_undecided = |at: &usize| results[*at].as_ref().is_ok_and(|value| *value == commits::UNDECIDED);
         let undecided: Vec<_> = (0..results.len()).filter(is_undecided).collect();
         if !undecided.is_empty() {
             let commands = undecided.iter().map(|at| in_full(&batch[*at])).collect();
@@ -202,7 +291,7 @@ impl Inner {
             }
         }
         let outcome = |(commit, result): (&Commit, Result<RedisValue>)| {
-            scripts::outcome(&result?).unwrap_or_else(|| Err(self.unreadable(&commit.actor)))
+            commits::outcome(&result?).unwrap_or_else(|| Err(self.unreadable(&commit.actor)))
         };
         batch.iter().zip(results).map(outcome).collect()
     }
@@ -245,7 +334,7 @@ impl Inner {
     ) -> Result<Vec<(ActorKey, Record)>> {
         let mut after = after.map(|actor| (actor.partition(), format::index_entry(actor)));
         loop {
-            let names = listing::find(&self.reads, &self.cluster, "actors", actor_type, after, most).await?;
+            let names = self.search("actors", actor_type, after, most).await?;
             let Some(last) = names.last().cloned() else { return Ok(Vec::new()) };
             let actors = names.iter().filter_map(|(partition, name)| {
                 // An entry in the wrong partition would restart the listing.
@@ -282,7 +371,7 @@ impl Inner {
     /// In a Redis Cluster, all silos ask the node with the store's id, and so have one clock. While that node is away, they ask
     /// the first other one.
     async fn now(&self) -> Result<SystemTime> {
-        let ask = RedisCommand::new("EVAL").arg(scripts::TIME);
+        let ask = RedisCommand::new("EVAL").arg(TIME);
         let mut answers =
             self.reads.read(vec![ask.clone().arg("1").arg(format::store_key(&self.cluster))]).await;
         if let (Err(_), Some(cluster)) = (&answers, self.reads.cluster()) {
@@ -305,8 +394,7 @@ impl Inner {
     fn reminder(&self, actor: &ActorKey, name: &str, value: &RedisValue) -> Result<Option<Reminder>> {
         let RedisValue::Bytes(value) = value else { return Ok(None) };
         format::parse_reminder(name, value).map(Some).ok_or_else(|| {
-            self.checks
-                .problem(&format!("has an unreadable reminder {}", format::reminder_entry(actor, name)))
+            self.checks.problem(&format!("has an unreadable reminder {}", format::row_entry(actor, name)))
         })
     }
 
@@ -321,7 +409,7 @@ impl Inner {
             for list in self.reads.read(partitions.iter().map(search).collect()).await? {
                 let entries: Vec<_> = entries(&list).collect();
                 found.extend(entries.chunks_exact(2).filter_map(|pair| {
-                    let (actor, name) = format::parse_reminder_entry(pair[0])?;
+                    let (actor, name) = format::parse_row_entry(pair[0])?;
                     let due: f64 = std::str::from_utf8(pair[1]).ok()?.parse().ok()?;
                     Some(DueReminder { actor, name, due: from_millis(due as i64) })
                 }));
@@ -336,17 +424,16 @@ impl Inner {
         after: Option<&(ActorKey, Text)>,
         most: usize,
     ) -> Result<Vec<(ActorKey, Reminder)>> {
-        let mut after = after.map(|(actor, name)| (actor.partition(), format::reminder_entry(actor, name)));
+        let mut after = after.map(|(actor, name)| (actor.partition(), format::row_entry(actor, name)));
         loop {
-            let names =
-                listing::find(&self.reads, &self.cluster, "reminders", actor_type, after, most).await?;
+            let names = self.search("reminders", actor_type, after, most).await?;
             let Some(last) = names.last().cloned() else { return Ok(Vec::new()) };
             let mut reminders = Vec::new();
             for names in names.chunks(MAX_READS) {
                 let loads = names.iter().map(|(partition, entry)| self.reminder_command(*partition, entry));
                 let values = self.reads.read(loads.collect()).await?;
                 for ((_, entry), value) in names.iter().zip(&values) {
-                    let Some((actor, name)) = format::parse_reminder_entry(entry.as_bytes()) else {
+                    let Some((actor, name)) = format::parse_row_entry(entry.as_bytes()) else {
                         continue;
                     };
                     reminders.extend(self.reminder(&actor, &name, value)?.map(|reminder| (actor, reminder)));

@@ -1,6 +1,6 @@
 //! The contract tests for messages.
 
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 
@@ -12,6 +12,7 @@ use crate::storage::queues::{
 };
 use crate::storage::{ActorKey, PARTITIONS, from_millis};
 
+const ARRIVAL_LIMIT: Duration = Duration::from_secs(30);
 const ALL: PageSize = PageSize { queues: 100, each: 100, bytes: 1 << 20 };
 
 impl CheckCommits<'_> {
@@ -104,6 +105,19 @@ impl CheckQueues<'_> {
         }
     }
 
+    /// Waits until this run has so many messages, because they may arrive after their commit.
+    async fn arrive(&self, count: usize) -> Checked {
+        let (partitions, began): (Vec<_>, _) = ((0..PARTITIONS).collect(), Instant::now());
+        loop {
+            let found: u64 = self.list(&partitions, 100).await?.iter().map(|queue| queue.length).sum();
+            if found >= count as u64 {
+                return Ok(());
+            }
+            ensure!(began.elapsed() < ARRIVAL_LIMIT, "only {found} of {count} messages have arrived");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+
     /// Checks the messages of a queue, and its entry in the list.
     async fn holds(
         &self,
@@ -151,6 +165,7 @@ impl CheckQueues<'_> {
             (&last, Outcome::Stored),
         ];
         self.commits.decides(&batch, "commits with messages").await?;
+        self.arrive(4).await?;
         self.holds(&bob, &queue, &[&one, &two, &three], "after commits with messages").await?;
         self.holds(&ann, &queue, &[&own], "after its actor was deleted").await?;
         ensure!(self.commits.read(&bob).await? == Found::Nothing, "a message gave its receiver a tag");
@@ -303,6 +318,7 @@ impl CheckQueues<'_> {
             names.map(|(id, name)| (self.actor(id), message(&from(name), name.to_owned()))).collect();
         self.change(&sender, all.iter().map(|(to, message)| append(to, &message.sender, message)).collect())
             .await?;
+        self.arrive(all.len()).await?;
         for (actor, message) in &all {
             self.holds(actor, &message.sender, &[message], "with similar names").await?;
             let due = self.due(actor, self.commits.now, ALL).await?.queues;
@@ -323,6 +339,7 @@ impl CheckQueues<'_> {
         let queue = Queue::of(&ann);
         let messages: Vec<_> = (0..10_000).map(|i| message(&queue, i.to_string())).collect();
         self.change(&ann, messages.iter().map(|message| append(&bob, &queue, message)).collect()).await?;
+        self.arrive(messages.len()).await?;
         ensure!(
             self.read(&bob, &queue, 10_000).await? == messages,
             "10,000 messages of one commit were changed"
@@ -337,6 +354,7 @@ impl CheckQueues<'_> {
         let pairs = || actors.iter().flat_map(|actor| queues.iter().map(move |queue| (actor, queue)));
         self.change(&sender, pairs().map(|(to, queue)| append(to, queue, &message(queue, "x"))).collect())
             .await?;
+        self.arrive(60).await?;
         let partitions: Vec<_> = (0..PARTITIONS).collect();
         let all = self.list(&partitions, 100).await?;
         let has = |(actor, queue): (&_, &_)| all.iter().any(|one| (&one.actor, &one.queue) == (actor, queue));

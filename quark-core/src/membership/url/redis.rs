@@ -99,6 +99,13 @@ impl RedisUrl {
         parsed.map_err(|problem| Error::invalid(argument, scheme_only(text), &problem))
     }
 
+    /// Returns true if the URL names a Redis Cluster.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_cluster(&self) -> bool {
+        self.form == RedisForm::Cluster
+    }
+
     /// Parses the text after `scheme://`.
     fn parse(scheme: &str, rest: &str) -> Result<Self, InvalidUrlReason> {
         if let Some((_, fragment)) = rest.split_once('#') {

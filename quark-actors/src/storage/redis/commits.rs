@@ -1,0 +1,219 @@
+//! Commits as Lua scripts, and their results. All keys of an actor are in one slot of a Redis Cluster.
+//!
+//! A deletion begins with `DEL`, so that a full Redis accepts it, and a new state with `HSET`, so that it does not.
+
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use quark_core::{RedisCommand, RedisValue, Result};
+
+use super::script::{Part, Script, Table, flag, text};
+use super::{format, mail_format};
+use crate::storage::commit::{
+    Commit, Condition, Head, MARK_LIFETIME, Outcome, RecordChange, RowChange, StateChange, expired,
+};
+use crate::storage::queues::{Queue, StoredMessage};
+use crate::storage::{ActorKey, ReminderChange, to_millis};
+
+/// The commit of most turns, which replaces a record and nothing else. Returns 0 if [`in_full`] must decide. It is short, because
+/// Redis hashes a script on each call, and has one key, so that it works while its slot is moved.
+const REPLACE: &str = "
+if redis.call('TIME')[1] * 1000 > ARGV[1] + 0 or string.match(redis.call('HGET', KEYS[1], 'meta') or '', '^%d*') ~= ARGV[2] then return 0 end
+redis.call('HSET', KEYS[1], 'meta', ARGV[3], 'data', ARGV[4])
+return 1";
+
+/// The result of [`replace`] if the commit needs [`in_full`].
+pub(super) const UNDECIDED: RedisValue = RedisValue::Integer(0);
+
+/// Returns the short command for a commit, if it has one.
+pub(super) fn replace(cluster: &str, commit: &Commit, expires: SystemTime) -> Option<RedisCommand> {
+    let change = commit.record.as_ref().filter(|_| commit.conditions.is_empty() && commit.rows.is_empty())?;
+    let (expects, record) = (change.expects?, change.applied_to(None)?);
+    let command =
+        RedisCommand::new("EVAL").arg(REPLACE).arg("1").arg(format::record_key(cluster, &commit.actor));
+    let command = command.arg(to_millis(expires).to_string()).arg(expects.0.to_string());
+    Some(command.arg(format::meta(&record)).arg(&record.data))
+}
+
+/// What the script of a commit depends on.
+#[derive(Clone, Copy)]
+pub(super) struct Setup<'a> {
+    pub(super) cluster: &'a str,
+    /// Messages for other partitions go to outboxes.
+    pub(super) has_outboxes: bool,
+    /// A `WAIT` follows.
+    pub(super) has_replicas: bool,
+}
+
+/// Returns the command that decides about any commit.
+pub(super) fn in_full(setup: Setup<'_>, commit: &Commit, expires: SystemTime) -> RedisCommand {
+    let (cluster, actor, partition) = (setup.cluster, &commit.actor, commit.actor.partition());
+    let keys = vec![format::record_key(cluster, actor), format::mark_key(cluster, actor)];
+    let mut steps = Steps { script: Script::new(cluster, Part::Commit, keys), actor, partition };
+    let change = commit.record.as_ref();
+    let [expects, tag] = [change.and_then(|change| change.expects), change.map(|change| change.tag)]
+        .map(|tag| tag.map_or_else(Bytes::new, |tag| text(tag.0)));
+    steps.script.arguments([millis(expires), expects, tag, lifetime(), text(commit.conditions.len())]);
+    for condition in &commit.conditions {
+        steps.condition(condition);
+    }
+    if let Some(change) = change {
+        steps.record(change);
+    }
+    for row in &commit.rows {
+        steps.row(row, setup.has_outboxes);
+    }
+    // The commit may repeat one that the replicas do not have yet, and so change nothing.
+    let always_writes =
+        |row: &RowChange| matches!(row, RowChange::Key(_) | RowChange::Reminder(ReminderChange::Set(_)));
+    if setup.has_replicas && change.is_none() && !commit.rows.iter().any(always_writes) {
+        let mail = steps.table(Table::Mail);
+        steps.script.step(Part::Confirm, "confirm", [mail]);
+    }
+    steps.script.command()
+}
+
+/// Adds the steps of a commit to its script.
+struct Steps<'a> {
+    script: Script<'a>,
+    actor: &'a ActorKey,
+    partition: u16,
+}
+
+impl Steps<'_> {
+    fn table(&mut self, table: Table) -> Bytes {
+        self.script.table(self.partition, table)
+    }
+
+    /// Adds a step for a named row of the actor.
+    fn on_entry(&mut self, table: Table, part: Part, step: &'static str, name: &str, more: &[Bytes]) {
+        let row = [self.table(table), format::row_entry(self.actor, name).into()];
+        self.script.step(part, step, [&row, more].concat());
+    }
+
+    fn on_queue(&mut self, part: Part, step: &'static str, queue: &Queue, more: &[Bytes]) {
+        let queue = [self.table(Table::Mail), format::row_entry(self.actor, "").into(), text(queue.name())];
+        self.script.step(part, step, [&queue, more].concat());
+    }
+
+    fn condition(&mut self, condition: &Condition) {
+        match condition {
+            Condition::ReminderDue { name, due } => {
+                self.on_entry(Table::Reminders, Part::Reminders, "is_due", name, &[millis(*due)]);
+            }
+            Condition::Message { queue, id, version, is_first } => {
+                self.on_queue(Part::Message, "is_there", queue, &[text(id), text(version), flag(*is_first)]);
+            }
+            Condition::KeyIsFree { name, now } => {
+                self.on_entry(Table::Answers, Part::Keys, "is_free", name, &[millis(*now)]);
+            }
+            Condition::Before(end) => self.script.step(Part::Before, "is_before", [millis(*end)]),
+        }
+    }
+
+    fn record(&mut self, change: &RecordChange) {
+        let name = format::index_entry(self.actor).into();
+        let mark = || format::mark(change.tag, &change.silo).into();
+        if let Some(record) = change.applied_to(None) {
+            let arguments = [self.table(Table::Actors), name, format::meta(&record).into(), record.data];
+            self.script.step(Part::Set, "set", arguments);
+        } else if change.state == StateChange::Delete {
+            let arguments = [self.table(Table::Actors), name, mark(), lifetime()];
+            self.script.step(Part::Mark, "delete", arguments);
+            self.on_entry(Table::Reminders, Part::Reminders, "cancel_all", "", &[]);
+        } else {
+            let rest = format!("{} {}", to_millis(change.written), change.silo);
+            self.script.step(Part::Mark, "keep", [text(change.tag.0), rest.into(), mark(), lifetime()]);
+        }
+    }
+
+    fn row(&mut self, row: &RowChange, has_outboxes: bool) {
+        match row {
+            RowChange::Reminder(ReminderChange::Cancel(name)) => {
+                self.on_entry(
+                    Table::Reminders,
+                    Part::Reminders,
+                    "reminder",
+                    name,
+                    &[Bytes::new(), Bytes::new()],
+                );
+            }
+            RowChange::Reminder(ReminderChange::Set(reminder)) => {
+                let row = [format::score(reminder).into(), format::reminder_value(reminder).into()];
+                self.on_entry(Table::Reminders, Part::Reminders, "reminder", &reminder.name, &row);
+            }
+            RowChange::Append { to, queue, message } if has_outboxes && to.partition() != self.partition => {
+                let (target, parcel) =
+                    (mail_format::hex(to.partition()), mail_format::parcel(to, queue, message));
+                let arguments = [self.table(Table::Mail), target.into(), parcel.into()];
+                self.script.step(Part::Post, "post", arguments);
+            }
+            RowChange::Append { to, queue, message } => append(&mut self.script, to, queue, message),
+            RowChange::Update { queue, id, progress } => {
+                let row = [text(id), millis(progress.due), mail_format::progress(progress).into()];
+                self.on_queue(Part::Update, "update", queue, &row);
+            }
+            RowChange::Remove { queue, id } => self.on_queue(Part::Message, "remove", queue, &[text(id)]),
+            RowChange::Clear { queue, sender } => {
+                let sender = sender.as_ref().map(|sender| text(mail_format::sender(queue, sender)));
+                self.on_queue(Part::Clear, "clear", queue, sender.as_slice());
+            }
+            RowChange::Key(key) => {
+                let row = [millis(key.until), mail_format::answer(key).into()];
+                self.on_entry(Table::Answers, Part::Keys, "key", &key.name, &row);
+                // More than it adds, so that the sweep keeps up.
+                let answers = self.table(Table::Answers);
+                self.script.step(Part::Keys, "sweep", [answers, text(2)]);
+            }
+        }
+    }
+}
+
+/// Adds the step that puts a message into its queue.
+pub(super) fn append(script: &mut Script<'_>, to: &ActorKey, queue: &Queue, message: &StoredMessage) {
+    let arguments = [
+        script.table(to.partition(), Table::Mail),
+        format::row_entry(to, "").into(),
+        text(queue.name()),
+        flag(queue.is_for_turns()),
+        text(message.id),
+        millis(message.sent),
+        text(mail_format::sender(queue, &message.sender)),
+        millis(message.progress.due),
+        mail_format::progress(&message.progress).into(),
+        message.body.clone(),
+    ];
+    script.step(Part::Append, "append", arguments);
+}
+
+fn millis(time: SystemTime) -> Bytes {
+    text(to_millis(time))
+}
+
+fn lifetime() -> Bytes {
+    text(MARK_LIFETIME.as_millis())
+}
+
+/// Reads the result of a script; `None` if what is stored cannot be read.
+pub(super) fn outcome(value: &RedisValue) -> Option<Result<Outcome>> {
+    let parts = match value {
+        RedisValue::Integer(1) => return Some(Ok(Outcome::Stored)),
+        RedisValue::List(parts) => parts,
+        _ => return None,
+    };
+    let [RedisValue::Bytes(kind), details @ ..] = &parts[..] else { return None };
+    Some(Ok(match (&kind[..], details) {
+        (b"expired", []) => return Some(Err(expired())),
+        (b"unmet", [RedisValue::Integer(index)]) => Outcome::Unmet(usize::try_from(*index).ok()?),
+        (b"mark", [RedisValue::Bytes(mark)]) if mark.is_empty() => Outcome::OtherTag(None),
+        (b"mark", [RedisValue::Bytes(mark)]) => {
+            let (tag, silo) = format::parse_mark(mark)?;
+            Outcome::OtherTag(Some(Head { tag, silo, has_state: false }))
+        }
+        (b"record", [RedisValue::Bytes(meta)]) => {
+            let record = format::parse_record(meta, Bytes::new())?;
+            Outcome::OtherTag(Some(Head { tag: record.tag, silo: record.silo, has_state: true }))
+        }
+        _ => return None,
+    }))
+}

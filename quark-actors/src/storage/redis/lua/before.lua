@@ -1,0 +1,1 @@
+function step.is_before(ends) return now <= ends + 0 end

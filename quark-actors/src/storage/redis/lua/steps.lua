@@ -1,0 +1,8 @@
+-- The beginning of each script that has steps. A step is the name of a function in `step`, the number of its arguments, and these.
+local call, step = redis.call, {}
+local time = call('TIME')
+local now = time[1] * 1000 + math.floor(time[2] / 1000)
+local function run(at)
+  local last = at + 1 + ARGV[at + 1]
+  return last + 1, step[ARGV[at]](unpack(ARGV, at + 2, last))
+end
