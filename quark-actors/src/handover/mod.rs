@@ -318,7 +318,7 @@ impl Handover {
     /// Claims owned positions that were not handed over. Returns true if some are missing.
     fn claim(self: &Arc<Self>, seen: &mut ProcessedView, local: &SiloId) -> bool {
         let now = self.began.elapsed();
-        if self.with(|rights| rights.missing(now, &seen.owned).is_empty() || rights.leaves()) {
+        if self.with(|rights| rights.wanted(now, &seen.owned).is_none()) {
             seen.claim_backoff = None;
             return false;
         }

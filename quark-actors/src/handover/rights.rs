@@ -9,12 +9,14 @@
 //! 3. An active silo accepts every handover, whatever its own view says; rule 2 then passes it on. A leaving silo
 //!    refuses handovers, and exits only when it has handed over everything.
 //! 4. A silo that owns positions which are not handed to it claims them from all peers. It takes those that no peer holds:
-//!    at the start of a cluster, and after a crash.
+//!    at the start of a cluster, and after a crash. A peer that still runs an actor keeps its position back until it has ended.
 //!
 //! `model` checks these rules in every state that a few silos can reach.
 
 #[cfg(test)]
 mod model;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -106,8 +108,8 @@ pub(crate) struct Rights {
     claim: Option<Claim>,
     /// Another silo has gone.
     has_lost_silos: bool,
-    /// Positions that this silo or an earlier holder claimed after a peer had gone. That peer may believe that it still
-    /// has them.
+    /// Positions that this silo or an earlier holder claimed after a peer had gone, or whose actors that peer never sent. It
+    /// may believe that it still has them, and its last writes may still be on their way.
     claimed: HashRanges,
     /// Positions granted to peers that claimed them.
     granted: BTreeMap<SiloId, (Duration, HashRanges)>,
@@ -122,6 +124,14 @@ struct Owed {
     number: u64,
     /// The actor was sent, but not acknowledged yet.
     is_sent: bool,
+    /// The actor has no object here, and nothing left to write.
+    has_ended: bool,
+}
+
+impl Owed {
+    fn new(number: u64) -> Self {
+        Self { number, is_sent: false, has_ended: false }
+    }
 }
 
 /// Positions that this silo is claiming from its peers.
@@ -163,7 +173,7 @@ impl Rights {
         self.held.contains(ring_key.0) && !self.elsewhere.contains_key(ring_key)
     }
 
-    /// Returns true if this silo or an earlier holder claimed the actor's position after another silo had gone.
+    /// Returns true if the actor's last silo may have gone without handing it over.
     pub(crate) fn was_claimed(&self, ring_key: &RingKey) -> bool {
         self.claimed.contains(ring_key.0)
     }
@@ -216,7 +226,7 @@ impl Rights {
         let mut listed = take_within(&mut self.elsewhere, &ranges);
         for ring_key in here {
             let number = self.next_number();
-            self.owed.insert(ring_key.clone(), Owed { number, is_sent: false });
+            self.owed.insert(ring_key.clone(), Owed::new(number));
             listed
                 .push((ring_key, Holder { silo: self.local.clone(), incarnation: self.incarnation, number }));
         }
@@ -244,7 +254,7 @@ impl Rights {
     pub(crate) fn send_actors(&mut self, to: &SiloId, ended: impl IntoIterator<Item = (RingKey, Luggage)>) {
         let arrivals = ended.into_iter().filter_map(|(ring_key, luggage)| {
             let owed = self.owed.get_mut(&ring_key).filter(|owed| !owed.is_sent)?;
-            owed.is_sent = true;
+            (owed.is_sent, owed.has_ended) = (true, true);
             Some(Arrival { ring_key, number: owed.number, luggage })
         });
         let arrivals: Vec<_> = arrivals.collect();
@@ -384,12 +394,28 @@ impl Rights {
         self.held = self.held.union(ranges);
         // Cancels the pending handovers of actors at these positions.
         take_within(&mut self.owed, ranges);
-        let (local, gone) = (&self.local, &self.gone);
-        let is_there = |holder: &Holder| {
-            let is_gone = |(silo, last): &(SiloId, u64)| holder.silo == *silo && holder.incarnation <= *last;
-            holder.silo != *local && !gone.iter().any(is_gone)
+        let is_gone = |holder: &Holder| {
+            self.gone.iter().any(|(silo, last)| holder.silo == *silo && holder.incarnation <= *last)
         };
-        self.elsewhere.extend(elsewhere.into_iter().filter(|(_, holder)| is_there(holder)));
+        let others = elsewhere.into_iter().filter(|(_, holder)| holder.silo != self.local);
+        let (lost, awaited) = others.partition::<Vec<_>, _>(|(_, holder)| is_gone(holder));
+        self.elsewhere.extend(awaited);
+        self.contest(&lost);
+    }
+
+    /// Records that these actors will not be sent, because their holders are gone.
+    fn contest(&mut self, lost: &[(RingKey, Holder)]) {
+        if !lost.is_empty() {
+            self.claimed = self.claimed.union(&positions(lost.iter().map(|(ring_key, _)| ring_key)));
+        }
+    }
+
+    /// Stops waiting for the actors of holders that are gone.
+    fn give_up_on(&mut self, is_gone: impl Fn(&Holder) -> bool) {
+        let lost = self.elsewhere.iter().filter(|(_, holder)| is_gone(holder));
+        let lost: Vec<_> = lost.map(|(ring_key, holder)| (ring_key.clone(), holder.clone())).collect();
+        self.elsewhere.retain(|_, holder| !is_gone(holder));
+        self.contest(&lost);
     }
 
     // ---- Silos that come and go ----------------------------------------------------------------------------------
@@ -397,7 +423,7 @@ impl Rights {
     /// Handles the end of a silo's incarnation. Returns the actors that have to be sent elsewhere.
     pub(crate) fn gone(&mut self, silo: &SiloId, incarnation: u64) -> Vec<RingKey> {
         // A later incarnation may already have actors.
-        self.elsewhere.retain(|_, holder| holder.silo != *silo || holder.incarnation > incarnation);
+        self.give_up_on(|holder| holder.silo == *silo && holder.incarnation <= incarnation);
         self.gone.retain(|(other, _)| other != silo);
         self.gone.push_back((silo.clone(), incarnation));
         if self.gone.len() > MAX_GONE {
@@ -420,11 +446,10 @@ impl Rights {
         for holder in absent {
             self.absent.entry(holder).or_insert(now);
         }
-        let absent = &self.absent;
-        self.elsewhere.retain(|_, holder| {
-            let since = absent.get(&(holder.silo.clone(), holder.incarnation));
-            since.is_none_or(|since| now < *since + LONGEST_ABSENCE)
-        });
+        let overdue = self.absent.iter().filter(|(_, since)| now >= **since + LONGEST_ABSENCE);
+        for (silo, incarnation) in overdue.map(|(holder, _)| holder.clone()).collect::<Vec<_>>() {
+            self.give_up_on(|holder| holder.silo == silo && holder.incarnation == incarnation);
+        }
     }
 
     /// Handles the join or rejoin of a silo.
@@ -442,7 +467,7 @@ impl Rights {
             Self { incarnation: self.incarnation, ..Self::new(self.local.clone(), number, self.max_listed) };
         for ring_key in here {
             let number = self.next_number();
-            self.owed.insert(ring_key, Owed { number, is_sent: false });
+            self.owed.insert(ring_key, Owed::new(number));
         }
     }
 
@@ -456,15 +481,22 @@ impl Rights {
         owned: &HashRanges,
         others: BTreeSet<SiloId>,
     ) -> Option<(u64, HashRanges)> {
+        let missing = self.wanted(now, owned)?;
+        let number = self.next_number();
+        self.claim = Some(Claim { number, ranges: missing.clone(), unanswered: others });
+        self.end_claim();
+        Some((number, missing))
+    }
+
+    /// Returns the positions to claim. If there are none, ends a claim that lacks replies: it would keep its positions from
+    /// their present owners.
+    pub(crate) fn wanted(&mut self, now: Duration, owned: &HashRanges) -> Option<HashRanges> {
         let missing = self.missing(now, owned);
         if self.leaves || missing.is_empty() {
             self.claim = None;
             return None;
         }
-        let number = self.next_number();
-        self.claim = Some(Claim { number, ranges: missing.clone(), unanswered: others });
-        self.end_claim();
-        Some((number, missing))
+        Some(missing)
     }
 
     /// Returns true while a claim awaits replies.
@@ -473,7 +505,7 @@ impl Rights {
     }
 
     /// Returns the positions that this silo owns but has no right to, except those being handed to peers or claimed by them.
-    pub(crate) fn missing(&self, now: Duration, owned: &HashRanges) -> HashRanges {
+    fn missing(&self, now: Duration, owned: &HashRanges) -> HashRanges {
         let granted =
             self.granted.values().filter(|(at, _)| now < *at + REMEMBERED_FOR).map(|(_, ranges)| ranges);
         let taken = self.outgoing.values().flatten().map(|message| &message.ranges).chain(granted);
@@ -486,7 +518,10 @@ impl Rights {
         let others = self.granted.iter().filter(|(silo, (at, _))| *silo != by && now < *at + REMEMBERED_FOR);
         let mine = self.outgoing.values().flatten().map(|message| &message.ranges).chain(lately);
         let taken = mine.chain(others.map(|(_, (_, ranges))| ranges));
-        let mut taken = taken.fold(self.held.clone(), |all, one| all.union(one));
+        // The silo that got their positions may have crashed, and with it the list of the actors that are still here.
+        let running =
+            positions(self.owed.iter().filter(|(_, owed)| !owed.has_ended).map(|(ring_key, _)| ring_key));
+        let mut taken = taken.fold(self.held.union(&running), |all, one| all.union(one));
         if let Some(claim) = &mut self.claim {
             // Of two silos that claim the same positions, the one with the higher id gets them.
             if *by > self.local {
@@ -521,6 +556,10 @@ impl Rights {
         self.last_number += 1;
         self.last_number
     }
+}
+
+fn positions<'a>(actors: impl Iterator<Item = &'a RingKey>) -> HashRanges {
+    actors.map(|(position, _)| HashRange { first: *position, last: *position }).collect()
 }
 
 /// Returns the ring position at which a list of actors exceeds a size in bytes.
