@@ -6,7 +6,9 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::FutureExt as _;
 use quark_actors::storage::commit::{Commit, CommitStore, Found, MARK_LIFETIME, Outcome};
-use quark_actors::storage::{ActorKey, MemoryStore, Record, Reminder, ReminderChange, ReminderStore, Store};
+use quark_actors::storage::{
+    ActorKey, MemoryStore, Record, Reminder, ReminderChange, ReminderStore, Store, Tag,
+};
 use quark_actors::{BoxFuture, Result};
 use tokio::time::Instant;
 
@@ -46,6 +48,8 @@ pub(crate) struct Database {
     clock: Clock,
     /// For each actor, all that was stored since it was last deleted.
     copies: Mutex<Vec<Vec<Copy>>>,
+    /// The tags of the commits that have expired on their way.
+    expired: Mutex<Vec<Tag>>,
 }
 
 impl Database {
@@ -56,7 +60,7 @@ impl Database {
             let clock = clock.clone();
             move || clock.now()
         });
-        Arc::new(Self { run, memory, clock, copies })
+        Arc::new(Self { run, memory, clock, copies, expired: Mutex::default() })
     }
 
     /// Returns the store itself. Whoever writes to it calls [`decided`](Self::decided).
@@ -77,9 +81,17 @@ impl Database {
     }
 
     pub(crate) fn commit(&self, commit: Commit, expires: SystemTime, origin: Origin) -> Result<Outcome> {
-        let key = commit.actor.clone();
+        let (key, tag) = (commit.actor.clone(), commit.record.as_ref().map(|record| record.tag));
         let result =
             self.memory.commit(vec![commit], expires).now_or_never().expect("memory does not wait").remove(0);
+        if let Some(tag) = tag.filter(|_| result.is_err()) {
+            // A silo sends such a commit once more. If the clock has jumped again, the store has failed it.
+            let mut expired = self.expired.lock().unwrap();
+            if expired.contains(&tag) {
+                self.run.report(Event::Troubled { silo: origin.silo });
+            }
+            expired.push(tag);
+        }
         self.decided(&key, origin, result == Ok(Outcome::Stored));
         result
     }

@@ -48,8 +48,8 @@ pub(crate) struct Actor {
     pub(crate) created: Moment,
     /// Each state that the store has deleted, with the silo that asked for it.
     pub(crate) deleted: Vec<(SiloId, State)>,
-    /// The states that the store has lost.
-    pub(crate) lost: Vec<State>,
+    /// The states that the store has deleted or lost, and when.
+    former: Vec<(Moment, State)>,
     pub(crate) ever_stored: BTreeSet<ChangeId>,
     pub(crate) writers: BTreeSet<SiloId>,
     pub(crate) objects: Vec<ObjectId>,
@@ -65,12 +65,13 @@ pub(crate) struct Actor {
 impl Actor {
     /// Returns the last stored state of each life.
     pub(crate) fn stored_states(&self) -> impl Iterator<Item = &State> {
-        self.stored.state.iter().chain(self.deleted.iter().map(|(_, state)| state)).chain(&self.lost)
+        self.stored.state.iter().chain(self.former.iter().map(|(_, state)| state))
     }
 
-    /// Returns true if the store has had this state, or a later one.
-    pub(crate) fn was_stored(&self, state: &State) -> bool {
-        self.stored_states().any(|stored| stored.extends(state))
+    /// Returns true if the store has had the state of an offer, or a later one. An earlier life may only look like that.
+    pub(crate) fn was_stored(&self, offer: &Offer) -> bool {
+        let former = self.former.iter().filter(|(until, _)| *until > offer.turn).map(|(_, state)| state);
+        self.stored.state.iter().chain(former).any(|stored| stored.extends(&offer.state))
     }
 }
 
@@ -323,7 +324,8 @@ impl Model {
             Event::Troubled { silo } => known(&mut self.silos, *silo).troubled = now,
             Event::SetBack { actor, to } => {
                 let actor = &mut self.actors[*actor];
-                actor.lost.extend(std::mem::replace(&mut actor.stored, to.clone()).state);
+                let lost = std::mem::replace(&mut actor.stored, to.clone()).state;
+                actor.former.extend(lost.map(|state| (now, state)));
                 actor.is_weakened = true;
             }
             Event::Calm => self.is_calm = true,
@@ -421,7 +423,10 @@ impl Model {
         actor.writers.insert(write.silo);
         actor.ever_stored.extend(write.after.changes());
         match (std::mem::replace(&mut actor.stored, write.after.clone()).state, &write.after.state) {
-            (Some(before), None) => actor.deleted.push((write.silo, before)),
+            (Some(before), None) => {
+                actor.former.push((now, before.clone()));
+                actor.deleted.push((write.silo, before));
+            }
             (None, Some(_)) => actor.created = now,
             _ => {}
         }

@@ -19,7 +19,7 @@ pub(super) fn answered_is_stored(model: &Model, event: &Event) -> Option<String>
     }
     let has_all = turn.changes.iter().all(|change| actor.ever_stored.contains(change));
     // A reminder alone needs some record, but not the state that its turn saw.
-    let has_state = offer.state == turn.began_with || actor.was_stored(&offer.state);
+    let has_state = offer.state == turn.began_with || actor.was_stored(offer);
     (!has_all || !has_state).then(|| format!("offer {}, but the store has {:?}", offer.id, actor.stored))
 }
 
@@ -31,7 +31,7 @@ pub(super) fn deferred_is_stored(model: &Model, event: &Event) -> Option<String>
     actors.find_map(|(id, actor)| {
         let mut deferred =
             model.offers_of_actor(id).filter(|it| it.is_deferred && it.verdict == Verdict::Confirmed);
-        let lost = deferred.find(|offer| !actor.was_stored(&offer.state) && !may_be_lost(model, offer))?;
+        let lost = deferred.find(|offer| !actor.was_stored(offer) && !may_be_lost(model, offer))?;
         Some(format!("offer {} is lost: {:?}", lost.id, lost.state))
     })
 }
@@ -47,7 +47,7 @@ pub(super) fn may_be_lost(model: &Model, offer: &Offer) -> bool {
     let could_not_store = model.keepers(turn).any(|(_, silo)| {
         silo.has_crashed || (silo.troubled > turn.object && (silo.may_have_lost_actors || is_hook))
     });
-    let is_unsaved = offer.is_deferred && !actor.was_stored(&offer.state);
+    let is_unsaved = offer.is_deferred && !actor.was_stored(offer);
     is_deleted || is_read(model, offer) || (is_unsaved && (has_rival || could_not_store))
 }
 
