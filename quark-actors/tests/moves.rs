@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quark_actors::{Client, ErrorKind, LoopbackNetwork, Result, Silo, Turn, WithActors as _, actor};
+use quark_actors::{Beside, Client, ErrorKind, LoopbackNetwork, Result, Silo, Turn, WithActors as _, actor};
 use tokio::time::{Instant, sleep};
 
 const SILOS: [&str; 4] = ["a", "b", "c", "d"];
@@ -151,6 +151,41 @@ impl Note {
         text.push_str(&"x".repeat(bytes));
         text.len()
     }
+
+    async fn think(&self, _text: &mut Turn<String>, time: Duration) {
+        sleep(time).await;
+    }
+
+    /// Asks for a turn after `pause`, and returns false if it has not had it a second later.
+    #[interleaved]
+    async fn grow_impatiently(&self, text: Beside<String>, pause: Duration) -> bool {
+        sleep(pause).await;
+        tokio::time::timeout(Duration::from_secs(1), text.in_turn(|text| text.push('x'))).await.is_ok()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_turn_that_is_lent_after_its_method_has_ended_begins_with_the_stored_state() {
+    let (network, seconds) = (LoopbackNetwork::new(), Duration::from_secs);
+    let start = |id| {
+        let silo = Silo::builder(id).membership("memory://impatient".parse().unwrap());
+        silo.network(&network).actor(|_| Note).start()
+    };
+    let a = start("a").await.unwrap();
+    let note = Note::at(&a, "ann");
+    note.grow(5).await.unwrap();
+    let move_and_keep_busy = async {
+        sleep(seconds(1)).await;
+        let b = start("b").await.unwrap();
+        sleep(seconds(1)).await;
+        a.drain().await.unwrap();
+        sleep(seconds(1)).await;
+        note.think(seconds(5)).await.unwrap();
+        b
+    };
+    let (had_its_turn, _b) = tokio::join!(note.grow_impatiently(seconds(4)), move_and_keep_busy);
+    assert!(!had_its_turn.unwrap());
+    assert_eq!(note.grow(0).await.unwrap(), 6);
 }
 
 #[tokio::test(start_paused = true)]
