@@ -13,6 +13,9 @@ import quark
 from silo import Load, Record, follow_commands, log_to_stderr, now, start
 
 ALL_TYPES = "--all-types"
+# As in `src/load.rs`.
+WINDOW = 40
+WINDOW_STEP = 2000
 
 
 class Ledger(quark.Actor[List[str]]):
@@ -62,6 +65,11 @@ class ActorLoad(Load):
     ) -> None:
         super().__init__(node, record, who, actors)
         self._long_turn, self._timeout_ms, self._types = long_turn, timeout_ms, types
+
+    def _pick_actor(self) -> int:
+        if Draft not in self._types:
+            return super()._pick_actor()
+        return (now() // WINDOW_STEP + random.randrange(WINDOW)) % self._actors
 
     async def _make(self, actor: str, call: str) -> None:
         takes = self._long_turn if random.randrange(100) == 0 else random.randint(0, 3)

@@ -48,7 +48,7 @@ class Load:
 
     async def call_until_stopped(self, rate: float) -> None:
         while not self._stopped:
-            actor = random.randrange(self._actors)
+            actor = self._pick_actor()
             for _ in range(BURST):
                 number = self._numbers[actor] = self._numbers.get(actor, 0) + 1
                 # Tasks start in the order in which they are created, and each sends its call when it starts.
@@ -61,6 +61,9 @@ class Load:
 
     def summary(self) -> str:
         return f"{self._succeeded} {self._failed}"
+
+    def _pick_actor(self) -> int:
+        return random.randrange(self._actors)
 
     def _spawn(self, coroutine: Any) -> None:
         task = asyncio.ensure_future(coroutine)

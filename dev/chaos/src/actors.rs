@@ -15,7 +15,7 @@ use quark_core::Caller;
 use tokio::task::JoinSet;
 
 use crate::Result;
-use crate::load::{CallMode, PlannedCall};
+use crate::load::{CallMode, PlannedCall, Targets};
 use crate::node::Node;
 use crate::program::Arguments;
 use crate::record::{Record, now};
@@ -25,7 +25,7 @@ const SHORT_TURN: u64 = 3;
 /// One in this many turns is long.
 const LONG_TURNS: u32 = 100;
 
-/// The argument that adds actors with `save_every` and with reminders. They need a store.
+/// The argument that adds actors with `save_every` and with reminders, which need a store, and lets the calls slide over the actors.
 pub(crate) const ALL_TYPES: &str = "--all-types";
 const LEDGER: &str = "Ledger";
 const DRAFT: &str = "Draft";
@@ -33,7 +33,7 @@ const ALARM: &str = "Alarm";
 const SAVE_EVERY: Duration = Duration::from_millis(200);
 /// The longest delay of a reminder, in milliseconds.
 const REMIND_WITHIN: u64 = 2_000;
-/// How long the reading of the states waits for reminders: the longest pause before a failed one is repeated, and a little.
+/// How long the reading of the states waits for the next reminder of an actor: the longest pause before a failed one is repeated, and a little.
 const LAST_REMINDER: Duration = Duration::from_secs(75);
 
 /// The types that the actors `a0`, `a1`, … have in turn.
@@ -235,7 +235,8 @@ pub(crate) async fn run(words: &[&str]) -> Result<()> {
     };
     let (actors, record) = (settings.actors, given.record.clone());
     let read = async |caller: &Caller| read_all(caller, actors, types, &record).await;
-    given.serve(node, actors, Box::new(move |id| settings.append(types, id)), read).await
+    let targets = if types.0.contains(&DRAFT) { Targets::Sliding(actors) } else { Targets::All(actors) };
+    given.serve(node, targets, Box::new(move |id| settings.append(types, id)), read).await
 }
 
 async fn start_silo(given: &Arguments<'_>, settings: &Settings, types: Types) -> Result<Node> {
@@ -270,11 +271,15 @@ async fn read_all(caller: &Caller, actors: u32, types: Types, record: &Record) -
 
 /// Returns the lines of the ledger about an actor, once its reminders have been called.
 async fn read(caller: Caller, actor_type: &str, actor: String) -> quark_core::Result<Vec<String>> {
-    let (reference, limit) =
-        (ActorRef::new(&caller, actor_type, actor.as_str()), Instant::now() + LAST_REMINDER);
+    let reference = ActorRef::new(&caller, actor_type, actor.as_str());
+    let (mut rung_before, mut limit) = (0, Instant::now() + LAST_REMINDER);
     loop {
         let entries: Vec<String> = reference.call("read", ()).await?;
         let (rung, calls): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| entry.starts_with('!'));
+        if rung.len() > std::mem::replace(&mut rung_before, rung.len()) {
+            // A backlog is being worked off.
+            limit = Instant::now() + LAST_REMINDER;
+        }
         if actor_type == ALARM && rung.len() < calls.len() && Instant::now() < limit {
             tokio::time::sleep(Duration::from_secs(1)).await;
             continue;

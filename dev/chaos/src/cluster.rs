@@ -16,10 +16,6 @@ use crate::rules::Interference;
 use crate::security::Security;
 use crate::site::{MembershipKind, Site};
 
-/// Calls per second of each process.
-const SILO_RATE: u32 = 80;
-const CLIENT_RATE: u32 = 160;
-
 /// The programs of a run, each with its first arguments.
 #[derive(Clone)]
 pub(crate) struct Programs {
@@ -51,6 +47,8 @@ pub(crate) struct Layout {
     pub(crate) silos: &'static [&'static str],
     pub(crate) clients: &'static [&'static str],
     pub(crate) programs: Programs,
+    /// Calls per second of each silo. A client makes twice as many.
+    pub(crate) rate: u32,
     /// Redis's data folder, if Redis stores actor state.
     pub(crate) redis_data: Option<PathBuf>,
 }
@@ -88,7 +86,7 @@ impl Cluster {
         transport: Option<&str>,
     ) -> Result<Self> {
         let security = Security::new(folder, transport)?;
-        let Layout { silos, clients, programs, redis_data } = layout;
+        let Layout { silos, clients, programs, rate, redis_data } = layout;
         let site = Site::new(membership, redis_data.clone(), silos.len(), clients.len())?;
         let process = |(number, id): (usize, &&str)| {
             let is_client = number >= silos.len();
@@ -101,7 +99,7 @@ impl Cluster {
                 cluster: "chaos".to_owned(),
                 folder: Some(folder.to_owned()),
                 security: security.of(id, is_client),
-                rate: Some(if is_client { CLIENT_RATE } else { SILO_RATE }),
+                rate: Some(if is_client { 2 * rate } else { *rate }),
             })))
         };
         let mut all: Vec<Shared> = silos.iter().chain(*clients).enumerate().map(process).collect();

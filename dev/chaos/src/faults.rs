@@ -1,7 +1,4 @@
 //! `faults`: runs a cluster for each kind of membership, injects faults, and checks its ledgers.
-//!
-//! With actors, the first faults are planned leaves, during which no two silos may run the same actor. If the
-//! actors have no store, all faults are leaves, because other faults lose state.
 
 use std::fs::{self, File};
 use std::io::BufReader;
@@ -14,30 +11,23 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::Result;
-use crate::actors::{ALL_TYPES, Settings, Storage};
 use crate::cluster::{Cluster, Layout, Programs};
 use crate::ledger::Ledger;
 use crate::plan::{self, PlannedFault};
 use crate::process::fresh_folder;
 use crate::report::{self, Outcome};
-use crate::rules;
-use crate::site::{MembershipKind, Site};
+use crate::site::MembershipKind;
+use crate::workload::Workload;
 
 /// The maximum number of silos affected at the same time.
 const MOST_AT_ONCE: u32 = 2;
 /// The fault-free period at the beginning and at the end of a run.
 const CALM: Duration = Duration::from_secs(4);
 
-/// The settings of runs with actors. Few actors, so that many calls wait for the same one.
-const ACTORS: u32 = 40;
-const LONG_TURN: Duration = Duration::from_millis(300);
-const TIMEOUT: Duration = Duration::from_secs(5);
-
 /// The parameters of a run.
 pub(crate) struct FaultsConfig {
     pub(crate) programs: Programs,
-    /// The storage for actor state. `None` in runs with handlers.
-    pub(crate) storage: Option<Storage>,
+    pub(crate) workload: Workload,
     pub(crate) folder: PathBuf,
     pub(crate) faults: usize,
     pub(crate) seed: u64,
@@ -47,64 +37,33 @@ pub(crate) struct FaultsConfig {
 }
 
 pub(crate) async fn run(config: &FaultsConfig) -> Result<()> {
-    let folder = config.folder.join(config.seed.to_string());
+    // Runs that differ in seed, workload or membership can go on side by side.
+    let folder_of = |membership: &MembershipKind| {
+        config.folder.join(format!("{}-{}-{}", config.seed, config.workload.name(), membership.name()))
+    };
     println!("seed {} (the same faults again: --seed {})", config.seed, config.seed);
     let mut outcomes = Vec::new();
     for (number, membership) in config.memberships.iter().enumerate() {
         // If the faults cannot be divided evenly, the first cluster gets one more.
         let count = (config.faults + config.memberships.len() - 1 - number) / config.memberships.len();
-        let folder = folder.join(membership.name());
+        let folder = folder_of(membership);
         fresh_folder(&folder)?;
-        let layout = config.layout(&folder);
+        let layout = config.workload.layout(&config.programs, &folder);
         let has_redis = *membership == MembershipKind::Redis || layout.redis_data.is_some();
         // The two clusters of a run get different plans.
         let seed = config.seed.wrapping_mul(2) + u64::from(*membership == MembershipKind::Redis);
-        let planned = plan::plan(seed, count, config.leaves(count), layout.silos.len(), has_redis);
+        let planned = plan::plan(seed, count, config.workload.leaves(count), layout.silos.len(), has_redis);
         println!("== {count} faults, membership by {}", membership.name());
         outcomes.push(one_cluster(config, *membership, &layout, &planned, &folder).await?);
     }
     let broken = report::print(&outcomes);
+    let folders = config.memberships.iter().map(folder_of);
     if broken == 0 {
-        let _ = fs::remove_dir_all(&folder);
+        folders.for_each(|folder| drop(fs::remove_dir_all(folder)));
         return Ok(());
     }
-    Err(format!("{broken} rules broken; ledgers and logs are in {}", folder.display()).into())
-}
-
-impl FaultsConfig {
-    /// Returns the processes of a cluster. C programs have no actors.
-    fn layout(&self, folder: &Path) -> Layout {
-        let Some(storage) = self.storage else {
-            return Layout {
-                silos: &["rust-1", "c-1", "python-1", "rust-2", "c-2", "python-2"],
-                clients: &["rust-client", "c-client", "python-client"],
-                programs: self.programs.clone(),
-                redis_data: None,
-            };
-        };
-        let settings = Settings {
-            storage: storage.url(folder, &Site::redis_url()),
-            actors: ACTORS,
-            long_turn: LONG_TURN,
-            timeout: TIMEOUT,
-        };
-        let types = (storage != Storage::None).then(|| ALL_TYPES.to_owned());
-        Layout {
-            silos: &["rust-1", "python-1", "rust-2", "python-2"],
-            clients: &["rust-client", "python-client"],
-            programs: self.programs.with(types.as_slice()).with(&settings.arguments()),
-            redis_data: (storage == Storage::Redis).then(|| folder.to_owned()),
-        }
-    }
-
-    /// Returns the number of planned leaves that precede the other faults.
-    fn leaves(&self, faults: usize) -> usize {
-        match self.storage {
-            None => 0,
-            Some(Storage::None) => faults,
-            Some(_) => faults / 4,
-        }
-    }
+    let folders: Vec<_> = folders.map(|folder| folder.display().to_string()).collect();
+    Err(format!("{broken} rules broken; ledgers and logs are in {}", folders.join(" and ")).into())
 }
 
 async fn one_cluster(
@@ -120,15 +79,12 @@ async fn one_cluster(
     inject_all(&cluster, planned).await;
     tokio::time::sleep(CALM).await;
     cluster.quiet().await;
-    if config.storage.is_some() {
+    if config.workload.has_states() {
         cluster.read_states().await;
     }
     let (interference, problems) = cluster.end().await;
     let ledger = read_ledgers(cluster.folder())?;
-    let mut broken = rules::check(&ledger, &interference);
-    if config.storage.is_some() {
-        broken.extend(rules::actors::check(&ledger, &interference));
-    }
+    let broken = config.workload.check(&ledger, &interference);
     let events = planned.iter().map(|planned| planned.fault.kind()).collect();
     Ok(Outcome { title: format!("membership by {}", membership.name()), ledger, events, broken, problems })
 }

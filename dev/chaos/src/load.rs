@@ -19,13 +19,35 @@ pub(crate) const ACTORS: u32 = 60;
 /// The number of calls in a burst to one actor. Bursts put the ordering of calls to the test.
 const BURST: u32 = 4;
 
+/// A sliding choice has this many actors, and moves on by one in this many milliseconds.
+const WINDOW: u32 = 40;
+const WINDOW_STEP: u64 = 2_000;
+
+/// The actors that are called, out of this many: `a0`, `a1`, …
+#[derive(Clone, Copy)]
+pub(crate) enum Targets {
+    All(u32),
+    /// A few at a time, the same in all processes. So calls meet, and yet no state grows for the whole run, which would make
+    /// each turn slower than the last.
+    Sliding(u32),
+}
+
+impl Targets {
+    fn pick(self) -> u32 {
+        match self {
+            Self::All(actors) => fastrand::u32(..actors),
+            Self::Sliding(actors) => ((now() / WINDOW_STEP) as u32 + fastrand::u32(..WINDOW)) % actors,
+        }
+    }
+}
+
 /// The calls of one process.
 pub(crate) struct Load {
     caller: Caller,
     record: Arc<Record>,
     /// `id:life`
     who: String,
-    actors: u32,
+    targets: Targets,
     plan: Plan,
     stopped: AtomicBool,
     made: AtomicU64,
@@ -54,19 +76,19 @@ pub(crate) enum CallMode {
 }
 
 impl Load {
-    /// Creates a load on this many actors. `who` is the `id:life` of the process.
+    /// Creates a load. `who` is the `id:life` of the process.
     pub(crate) fn new(
         caller: Caller,
         record: Arc<Record>,
         who: String,
-        actors: u32,
+        targets: Targets,
         plan: Plan,
     ) -> Arc<Self> {
         Arc::new(Self {
             caller,
             record,
             who,
-            actors,
+            targets,
             plan,
             stopped: AtomicBool::default(),
             made: AtomicU64::default(),
@@ -86,7 +108,7 @@ impl Load {
         let mut numbers = HashMap::<u32, u32>::new();
         while !self.stopped.load(Ordering::Acquire) {
             bursts.tick().await;
-            let place = fastrand::u32(0..self.actors);
+            let place = self.targets.pick();
             let actor = format!("a{place}");
             for _ in 0..BURST {
                 let number = numbers.entry(place).or_default();

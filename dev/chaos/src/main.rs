@@ -35,6 +35,7 @@ mod security;
 mod site;
 mod soak;
 mod trend;
+mod workload;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -44,6 +45,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use actors::Storage;
 use cluster::Programs;
 use site::MembershipKind;
+use workload::Workload;
 
 /// Errors are printed and end the program.
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -77,7 +79,7 @@ fn main() -> ExitCode {
                 let storage = storage.first().map(|name| Storage::named(name)).transpose()?;
                 let config = faults::FaultsConfig {
                     programs: programs(c, python, script, storage.is_some())?,
-                    storage,
+                    workload: storage.map_or(Workload::Handlers, Workload::Actors),
                     folder: folder.into(),
                     faults: faults.parse()?,
                     seed: seed.parse()?,

@@ -20,8 +20,10 @@ const START_LIMIT: Duration = Duration::from_secs(40);
 const RETURN_LIMIT: Duration = Duration::from_secs(90);
 /// The time limit for leaving. Programs drain for up to ten seconds.
 const LEAVE_LIMIT: Duration = Duration::from_secs(30);
-/// The time limit for an answer to a command, such as `quiet`. Exceeds the longest call timeout.
-const ANSWER_LIMIT: Duration = Duration::from_secs(90);
+/// The time limit for the answer to `quiet`. Exceeds the longest call timeout.
+const QUIET_LIMIT: Duration = Duration::from_secs(90);
+/// The time limit for the answer to `read`, which waits for a backlog of reminders.
+const READ_LIMIT: Duration = Duration::from_secs(600);
 
 /// The settings of a process.
 pub(crate) struct Description {
@@ -194,7 +196,7 @@ impl Process {
     /// Tells the process to make no more calls, and waits until its outstanding calls have ended. Returns the
     /// numbers of successful and failed calls.
     pub(crate) async fn quiet(&mut self) -> Result<(u64, u64)> {
-        let line = self.tell("quiet").await?;
+        let line = self.tell("quiet", QUIET_LIMIT).await?;
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["quiet", succeeded, failed] => Ok((succeeded.parse()?, failed.parse()?)),
             _ => Err(format!("{} said {line:?}, not how its calls ended", self.name()).into()),
@@ -203,19 +205,19 @@ impl Process {
 
     /// Makes the process record the states of all actors.
     pub(crate) async fn read_states(&mut self) -> Result<()> {
-        self.tell("read").await.map(drop)
+        self.tell("read", READ_LIMIT).await.map(drop)
     }
 
     /// Sends a command and waits for the answer.
-    async fn tell(&mut self, command: &str) -> Result<String> {
+    async fn tell(&mut self, command: &str, limit: Duration) -> Result<String> {
         let name = self.name();
         let pipes = self.running.as_mut().and_then(|running| running.pipes.as_mut());
         let Some(pipes) = pipes else { return Err(format!("{name} does not run").into()) };
         pipes.input.write_all(format!("{command}\n").as_bytes()).await?;
-        match timeout(ANSWER_LIMIT, pipes.output.next_line()).await {
+        match timeout(limit, pipes.output.next_line()).await {
             Ok(Ok(Some(line))) => Ok(line),
             Ok(_) => Err(format!("{name} ended after {command:?}: {}", self.last_log_line()).into()),
-            Err(_) => Err(format!("{name} did not answer {command:?} within {ANSWER_LIMIT:?}").into()),
+            Err(_) => Err(format!("{name} did not answer {command:?} within {limit:?}").into()),
         }
     }
 

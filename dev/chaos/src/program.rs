@@ -12,7 +12,7 @@ use std::time::Duration;
 use quark_core::{Caller, Error, ErrorKind, Request};
 
 use crate::Result;
-use crate::load::{ACTORS, Load, Plan, handler_call};
+use crate::load::{ACTORS, Load, Plan, Targets, handler_call};
 use crate::node::{Node, NodeConfig, commands, log_to_stderr};
 use crate::record::{Record, now};
 
@@ -36,7 +36,7 @@ pub(crate) async fn run(words: &[&str]) -> Result<()> {
         false => Node::client(&given.node_config).await?,
     };
     let nothing = async |_: &Caller| Err("handlers have no states".into());
-    given.serve(node, ACTORS, Box::new(handler_call), nothing).await
+    given.serve(node, Targets::All(ACTORS), Box::new(handler_call), nothing).await
 }
 
 impl<'a> Arguments<'a> {
@@ -60,13 +60,13 @@ impl<'a> Arguments<'a> {
     pub(crate) async fn serve(
         self,
         node: Node,
-        actors: u32,
+        targets: Targets,
         plan: Plan,
         read: impl AsyncFn(&Caller) -> Result<()>,
     ) -> Result<()> {
         println!("ready {}", node.endpoint());
         let who = format!("{}:{}", self.id, self.life);
-        let load = Load::new(node.caller().clone(), self.record, who, actors, plan);
+        let load = Load::new(node.caller().clone(), self.record, who, targets, plan);
         let mut calling = Some(tokio::spawn(load.clone().call_until_stopped(self.rate)));
         let mut commands = commands();
         while let Some(command) = commands.recv().await {
