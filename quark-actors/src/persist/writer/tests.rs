@@ -17,7 +17,7 @@ struct Bench {
 }
 
 fn set(state: &'static str) -> Change {
-    Change { state: NewState::Set(StoredState { data: state.into(), schema: 1 }), reminders: Vec::new() }
+    Change { state: NewState::Set(StoredState { data: state.into(), schema: 1 }), ..Change::default() }
 }
 
 fn context(policy: &Policy) -> Context<'_> {
@@ -139,7 +139,7 @@ impl Bench {
 
 #[test]
 fn a_deferred_write_never_follows_a_later_save_or_deletion() {
-    let deletion = Change { state: NewState::Deleted, reminders: Vec::new() };
+    let deletion = Change { state: NewState::Deleted, ..Change::default() };
     for (last, written) in [(Task::Save(set("3")), "3"), (Task::EndTurn(deletion), "deleted")] {
         let mut bench = Bench::deferring();
         bench.task("1", Task::EndTurn(set("1"))).wake().task("2", Task::EndTurn(set("2"))).task("last", last);
@@ -163,7 +163,7 @@ fn a_save_without_a_change_waits_for_the_deferred_write() {
 fn equal_bytes_are_a_change_only_with_another_schema() {
     for (schema, writes) in [(1, 0), (2, 1)] {
         let state = NewState::Set(StoredState { data: "0".into(), schema });
-        let task = Task::EndTurn(Change { state, reminders: Vec::new() });
+        let task = Task::EndTurn(Change { state, ..Change::default() });
         assert_eq!(Bench::open(None, schema).task("turn", task).answer_all().written.len(), writes);
     }
 }
