@@ -36,6 +36,10 @@ impl Rows {
         self.changes().is_empty()
     }
 
+    pub(crate) fn has_conditions(&self) -> bool {
+        self.0.as_ref().is_some_and(|lists| !lists.conditions.is_empty())
+    }
+
     pub(crate) fn changes(&self) -> &[RowChange] {
         self.0.as_ref().map_or(&[], |lists| &lists.changes)
     }

@@ -596,10 +596,8 @@ impl<O: Clone, T> Actor<O, T> {
             Some(OperationKind::Message) => "a message",
             _ => return Ok(()),
         };
-        Err(Error::new(
-            ErrorKind::InvalidArgument,
-            format!("save() is not possible in {what}, which is stored once, at its end"),
-        ))
+        let message = format!("save() is not possible in {what}, which is stored once, at its end");
+        Err(Error::new(ErrorKind::InvalidArgument, message).with_delivered(quark_core::Delivered::Yes))
     }
 
     fn change(&mut self, state: Option<StoredState>, changes: TurnChanges) -> Change {

@@ -3,12 +3,14 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use quark_actors::{Beside, EndReason, Result, Schedule, Turn, actor};
+use quark_actors::messages::{Addressee as _, Enqueue as _, InOperation as _};
+use quark_actors::{Actor, Beside, EndReason, MethodError, Payload, Refusal, Result, Schedule, Turn, actor};
 use tokio::time::{sleep, timeout};
 
 use crate::calls::{self, PendingCall, Reply};
 use crate::event::{CallId, Cause, Effect, Event, ObjectId, OfferKind, SiloId, TurnId};
-use crate::plan::{Feature, Plan, Situation, millis, up_to};
+use crate::ledger::{Author, KeyId, label};
+use crate::plan::{Feature, Plan, Situation, millis, one_in, up_to};
 use crate::program::{self, Action, Saving, Step};
 use crate::run::Run;
 use crate::state::{ChangeId, QUIET, State};
@@ -17,6 +19,11 @@ use crate::tally::Counted;
 /// The time limit of turns and hooks.
 pub(crate) const TURN_TIMEOUT: Duration = millis(700);
 const REMINDER_INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Refusal, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Declined {
+    pub(crate) turn: TurnId,
+}
 
 #[derive(Clone)]
 pub(crate) struct Journal {
@@ -27,7 +34,7 @@ pub(crate) struct Journal {
     object: OnceLock<ObjectId>,
 }
 
-#[actor(state = State)]
+#[actor(state = State, max_jobs = 2)]
 impl Journal {
     pub(crate) fn new(run: Arc<Run>, id: &str, silo: SiloId, schema: u32) -> Self {
         Self { run, actor: id.parse().expect("ids are numbers"), silo, schema, object: OnceLock::new() }
@@ -104,6 +111,53 @@ impl Journal {
         Ok(reply)
     }
 
+    async fn keyed(&self, state: &mut Turn<State>, key: KeyId) -> Result<TurnId> {
+        self.begin(state, Cause::Keyed).operate(Effect::Keyed { key }).await
+    }
+
+    async fn receive(&self, state: &mut Turn<State>, label: String) -> Result<TurnId> {
+        let letter = label::find(label.as_bytes());
+        let (runs, author) = self.run.ask(|model| (model.ledger().letters[&letter].turns.len(), model.ledger().letters[&letter].author));
+        if runs > 0 {
+            self.run.count(Situation::RepeatedMessage);
+        }
+        if state.operation().is_some_and(|operation| operation.cause.is_some()) != matches!(author, Author::InsteadOf(_)) {
+            self.run.fail("only an on_error has a cause", label);
+        }
+        self.begin(state, Cause::Message(letter)).operate(Effect::Handles { letter }).await
+    }
+
+    #[job]
+    async fn work(&self, beside: Beside<State>, label: String) -> Result<()> {
+        let (letter, attempt) = (label::find(label.as_bytes()), beside.operation().expect("a job is one").attempt);
+        if self.run.ask(|model| model.ledger().letters[&letter].runs > 0) {
+            self.run.count(Situation::RepeatedJob);
+        }
+        let run = self.run.report(Event::JobBegan { letter });
+        let turns = if self.run.is_winding_down() { vec![Vec::new()] } else { program::interleaved(self.run.plan()) };
+        for (left, actions) in turns.into_iter().enumerate().rev() {
+            sleep(up_to(millis(100))).await;
+            let (this, pending) = (self.clone(), PendingCall::for_turn(&self.run, self.actor, self.silo));
+            let (cause, is_last) = (Cause::Call(pending.id()), left == 0 && fastrand::bool());
+            let result = beside.in_turn(move |state| {
+                let mut turn = this.begin(state, cause);
+                actions.into_iter().for_each(|action| turn.act(action));
+                turn.add(Effect::JobTurn { letter, run, attempt, is_last });
+                if is_last {
+                    this.run.count(Situation::LastTurn);
+                    turn.state.finish_job().expect("it is a job");
+                }
+                turn.succeed()
+            });
+            pending.end(result.await)?;
+            if is_last {
+                return Ok(());
+            }
+        }
+        self.run.report(Event::JobEnded { letter });
+        if one_in(8) { Err(Declined { turn: run }.into()) } else { Ok(()) }
+    }
+
     async fn _tick(&self, state: &mut Turn<State>) -> Result<()> {
         let mut turn = self.begin(state, Cause::Timer);
         turn.follow(self.improvise(program::turn, Feature::Timer)).await?;
@@ -147,6 +201,41 @@ impl Journal {
     }
 }
 
+/// The same actor for stores that keep no jobs, with which a type that has some does not start.
+pub(crate) struct WithoutJobs(pub(crate) Journal);
+
+impl Actor for WithoutJobs {
+    type State = State;
+    const NAME: &'static str = Journal::NAME;
+    const INTERLEAVED: &'static [&'static str] = Journal::INTERLEAVED;
+    const METHODS: &'static [(&'static str, &'static str)] = Journal::METHODS;
+    const PRIVATE: &'static [&'static str] = Journal::PRIVATE;
+
+    async fn turn(&self, turn: &mut Turn<State>, method: &str, arguments: &[u8]) -> Result<Payload, MethodError> {
+        self.0.turn(turn, method, arguments).await
+    }
+
+    async fn scheduled(&self, turn: &mut Turn<State>, method: &str, arguments: &[u8]) -> Result<Payload, MethodError> {
+        self.0.scheduled(turn, method, arguments).await
+    }
+
+    async fn interleaved(&self, beside: Beside<State>, method: &str, arguments: &[u8]) -> Result<Payload, MethodError> {
+        self.0.interleaved(beside, method, arguments).await
+    }
+
+    fn upgrade(&self, schema: u32, data: &[u8]) -> Result<Option<State>> {
+        Actor::upgrade(&self.0, schema, data)
+    }
+
+    async fn on_activate(&self, turn: &mut Turn<State>) -> Result<()> {
+        self.0.on_activate(turn).await
+    }
+
+    async fn on_deactivate(&self, turn: &mut Turn<State>, reason: EndReason) {
+        self.0.on_deactivate(turn, reason).await;
+    }
+}
+
 /// Reports the end of its turn when dropped, so also after a panic or a timeout.
 struct RunningTurn<'a> {
     journal: &'a Journal,
@@ -179,6 +268,24 @@ impl RunningTurn<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Runs the turn of a message, or of a call with a key.
+    async fn operate(mut self, effect: Effect) -> Result<TurnId> {
+        let (id, is_calm) = (self.id, self.run.is_winding_down());
+        let steps = if is_calm { vec![Step::Now(Action::Add)] } else { program::turn(self.run.plan()) };
+        let is_read = steps.is_empty();
+        self.follow(steps).await?;
+        if !is_calm && one_in(8) {
+            self.run.count(Situation::RefusedOperation);
+            self.run.report(Event::Refused { turn: id });
+            return Err(Declined { turn: id }.into());
+        }
+        if !is_read {
+            self.add(effect);
+        }
+        self.succeed();
+        Ok(id)
     }
 
     fn act(&mut self, action: Action) {
@@ -214,6 +321,23 @@ impl RunningTurn<'_> {
                 self.state.cancel_timer("_tick");
                 self.run.report(Event::Timed { turn: self.id, is_set: false });
                 self.add(Effect::Entry);
+            }
+            Action::Send { to, is_job, has_on_error } => {
+                self.run.count(if is_job { Feature::Job } else { Feature::Message });
+                let id = self.run.report(Event::Posted { author: Author::Turn(self.id), to });
+                let mut letter = calls::letter(id, to, is_job);
+                if has_on_error {
+                    self.run.count(Feature::OnError);
+                    let instead = self.run.report(Event::Posted { author: Author::InsteadOf(id), to: self.journal.actor });
+                    letter = letter.on_error(Journal::to(self.state.id()).receive(label::of(instead)));
+                }
+                self.state.enqueue(letter).expect("the store keeps messages");
+                self.add(Effect::Sends { letter: id });
+            }
+            Action::CancelJobs => {
+                self.run.count(Feature::CancelledJobs);
+                self.state.cancel_jobs();
+                self.add(Effect::CancelsJobs);
             }
             Action::Deactivate => {
                 self.run.count(Feature::Deactivation);

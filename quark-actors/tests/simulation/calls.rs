@@ -3,15 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quark_actors::{ActorRef, Caller, Delivered, Error, ErrorKind, Result};
+use quark_actors::messages::{self, Addressee as _, Letter};
+use quark_actors::{ActorRef, Caller, Delivered, Error, ErrorKind, Refusal as _, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::actor::Journal;
+use crate::actor::{Declined, Journal};
+use crate::ledger::{Author, LetterId, label};
 use crate::event::{CallId, Event, ObjectId, SiloId};
 use crate::plan::{Feature, Situation, millis, one_in, pick};
 use crate::program::{self, Step};
 use crate::run::Run;
 use crate::state::State;
+
+/// The timeout of a call that outlasts all faults, and the pauses after them.
+const PATIENCE: Duration = Duration::from_secs(120);
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Reply {
@@ -24,6 +29,11 @@ pub(crate) struct Reply {
 pub(crate) async fn random(run: Arc<Run>, caller: Caller, from: Option<SiloId>) {
     let plan = run.plan();
     let (actor, limit) = (fastrand::usize(..plan.actors), millis(pick(&[20, 500, 5_000, 5_000, 5_000])));
+    match pick(&[Feature::GivenKey, Feature::MadeKey, Feature::MessageFromOutside]) {
+        feature if !plan.has(feature) || !one_in(2) => {}
+        Feature::MessageFromOutside => return enqueue(&run, &caller, from, actor, limit).await,
+        feature => return with_key(&run, &caller, from, actor, feature, limit).await,
+    }
     let feature = pick(&[Feature::Interleaved, Feature::Parts]);
     if !plan.has(feature) || !one_in(4) {
         return drop(turn(&run, &caller, from, actor, program::turn(plan), limit).await);
@@ -44,6 +54,46 @@ pub(crate) async fn random(run: Arc<Run>, caller: Caller, from: Option<SiloId>) 
     };
     let result = read.await;
     pending.report(result);
+}
+
+pub(crate) fn letter(id: LetterId, to: usize, is_job: bool) -> Letter {
+    let (to, label) = (Journal::to(to.to_string()), label::of(id));
+    if is_job { to.work(label) } else { to.receive(label) }
+}
+
+async fn enqueue(run: &Arc<Run>, caller: &Caller, from: Option<SiloId>, to: usize, limit: Duration) {
+    run.count(Feature::MessageFromOutside);
+    let (pending, id) = (PendingCall::new(run, to, from), run.report(Event::Posted { author: Author::Outside, to }));
+    let sending = messages::enqueue(caller, letter(id, to, run.plan().has(Feature::Job) && one_in(4))).timeout(limit);
+    let has_own_key = !run.plan().has(Feature::MadeKey) || fastrand::bool();
+    let result = if has_own_key { sending.idempotency_key(id.to_string()) } else { sending }.await;
+    if pending.is_heard() {
+        run.report(Event::Enqueued { letter: id, result });
+    }
+}
+
+/// Makes a call with a key that Quark makes, or two with a given one.
+async fn with_key(run: &Arc<Run>, caller: &Caller, from: Option<SiloId>, actor: usize, feature: Feature, limit: Duration) {
+    run.count(feature);
+    let (is_made, is_patient) = (feature == Feature::MadeKey, from.is_none());
+    let (pending, key) = (PendingCall::new(run, actor, from), run.report(Event::NewKey { is_made }));
+    let journal = Journal::at(caller, actor.to_string()).timeout(if is_patient { PATIENCE } else { limit });
+    let journal = if is_made { journal.retry() } else { journal.idempotency_key(key.to_string()) };
+    let call = async |delay| {
+        tokio::time::sleep(delay).await;
+        let result = journal.keyed(key).await.or_else(|error| Declined::of(&error).map(|it| it.turn).ok_or(error));
+        if result.is_ok() && run.ask(|model| model.ledger().keys[&key].answer.is_some()) {
+            run.count(Situation::RememberedAnswer);
+        }
+        if pending.is_heard() {
+            run.report(Event::Answered { key, result, is_patient });
+        }
+    };
+    if is_made {
+        call(Duration::ZERO).await;
+    } else {
+        tokio::join!(call(Duration::ZERO), call(millis(pick(&[0, 30, 1_000]))));
+    }
 }
 
 pub(crate) async fn turn(

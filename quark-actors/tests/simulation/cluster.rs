@@ -10,7 +10,7 @@ use quark_actors::storage::Store;
 use quark_actors::{Caller, Client, LoopbackNetwork, MembershipUrl, Silo, WithActors as _};
 use tokio::task::JoinHandle;
 
-use crate::actor::{Journal, TURN_TIMEOUT};
+use crate::actor::{Journal, TURN_TIMEOUT, WithoutJobs};
 use crate::database::Database;
 use crate::event::{Event, SiloId};
 use crate::gate::Gate;
@@ -153,6 +153,7 @@ impl Cluster {
         let (run, plan) = (self.run.clone(), self.run.plan());
         let schema = if plan.has(Feature::Upgrade) { pick(&[1, 2]) } else { 1 };
         let id = run.report(Event::Joined { name, schema });
+        let has_queues = matches!(plan.storage, Storage::Commits { .. });
         let gate = Gate::new(run.clone(), self.database.clone(), id);
         let options = Options {
             store: (plan.storage != Storage::None).then(|| Arc::new(gate.clone()) as Arc<dyn Store>),
@@ -168,7 +169,11 @@ impl Cluster {
         let membership = membership(if name == STRANGER { STRANGER } else { "run" });
         let silo = Silo::builder(name).membership(membership).network(&self.network);
         let silo = silo.configure(|config| config.virtual_nodes = 4);
-        let silo = silo.actor_with(options, move |actor| Journal::new(run.clone(), actor, id, schema));
+        let new = move |actor: &str| Journal::new(run.clone(), actor, id, schema);
+        let silo = match has_queues {
+            true => silo.actor_with(options, new),
+            false => silo.actor_with(options, move |actor| WithoutJobs(new(actor))),
+        };
         match silo.start().await {
             Ok(silo) => self.members.insert(name, Member { id, silo, gate }).is_none(),
             Err(_) => {

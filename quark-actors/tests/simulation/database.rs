@@ -1,5 +1,6 @@
 //! The store behind all faults: a `MemoryStore` on simulated time, which reports what each write leaves in it.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
@@ -13,6 +14,8 @@ use quark_actors::{BoxFuture, Result};
 use tokio::time::Instant;
 
 use crate::event::{Event, Moment, SiloId, Write};
+use crate::ledger::{Mail, Queued, label};
+use quark_actors::storage::queues::{QueueStore as _, QueueSummary};
 use crate::plan::{Fault, Situation};
 use crate::run::Run;
 use crate::state::{Contents, State, StoredReminder};
@@ -111,7 +114,7 @@ impl Database {
                 Some(record) => copies.push((record, reminders)),
                 None => copies.clear(),
             }
-            self.run.report(Event::Written(Write { actor, silo, sent, is_late, after }));
+            self.run.report(Event::Written(Write { actor, silo, sent, is_late, after, mail: self.mail() }));
         } else if is_late {
             self.run.count(Situation::RefusedLateWrite);
         }
@@ -130,6 +133,22 @@ impl Database {
         assert!(at_once(self.memory.save_with_reminders(key(actor), Some(newest.tag), record, changes)));
         self.run.count(Fault::SetBack);
         self.run.report(Event::SetBack { actor, to });
+    }
+
+    fn mail(&self) -> Mail {
+        let queues = at_once(self.memory.list_queues(self.partitions(), None, 10_000));
+        let messages = queues.into_iter().flat_map(|QueueSummary { actor, queue, .. }| {
+            let messages = at_once(self.memory.read_queue(actor.clone(), queue.clone(), None, 10_000));
+            let actor = actor.actor_id.parse().expect("ids are numbers");
+            messages.into_iter().map(move |(_, message)| Queued { actor, queue: queue.clone(), letter: label::find(&message.body) })
+        });
+        messages.collect()
+    }
+
+    /// Returns the partitions that have actors. Looking into a thousand empty ones would be most of a run's time.
+    pub(crate) fn partitions(&self) -> Vec<u16> {
+        let used: BTreeSet<_> = (0..self.run.plan().actors).map(|actor| key(actor).partition()).collect();
+        used.into_iter().collect()
     }
 
     fn read(&self, key: &ActorKey) -> (Option<Record>, Vec<Reminder>) {

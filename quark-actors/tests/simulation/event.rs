@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use quark_actors::{EndReason, Error};
 
+use crate::ledger::{Author, KeyId, LetterId, Mail, RunId};
 use crate::state::{ChangeId, Contents, State};
 
 /// The position of an event in its run. It identifies what the event begins, and tells which of two things came first.
@@ -109,6 +110,20 @@ pub(crate) enum Event {
         turn: TurnId,
     },
 
+    /// A turn refuses on purpose.
+    Refused { turn: TurnId },
+
+    /// A message or job is written.
+    Posted { author: Author, to: usize },
+    /// Its sender outside of actors has got the result.
+    Enqueued { letter: LetterId, result: Result<(), Error> },
+    JobBegan { letter: LetterId },
+    /// A run of a job returns, or refuses.
+    JobEnded { letter: LetterId },
+    NewKey { is_made: bool },
+    /// A call with a key has got the reply or refusal of a turn, or another error. `is_patient` if it outlasts all faults.
+    Answered { key: KeyId, result: Result<TurnId, Error>, is_patient: bool },
+
     /// The store has applied a write.
     Written(Write),
 }
@@ -117,6 +132,8 @@ pub(crate) enum Event {
 pub(crate) enum Cause {
     Activation,
     Call(CallId),
+    Keyed,
+    Message(LetterId),
     Timer,
     Reminder { set_by: ChangeId },
     Deactivation(EndReason),
@@ -132,6 +149,13 @@ pub(crate) enum Effect {
     CancelsReminder {
         name: String,
     },
+    Sends { letter: LetterId },
+    /// The last change of a message's turn.
+    Handles { letter: LetterId },
+    JobTurn { letter: LetterId, run: RunId, attempt: u32, is_last: bool },
+    CancelsJobs,
+    /// The last change of the turn of a call with a key.
+    Keyed { key: KeyId },
     /// The last change of a reminder's turn.
     Rang {
         name: String,
@@ -155,4 +179,5 @@ pub(crate) struct Write {
     /// The silo no longer waited for the answer.
     pub(crate) is_late: bool,
     pub(crate) after: Contents,
+    pub(crate) mail: Mail,
 }

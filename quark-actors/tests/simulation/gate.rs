@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use quark_actors::storage::commit::{Commit, CommitStore, Found, Outcome};
+use quark_actors::storage::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
 use quark_actors::storage::{
     ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Store, Tag,
 };
@@ -11,7 +12,7 @@ use quark_actors::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
-use crate::database::{Database, Origin, at_once, key};
+use crate::database::{Database, Origin, at_once};
 use crate::event::{Event, SiloId};
 use crate::plan::{Fault, Situation, Storage, millis, one_in, pick, up_to};
 use crate::run::Run;
@@ -193,6 +194,30 @@ impl CommitStore for Gate {
         let Storage::Commits { batches_at_once } = self.run.plan().storage else { return None };
         batches_at_once
     }
+
+    fn queues(&self) -> Option<&dyn QueueStore> {
+        Some(self)
+    }
+}
+
+impl QueueStore for Gate {
+    fn load_key(&self, actor: ActorKey, name: Text) -> Answer<Option<StoredKey>> {
+        self.ask(|database| database.memory().load_key(actor, name))
+    }
+
+    fn due_messages(&self, actor: ActorKey, now: SystemTime, size: PageSize) -> Answer<DueMessages> {
+        // Small pages, so that they end within the few messages of a run.
+        let size = pick(&[size, PageSize { queues: 2, each: 2, ..size }]);
+        self.ask(move |database| database.memory().due_messages(actor, now, size))
+    }
+
+    fn read_queue(&self, actor: ActorKey, queue: Queue, after: Option<u64>, most: usize) -> Answer<Vec<(u64, StoredMessage)>> {
+        self.ask(move |database| database.memory().read_queue(actor, queue, after, most))
+    }
+
+    fn list_queues(&self, partitions: Vec<u16>, after: Option<(ActorKey, Queue)>, most: usize) -> Answer<Vec<QueueSummary>> {
+        self.ask(move |database| database.memory().list_queues(partitions, after, most))
+    }
 }
 
 impl ReminderStore for Gate {
@@ -221,9 +246,7 @@ impl ReminderStore for Gate {
     }
 
     fn next_reminders(&self, mut partitions: Vec<u16>, most: usize) -> Answer<Vec<DueReminder>> {
-        // Looking into a thousand empty partitions would be most of a run's time.
-
-        let used: Vec<_> = (0..self.run.plan().actors).map(|actor| key(actor).partition()).collect();
+        let used = self.database.partitions();
         partitions.retain(|partition| used.contains(partition));
         self.ask(move |database| database.memory().next_reminders(partitions, most))
     }

@@ -12,6 +12,7 @@ mod cluster;
 mod database;
 mod event;
 mod gate;
+mod ledger;
 mod model;
 mod plan;
 mod process;
@@ -78,12 +79,13 @@ async fn live(plan: Plan, is_traced: bool) -> Outcome {
     run.outcome()
 }
 
-/// Waits for the store's last delayed operations, for the end of all calls, and for reminders and timers.
+/// Waits for the store's last delayed operations, for the end of all calls, and for reminders, timers and messages.
 async fn come_to_rest(run: &Run) {
     let limit = Instant::now() + LIMIT;
     sleep(2 * LONGEST_DELAY + 2 * SECOND).await;
     let is_busy = |model: &Model| {
         model.open_calls().next().is_some()
+            || model.ledger().waiting().next().is_some()
             || model.awaited_timers().next().is_some()
             || model.actors().iter().any(|actor| actor.stored.one_shots().next().is_some())
     };

@@ -7,6 +7,7 @@ use quark_actors::{Delivered, EndReason, Error, OnFailure};
 use crate::event::{
     CallId, Cause, Effect, Event, Moment, ObjectId, OfferId, OfferKind, SiloId, TurnId, Write,
 };
+use crate::ledger::Ledger;
 use crate::plan::{Feature, Plan, Storage};
 use crate::state::{ChangeId, Contents, State};
 
@@ -22,6 +23,7 @@ pub(crate) struct Model {
     turns: BTreeMap<TurnId, Turn>,
     changes: BTreeMap<ChangeId, Change>,
     offers: BTreeMap<OfferId, Offer>,
+    ledger: Ledger,
     is_split: bool,
     has_unnoticed_split: bool,
     /// A fault has occurred, or for a moment no silo has served.
@@ -155,6 +157,7 @@ impl Model {
             turns: BTreeMap::new(),
             changes: BTreeMap::new(),
             offers: BTreeMap::new(),
+            ledger: Ledger::default(),
             is_split: false,
             has_unnoticed_split: false,
             is_disturbed: false,
@@ -223,6 +226,18 @@ impl Model {
         matches!(cause, Cause::Call(_)) && self.turn(object).is_deactivated
     }
 
+    pub(crate) fn has_strangers(&self) -> bool {
+        self.has_unnoticed_split
+    }
+
+    pub(crate) fn gone_silos(&self) -> usize {
+        self.silos.values().filter(|silo| silo.is_gone).count()
+    }
+
+    pub(crate) fn ledger(&self) -> &Ledger {
+        &self.ledger
+    }
+
     pub(crate) fn actors(&self) -> &[Actor] {
         &self.actors
     }
@@ -279,6 +294,9 @@ impl Model {
                 let last = self.offers_of_turn(self.calls[call].turn?).next_back()?;
                 (last.kind != OfferKind::Save).then(|| (last, Verdict::of(result)))
             }
+            Event::Answered { result: Ok(turn), .. } if !self.ledger.refusals.contains(turn) => {
+                Some((self.offers_of_turn(*turn).next_back()?, Verdict::Confirmed))
+            }
             _ => None,
         }
     }
@@ -295,6 +313,7 @@ impl Model {
         if let Some((id, verdict)) = self.verdict(event).map(|(offer, verdict)| (offer.id, verdict)) {
             known(&mut self.offers, id).verdict = verdict;
         }
+        self.ledger.apply(now, event);
         self.is_disturbed |= matches!(
             event,
             Event::Gone { is_clean: false, .. }
@@ -372,7 +391,7 @@ impl Model {
             Event::Offered { turn, state, kind } => self.offer(now, *turn, state.clone(), *kind),
             Event::Ended { turn } => known(&mut self.turns, *turn).has_ended = true,
             Event::Written(write) => self.write(now, write),
-            Event::Saved { .. } | Event::Finished => {}
+            _ => {}
         }
     }
 

@@ -49,6 +49,13 @@ listed! {
         SameBytes,
         /// A default state that is not constant.
         Token,
+        Message,
+        OnError,
+        MessageFromOutside,
+        Job,
+        CancelledJobs,
+        GivenKey,
+        MadeKey,
     }
 }
 
@@ -90,6 +97,11 @@ listed! {
         ReminderCall,
         RefusedLateWrite,
         LateWriteAfterDeletion,
+        RepeatedMessage,
+        RefusedOperation,
+        RepeatedJob,
+        LastTurn,
+        RememberedAnswer,
     }
 }
 
@@ -133,12 +145,25 @@ impl Plan {
                 features.remove(&needs_store);
             }
         }
+        let operations = {
+            use Feature::{CancelledJobs, GivenKey, Job, MadeKey, Message, MessageFromOutside, OnError};
+            [Message, OnError, MessageFromOutside, Job, CancelledJobs, GivenKey, MadeKey]
+        };
         let odds = |fault| match fault {
             Fault::Join => 1,
             Fault::Cut | Fault::Stall | Fault::Reset | Fault::Stranger | Fault::SetBack => 8,
             Fault::HastyStop | Fault::ClockJump => 6,
             _ => 3,
         };
+        let faults: Vec<_> = Fault::ALL.iter().copied().filter(|fault| one_in(odds(*fault))).collect();
+        // The simulated store is set back for one record, without its queues.
+        if !matches!(storage, Storage::Commits { .. }) || faults.contains(&Fault::SetBack) {
+            features.retain(|feature| !operations.contains(feature));
+        }
+        // A key that Quark has made ends soon after its call's deadline, on the store's clock.
+        if faults.contains(&Fault::ClockJump) {
+            features.remove(&Feature::MadeKey);
+        }
         Self {
             storage,
             save_every: features.contains(&Feature::SaveEvery).then(|| millis(pick(&[5, 100, 1_000]))),
@@ -148,7 +173,7 @@ impl Plan {
             pause: millis(pick(&[40, 100, 200])),
             latency: millis(pick(&[1, 5, 20])),
             features,
-            faults: Fault::ALL.iter().copied().filter(|fault| one_in(odds(*fault))).collect(),
+            faults,
         }
     }
 

@@ -33,6 +33,8 @@ pub(crate) enum Action {
     CancelReminder { name: String },
     SetTimer { millis: u64 },
     CancelTimer,
+    Send { to: usize, is_job: bool, has_on_error: bool },
+    CancelJobs,
     Deactivate,
     Delete,
     Panic,
@@ -116,12 +118,16 @@ fn changes(plan: &Plan) -> Vec<Step> {
 
 fn change(plan: &Plan) -> Action {
     let (name, millis) = (pick(&REMINDERS).to_owned(), fastrand::u64(..800));
+    let send = |is_job| Action::Send { to: fastrand::usize(..plan.actors), is_job, has_on_error: plan.has(Feature::OnError) && fastrand::bool() };
     match fastrand::u8(..24) {
         0..3 if plan.has(Feature::Reminder) => Action::Remind { name, millis, repeats: false },
         3 if plan.has(Feature::RepeatingReminder) => Action::Remind { name, millis, repeats: true },
         4 if plan.has(Feature::CancelledReminder) => Action::CancelReminder { name },
         5 if plan.has(Feature::Timer) => Action::SetTimer { millis: 100 + millis / 2 },
         6 if plan.has(Feature::Timer) => Action::CancelTimer,
+        7..12 if plan.has(Feature::Message) => send(false),
+        12 | 13 if plan.has(Feature::Job) => send(true),
+        14 if plan.has(Feature::CancelledJobs) && one_in(3) => Action::CancelJobs,
         _ => Action::Add,
     }
 }

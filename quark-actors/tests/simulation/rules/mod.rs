@@ -1,5 +1,6 @@
 //! The promises. Each rule sees each event, with the model as it was before, and returns what is wrong.
 
+mod operations;
 mod progress;
 mod records;
 mod reminders;
@@ -34,4 +35,11 @@ pub(crate) const RULES: &[(&str, Rule)] = &[
     ("reminders are stored with their turn, and take effect once", reminders::follow_the_state),
     ("a reminder without a change of the state is kept until its call", reminders::quiet_ones_are_kept),
     ("a reminder takes effect in the end", reminders::all_are_called),
+    ("a message is stored with its turn, once", operations::sent_with_their_turn),
+    ("a message or job leaves its queue when it takes effect, and only then", operations::take_effect_once),
+    ("the messages of one sender keep their order", operations::keep_their_order),
+    ("only the run that holds a job stores its turns", operations::only_the_holder_of_a_job_stores),
+    ("every message and job is handled in the end", operations::all_are_handled),
+    ("a call with a key takes effect once, and has one answer", operations::keys_take_effect_once),
+    ("a call with a key outlasts the faults", operations::keyed_calls_outlast_faults),
 ];

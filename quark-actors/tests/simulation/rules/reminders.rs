@@ -17,7 +17,6 @@ pub(super) fn follow_the_state(model: &Model, event: &Event) -> Option<String> {
     let mut expected = named(before);
     for id in new {
         match &model.change(*id).effect {
-            Effect::Entry => {}
             Effect::SetsReminder { name } => drop(expected.insert(name, *id)),
             Effect::CancelsReminder { name } => drop(expected.remove(name.as_str())),
             Effect::Rang { name, .. } if is_replaced_by_its_turn(model, *id, name) => {}
@@ -33,6 +32,7 @@ pub(super) fn follow_the_state(model: &Model, event: &Event) -> Option<String> {
                     return Some(format!("the reminder of change {id} is still due"));
                 }
             }
+            _ => {}
         }
     }
     (expected != named(after)).then(|| format!("the reminders should be {expected:?}"))

@@ -1,0 +1,165 @@
+//! Rules about messages, jobs and keys.
+
+use quark_actors::ErrorKind;
+use quark_actors::storage::queues::Queue;
+
+use crate::event::{Effect, Event, OfferKind, TurnId, Write};
+use crate::ledger::{Author, LetterId, Queued, is_certain};
+use crate::model::{Model, Verdict};
+
+/// The number of crashes after which a message is set aside.
+const CRASHES: usize = 5;
+
+/// Returns the effects of the entries that a write adds to the state.
+fn new_effects<'a>(model: &'a Model, write: &'a Write) -> impl Iterator<Item = &'a Effect> {
+    let new = write.after.entries().iter().filter(|change| !model.actor(write.actor).ever_stored.contains(change));
+    new.map(|change| &model.change(*change).effect)
+}
+
+fn has(mail: &[Queued], letter: LetterId) -> bool {
+    mail.iter().any(|queued| queued.letter == letter)
+}
+
+fn has_offered(model: &Model, turn: TurnId, kind: OfferKind) -> bool {
+    model.offers_of_turn(turn).any(|offer| offer.kind == kind && offer.verdict != Verdict::Denied)
+}
+
+/// Returns true if the write may be a deletion, whose turn leaves no entries.
+fn may_delete(model: &Model, write: &Write) -> bool {
+    write.after.state.is_none() && model.deletions(write.actor).next().is_some()
+}
+
+fn cancels_jobs(model: &Model, write: &Write) -> bool {
+    let cancels = |effect: &Effect| *effect == Effect::CancelsJobs;
+    let is_in = |turn| model.turn(turn).changes.iter().any(|change| cancels(&model.change(*change).effect));
+    new_effects(model, write).any(cancels) || write.after.state.is_none() && model.deletions(write.actor).any(|offer| is_in(offer.turn))
+}
+
+pub(super) fn sent_with_their_turn(model: &Model, event: &Event) -> Option<String> {
+    let ledger = model.ledger();
+    if let Event::Enqueued { letter, result } = event {
+        let is_queued = ledger.letters[letter].was_queued;
+        return result.as_ref().map_or_else(|error| is_queued && is_certain(error), |()| !is_queued).then(|| format!("stored: {is_queued}"));
+    }
+    if let Some((offer, Verdict::Confirmed)) = model.verdict(event) {
+        let turn = model.turn(offer.turn);
+        let mut own = ledger.letters.range(offer.turn..offer.id).filter(|(_, it)| it.author == Author::Turn(offer.turn));
+        return own.find(|(_, it)| it.to != turn.actor && !it.was_queued).map(|(id, _)| format!("letter {id} is missing"));
+    }
+    let Event::Written(write) = event else { return None };
+    let sends = |letter| new_effects(model, write).any(|effect| *effect == Effect::Sends { letter });
+    for (index, Queued { letter: id, actor, .. }) in write.mail.iter().enumerate() {
+        let letter = &ledger.letters[id];
+        let is_wanted = || match letter.author {
+            Author::Outside => !letter.is_denied,
+            Author::Turn(turn) => sends(*id) || write.after.state.is_none() && has_offered(model, turn, OfferKind::Deletion),
+            Author::InsteadOf(first) => has(&ledger.mail, first) && !has(&write.mail, first),
+        };
+        let is_right = has(&ledger.mail, *id) || !letter.was_queued && is_wanted();
+        if !is_right || has(&write.mail[..index], *id) || *actor != letter.to {
+            return Some(format!("letter {id} is there twice, again, or without its cause"));
+        }
+    }
+    new_effects(model, write).find_map(|effect| {
+        let Effect::Sends { letter } = effect else { return None };
+        let may_be_cancelled = ledger.letters[letter].to == write.actor && cancels_jobs(model, write);
+        (!has(&write.mail, *letter) && !may_be_cancelled).then(|| format!("letter {letter} is missing"))
+    })
+}
+
+pub(super) fn take_effect_once(model: &Model, event: &Event) -> Option<String> {
+    let Event::Written(write) = event else { return None };
+    let (ledger, stored) = (model.ledger(), &model.actor(write.actor).stored);
+    let waits = |mail: &[Queued], letter| mail.iter().any(|queued| queued.letter == letter && queued.queue != Queue::ASIDE);
+    let ended_by = |effect: &Effect| match *effect {
+        Effect::Handles { letter } | Effect::JobTurn { letter, is_last: true, .. } => Some(letter),
+        _ => None,
+    };
+    let ended: Vec<_> = new_effects(model, write).filter_map(ended_by).collect();
+    if let Some(letter) = ended.iter().find(|letter| !waits(&ledger.mail, **letter) || has(&write.mail, **letter)) {
+        return Some(format!("letter {letter} takes effect without leaving its queue"));
+    }
+    let lost = ledger.waiting().filter(|queued| !waits(&write.mail, queued.letter)).find(|queued| {
+        let (id, letter) = (queued.letter, &ledger.letters[&queued.letter]);
+        let has_seen_all = |turn: &TurnId| stored.state.as_ref().is_none_or(|state| model.turn(*turn).began_with.extends(state));
+        let instead = ledger.letters.iter().find(|(_, other)| other.author == Author::InsteadOf(id));
+        if has(&write.mail, instead.map_or(id, |(instead, _)| *instead)) {
+            let is_refused = letter.turns.iter().any(|turn| ledger.refusals.contains(turn) && has_seen_all(turn));
+            let may_have_crashed = model.has_strangers() || model.gone_silos() >= CRASHES;
+            return !(is_refused || letter.has_ended || may_have_crashed);
+        }
+        let is_own = matches!(letter.author, Author::Turn(turn) if model.turn(turn).actor == queued.actor);
+        let leaves_no_entry = |turn: &TurnId| {
+            let is_quiet = model.turn(*turn).changes.is_empty() && has_offered(model, *turn, OfferKind::Success);
+            is_quiet || write.after.state.is_none() && has_offered(model, *turn, OfferKind::Deletion)
+        };
+        let is_job = queued.queue == Queue::JOBS;
+        let is_done = ended.contains(&id) || letter.turns.iter().any(leaves_no_entry) || letter.has_ended;
+        let is_dropped = may_delete(model, write) && (is_own || is_job && letter.runs > 0) || is_job && cancels_jobs(model, write);
+        queued.actor != write.actor || !(is_done || is_dropped) || has(&write.mail, id)
+    })?;
+    Some(format!("{lost:?} is gone"))
+}
+
+pub(super) fn keep_their_order(model: &Model, event: &Event) -> Option<String> {
+    let Event::Written(write) = event else { return None };
+    let is_ordered = |queued: &Queued| queued.queue.sender().is_some();
+    let is_same_queue = |one: &Queued, other: &Queued| (one.actor, &one.queue) == (other.actor, &other.queue);
+    if let Some(pair) = write.mail.windows(2).find(|two| is_ordered(&two[0]) && is_same_queue(&two[0], &two[1]) && two[0].letter > two[1].letter) {
+        return Some(format!("{pair:?}"));
+    }
+    let mut pairs = model.ledger().mail.windows(2).filter(|two| is_ordered(&two[0]) && is_same_queue(&two[0], &two[1]));
+    let overtaken = pairs.find(|two| write.mail.contains(&two[0]) && !write.mail.contains(&two[1]))?;
+    Some(format!("{overtaken:?}"))
+}
+
+pub(super) fn only_the_holder_of_a_job_stores(model: &Model, event: &Event) -> Option<String> {
+    let Event::Written(write) = event else { return None };
+    let mut jobs = model.ledger().mail.iter().filter(|it| it.actor == write.actor && it.queue == Queue::JOBS);
+    let first = jobs.clone().next().map(|first| first.letter);
+    if new_effects(model, write).any(|effect| *effect == Effect::CancelsJobs)
+        && let Some(kept) = jobs.find(|job| has(&write.mail, job.letter))
+    {
+        return Some(format!("{kept:?} is not cancelled"));
+    }
+    new_effects(model, write).find_map(|effect| {
+        let &Effect::JobTurn { letter, run, attempt, .. } = effect else { return None };
+        let is_overtaken = model.actor(write.actor).ever_stored.iter().any(|change| {
+            matches!(model.change(*change).effect, Effect::JobTurn { letter: of, run: other, attempt: later, .. } if of == letter && other != run && later > attempt)
+        });
+        (first != Some(letter) || is_overtaken).then(|| format!("run {run} does not hold job {letter}"))
+    })
+}
+
+pub(super) fn all_are_handled(model: &Model, event: &Event) -> Option<String> {
+    let Event::Calm = event else { return None };
+    model.ledger().waiting().next().map(|waiting| format!("{waiting:?} still waits"))
+}
+
+pub(super) fn keys_take_effect_once(model: &Model, event: &Event) -> Option<String> {
+    let stored_turn = |key| {
+        let mut stored = model.actors().iter().flat_map(|actor| &actor.ever_stored).map(|change| model.change(*change));
+        stored.find(|change| change.effect == Effect::Keyed { key }).map(|change| change.turn)
+    };
+    match event {
+        Event::Written(write) => new_effects(model, write).find_map(|effect| {
+            let Effect::Keyed { key: id } = *effect else { return None };
+            let key = &model.ledger().keys[&id];
+            (stored_turn(id).is_some() || key.answer.is_some() || key.is_denied).then(|| format!("key {id} was decided before"))
+        }),
+        Event::Answered { key, result: Ok(turn), .. } => {
+            let other = model.ledger().keys[key].answer.into_iter().chain(stored_turn(*key)).find(|other| other != turn)?;
+            Some(format!("turn {other} has decided this key"))
+        }
+        Event::Answered { key, result: Err(error), .. } if model.ledger().keys[key].is_made && is_certain(error) => {
+            stored_turn(*key).map(|turn| format!("turn {turn} is stored"))
+        }
+        _ => None,
+    }
+}
+
+pub(super) fn keyed_calls_outlast_faults(model: &Model, event: &Event) -> Option<String> {
+    let Event::Answered { result: Err(error), is_patient: true, .. } = event else { return None };
+    let is_own = error.kind() == ErrorKind::HandlerFailed || error.message().starts_with("save()");
+    (!is_own && !model.has_strangers()).then(|| "it has failed".into())
+}
