@@ -8,8 +8,8 @@ use quark_actors::host::Options;
 use quark_actors::messages::{self, Addressee as _, Enqueue as _, InOperation as _, Letter};
 use quark_actors::storage::{MemoryStore, Store};
 use quark_actors::{
-    ActorRef, Beside, Clock, Delivered, Error, ErrorKind, LoopbackNetwork, OnFailure, Refusal, Result, Silo, SiloBuilder,
-    Turn, WithActors as _, actor,
+    ActorRef, Beside, Clock, Delivered, Error, ErrorKind, LoopbackNetwork, OnFailure, Refusal, Result, Silo,
+    SiloBuilder, Turn, WithActors as _, actor,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -82,9 +82,16 @@ impl Board {
         notes.clone()
     }
 
-    async fn send(&self, notes: &mut Turn<Notes>, to: String, texts: Vec<String>, then: String) -> Result<()> {
+    async fn send(
+        &self,
+        notes: &mut Turn<Notes>,
+        to: String,
+        texts: Vec<String>,
+        then: String,
+    ) -> Result<()> {
         for text in texts {
-            let letter = if text.contains("job") { Board::to(&*to).work(text) } else { Board::to(&*to).note(text) };
+            let letter =
+                if text.contains("job") { Board::to(&*to).work(text) } else { Board::to(&*to).note(text) };
             let undo = Board::to(notes.id())._undo();
             notes.enqueue(if then == "on_error" { letter.on_error(undo) } else { letter })?;
         }
@@ -97,7 +104,13 @@ impl Board {
         Ok(())
     }
 
-    async fn send_any(&self, notes: &mut Turn<Notes>, actor_type: String, method: String, count: usize) -> Result<()> {
+    async fn send_any(
+        &self,
+        notes: &mut Turn<Notes>,
+        actor_type: String,
+        method: String,
+        count: usize,
+    ) -> Result<()> {
         (0..count).try_for_each(|_| notes.enqueue(Letter::new((&*actor_type, "other"), &*method, ("early",))))
     }
 
@@ -107,7 +120,10 @@ impl Board {
 
     async fn _undo(&self, notes: &mut Turn<Notes>) {
         let cause = notes.operation().and_then(|it| it.cause.clone()).expect("it has a cause");
-        notes.push(format!("undo {}", Unwanted::of(&cause).map_or_else(|| cause.message().to_owned(), |it| it.text)));
+        notes.push(format!(
+            "undo {}",
+            Unwanted::of(&cause).map_or_else(|| cause.message().to_owned(), |it| it.text)
+        ));
     }
 
     #[interleaved]
@@ -153,17 +169,33 @@ struct World {
 impl World {
     fn new() -> Self {
         let store = MemoryStore::new();
-        let options = Options { store: Some(Arc::new(store.clone()) as Arc<dyn Store>), clock: Clock::for_tests(), ..Options::default() };
-        Self { options, store, network: LoopbackNetwork::new(), stage: Arc::default(), name: fastrand::u64(..) }
+        let options = Options {
+            store: Some(Arc::new(store.clone()) as Arc<dyn Store>),
+            clock: Clock::for_tests(),
+            ..Options::default()
+        };
+        Self {
+            options,
+            store,
+            network: LoopbackNetwork::new(),
+            stage: Arc::default(),
+            name: fastrand::u64(..),
+        }
     }
 
     fn builder(&self, id: &str) -> SiloBuilder {
-        Silo::builder(id).membership(format!("memory://{}", self.name).parse().unwrap()).network(&self.network)
+        Silo::builder(id)
+            .membership(format!("memory://{}", self.name).parse().unwrap())
+            .network(&self.network)
     }
 
     async fn silo(&self, id: &str) -> Silo {
         let stage = self.stage.clone();
-        self.builder(id).actor_with(self.options.clone(), move |_| Board(stage.clone())).start().await.unwrap()
+        self.builder(id)
+            .actor_with(self.options.clone(), move |_| Board(stage.clone()))
+            .start()
+            .await
+            .unwrap()
     }
 
     async fn late_silo(&self, options: Options) -> Silo {
@@ -182,7 +214,9 @@ impl World {
 }
 
 async fn send(silo: &Silo, from: &str, to: &str, texts: &[&str], then: &str) -> Result<()> {
-    Board::at(silo, from).send(to.into(), texts.iter().map(|text| (*text).to_owned()).collect(), then.into()).await
+    Board::at(silo, from)
+        .send(to.into(), texts.iter().map(|text| (*text).to_owned()).collect(), then.into())
+        .await
 }
 
 async fn read(silo: &Silo, id: &str) -> Notes {
@@ -227,7 +261,10 @@ async fn a_failing_message_holds_up_only_its_sender_whatever_on_failure_says() {
     world.pass(&silo, MINUTE).await.unwrap();
     assert_eq!(read(&silo, "bob").await, ["behind it", "other", "first", "second"]);
     let runs = world.stage.runs_of("first");
-    assert!(runs.len() > 3 && runs.iter().zip(1..).all(|(run, attempt)| *run == (attempt, runs[0].1.clone())), "{runs:?}");
+    assert!(
+        runs.len() > 3 && runs.iter().zip(1..).all(|(run, attempt)| *run == (attempt, runs[0].1.clone())),
+        "{runs:?}"
+    );
 }
 
 #[tokio::test]
@@ -238,7 +275,11 @@ async fn a_message_is_set_aside_at_once_if_refused_and_after_a_day_of_failures()
     send(&silo, "ann", "bob", &["broken", "last"], "").await.unwrap();
     world.pass(&silo, 23 * HOUR).await.unwrap();
     assert!(read(&silo, "bob").await.is_empty());
-    assert_error(world.pass(&silo, 2 * HOUR).await, ErrorKind::HandlerFailed, "note to Board/bob was set aside: no database");
+    assert_error(
+        world.pass(&silo, 2 * HOUR).await,
+        ErrorKind::HandlerFailed,
+        "note to Board/bob was set aside: no database",
+    );
     send(&silo, "ann", "bob", &["bad", "next"], "").await.unwrap();
     world.settle(&silo).await.unwrap_err();
     assert_eq!(read(&silo, "bob").await, ["last", "next"]);
@@ -291,7 +332,7 @@ async fn messages_wait_for_a_silo_that_runs_their_type() {
 async fn letters_that_could_never_be_handled_are_refused_at_once() {
     let world = World::new();
     let silo = world.silo("a").await;
-    let _handler = world.builder("h").actor_types(["Raw"]).handler("Raw", async |_| Ok(Vec::new())).start().await.unwrap();
+    let _handler = world.builder("h").handler("Raw", async |_| Ok(Vec::new())).start().await.unwrap();
     drop(silo.watch().wait_for(|view| view.silos().len() == 2).await);
     let ann = Board::at(&silo, "ann");
     for (actor_type, method, count, problem) in [
@@ -301,12 +342,28 @@ async fn letters_that_could_never_be_handled_are_refused_at_once() {
         ("Raw", "note", 1, "has a handler"),
         ("Board", "note", 10_001, "10001 messages"),
     ] {
-        assert_error(ann.send_any(actor_type.into(), method.into(), count).await, ErrorKind::HandlerFailed, problem);
+        assert_error(
+            ann.send_any(actor_type.into(), method.into(), count).await,
+            ErrorKind::HandlerFailed,
+            problem,
+        );
     }
     assert_error(ann.send_from_outside().await, ErrorKind::HandlerFailed, "within a turn");
-    assert_error(messages::enqueue(&silo, Letter::new(("Board", "ann"), "peek", ())).await, ErrorKind::InvalidArgument, "takes no turn");
-    assert_error(ActorRef::new(&silo, "Board", "ann").call::<()>("work", ("job",)).await, ErrorKind::InvalidArgument, "is a job");
-    assert_error(ActorRef::new(&silo, "Raw", "1").retry().call::<()>("note", ()).await, ErrorKind::InvalidArgument, "has a handler");
+    assert_error(
+        messages::enqueue(&silo, Letter::new(("Board", "ann"), "peek", ())).await,
+        ErrorKind::InvalidArgument,
+        "takes no turn",
+    );
+    assert_error(
+        ActorRef::new(&silo, "Board", "ann").call::<()>("work", ("job",)).await,
+        ErrorKind::InvalidArgument,
+        "is a job",
+    );
+    assert_error(
+        ActorRef::new(&silo, "Raw", "1").retry().call::<()>("note", ()).await,
+        ErrorKind::InvalidArgument,
+        "has a handler",
+    );
     world.settle(&silo).await.unwrap();
     assert!(world.stage.runs.borrow().is_empty());
 }
@@ -317,7 +374,11 @@ async fn all_of_it_needs_a_store() {
     let (silo, stage) = (world.late_silo(Options::default()).await, world.stage.clone());
     assert_error(Late::at(&silo, "1").send().await, ErrorKind::HandlerFailed, "need a store");
     assert_error(Late::at(&silo, "1").retry().send().await, ErrorKind::InvalidArgument, "need a store");
-    assert_error(messages::enqueue(&silo, Late::to("1").send()).await, ErrorKind::InvalidArgument, "need a store");
+    assert_error(
+        messages::enqueue(&silo, Late::to("1").send()).await,
+        ErrorKind::InvalidArgument,
+        "need a store",
+    );
     let with_jobs = world.builder("b").actor(move |_| Board(stage.clone())).start().await;
     assert_error(with_jobs.map(drop), ErrorKind::InvalidArgument, "Board has jobs");
 }
@@ -371,7 +432,11 @@ async fn a_job_that_is_older_than_its_keys_does_not_begin_again() {
     silo.stop(MINUTE).await;
     drop(silo);
     world.options.clock.advance(73 * HOUR).await;
-    assert_error(world.settle(&world.silo("b").await).await, ErrorKind::HandlerFailed, "more than keep_keys ago");
+    assert_error(
+        world.settle(&world.silo("b").await).await,
+        ErrorKind::HandlerFailed,
+        "more than keep_keys ago",
+    );
 }
 
 #[tokio::test]
@@ -414,11 +479,16 @@ async fn a_key_remembers_a_reply_or_a_refusal_but_no_failure_until_its_time_is_o
 async fn a_key_belongs_to_one_method_and_its_arguments_in_any_spelling() {
     let world = World::new();
     let silo = world.silo("a").await;
-    let call = |method, arguments: &'static str| silo.call(("Board", "ann"), method, arguments).idempotency_key("k");
+    let call =
+        |method, arguments: &'static str| silo.call(("Board", "ann"), method, arguments).idempotency_key("k");
     for arguments in ["[[1,2]]", "[[2, 1], null]", r#"{"tags":[2,1]}"#] {
         assert_eq!(call("tag", arguments).await.unwrap(), "1");
     }
-    assert_error(call("tag", "[[1,3]]").await, ErrorKind::InvalidArgument, r#"idempotency_key="k": was used for tag with other"#);
+    assert_error(
+        call("tag", "[[1,3]]").await,
+        ErrorKind::InvalidArgument,
+        r#"idempotency_key="k": was used for tag with other"#,
+    );
     assert_eq!(call("note", r#"["x"]"#).await.unwrap(), "2");
 }
 
@@ -426,8 +496,10 @@ async fn a_key_belongs_to_one_method_and_its_arguments_in_any_spelling() {
 async fn a_call_with_a_key_has_one_commit() {
     let world = World::new();
     let silo = world.silo("a").await;
-    let (ann, untyped) = (Board::at(&silo, "ann").retry(), ActorRef::new(&silo, "Board", "ann").idempotency_key("k"));
-    let error = assert_error(ann.note("save".into()).await, ErrorKind::InvalidArgument, "save() is not possible");
+    let (ann, untyped) =
+        (Board::at(&silo, "ann").retry(), ActorRef::new(&silo, "Board", "ann").idempotency_key("k"));
+    let error =
+        assert_error(ann.note("save".into()).await, ErrorKind::InvalidArgument, "save() is not possible");
     assert_eq!(error.delivered(), Delivered::Yes);
     assert_error(ann.peek(true).await, ErrorKind::HandlerFailed, "can take no turn");
     assert_eq!(ann.peek(false).await, Ok(0));

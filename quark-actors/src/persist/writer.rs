@@ -389,7 +389,8 @@ impl<W> RecordWriter<W> {
         if self.doubt().is_some() {
             return Err(Need::Settle);
         }
-        let is_state_only = matches!(change.state, NewState::Set(_)) && !change.has_rows() && !change.rows.has_conditions();
+        let is_state_only =
+            matches!(change.state, NewState::Set(_)) && !change.has_rows() && !change.rows.has_conditions();
         if cx.policy.has_store && !(is_deferrable && is_state_only) {
             return Err(Need::Write);
         }

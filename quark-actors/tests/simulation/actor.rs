@@ -117,11 +117,15 @@ impl Journal {
 
     async fn receive(&self, state: &mut Turn<State>, label: String) -> Result<TurnId> {
         let letter = label::find(label.as_bytes());
-        let (runs, author) = self.run.ask(|model| (model.ledger().letters[&letter].turns.len(), model.ledger().letters[&letter].author));
+        let (runs, author) = self.run.ask(|model| {
+            (model.ledger().letters[&letter].turns.len(), model.ledger().letters[&letter].author)
+        });
         if runs > 0 {
             self.run.count(Situation::RepeatedMessage);
         }
-        if state.operation().is_some_and(|operation| operation.cause.is_some()) != matches!(author, Author::InsteadOf(_)) {
+        if state.operation().is_some_and(|operation| operation.cause.is_some())
+            != matches!(author, Author::InsteadOf(_))
+        {
             self.run.fail("only an on_error has a cause", label);
         }
         self.begin(state, Cause::Message(letter)).operate(Effect::Handles { letter }).await
@@ -129,12 +133,14 @@ impl Journal {
 
     #[job]
     async fn work(&self, beside: Beside<State>, label: String) -> Result<()> {
-        let (letter, attempt) = (label::find(label.as_bytes()), beside.operation().expect("a job is one").attempt);
+        let (letter, attempt) =
+            (label::find(label.as_bytes()), beside.operation().expect("a job is one").attempt);
         if self.run.ask(|model| model.ledger().letters[&letter].runs > 0) {
             self.run.count(Situation::RepeatedJob);
         }
         let run = self.run.report(Event::JobBegan { letter });
-        let turns = if self.run.is_winding_down() { vec![Vec::new()] } else { program::interleaved(self.run.plan()) };
+        let turns =
+            if self.run.is_winding_down() { vec![Vec::new()] } else { program::interleaved(self.run.plan()) };
         for (left, actions) in turns.into_iter().enumerate().rev() {
             sleep(up_to(millis(100))).await;
             let (this, pending) = (self.clone(), PendingCall::for_turn(&self.run, self.actor, self.silo));
@@ -211,15 +217,30 @@ impl Actor for WithoutJobs {
     const METHODS: &'static [(&'static str, &'static str)] = Journal::METHODS;
     const PRIVATE: &'static [&'static str] = Journal::PRIVATE;
 
-    async fn turn(&self, turn: &mut Turn<State>, method: &str, arguments: &[u8]) -> Result<Payload, MethodError> {
+    async fn turn(
+        &self,
+        turn: &mut Turn<State>,
+        method: &str,
+        arguments: &[u8],
+    ) -> Result<Payload, MethodError> {
         self.0.turn(turn, method, arguments).await
     }
 
-    async fn scheduled(&self, turn: &mut Turn<State>, method: &str, arguments: &[u8]) -> Result<Payload, MethodError> {
+    async fn scheduled(
+        &self,
+        turn: &mut Turn<State>,
+        method: &str,
+        arguments: &[u8],
+    ) -> Result<Payload, MethodError> {
         self.0.scheduled(turn, method, arguments).await
     }
 
-    async fn interleaved(&self, beside: Beside<State>, method: &str, arguments: &[u8]) -> Result<Payload, MethodError> {
+    async fn interleaved(
+        &self,
+        beside: Beside<State>,
+        method: &str,
+        arguments: &[u8],
+    ) -> Result<Payload, MethodError> {
         self.0.interleaved(beside, method, arguments).await
     }
 
@@ -328,7 +349,9 @@ impl RunningTurn<'_> {
                 let mut letter = calls::letter(id, to, is_job);
                 if has_on_error {
                     self.run.count(Feature::OnError);
-                    let instead = self.run.report(Event::Posted { author: Author::InsteadOf(id), to: self.journal.actor });
+                    let instead = self
+                        .run
+                        .report(Event::Posted { author: Author::InsteadOf(id), to: self.journal.actor });
                     letter = letter.on_error(Journal::to(self.state.id()).receive(label::of(instead)));
                 }
                 self.state.enqueue(letter).expect("the store keeps messages");

@@ -8,8 +8,8 @@ use quark_actors::{ActorRef, Caller, Delivered, Error, ErrorKind, Refusal as _, 
 use serde::{Deserialize, Serialize};
 
 use crate::actor::{Declined, Journal};
-use crate::ledger::{Author, LetterId, label};
 use crate::event::{CallId, Event, ObjectId, SiloId};
+use crate::ledger::{Author, LetterId, label};
 use crate::plan::{Feature, Situation, millis, one_in, pick};
 use crate::program::{self, Step};
 use crate::run::Run;
@@ -63,8 +63,10 @@ pub(crate) fn letter(id: LetterId, to: usize, is_job: bool) -> Letter {
 
 async fn enqueue(run: &Arc<Run>, caller: &Caller, from: Option<SiloId>, to: usize, limit: Duration) {
     run.count(Feature::MessageFromOutside);
-    let (pending, id) = (PendingCall::new(run, to, from), run.report(Event::Posted { author: Author::Outside, to }));
-    let sending = messages::enqueue(caller, letter(id, to, run.plan().has(Feature::Job) && one_in(4))).timeout(limit);
+    let (pending, id) =
+        (PendingCall::new(run, to, from), run.report(Event::Posted { author: Author::Outside, to }));
+    let sending =
+        messages::enqueue(caller, letter(id, to, run.plan().has(Feature::Job) && one_in(4))).timeout(limit);
     let has_own_key = !run.plan().has(Feature::MadeKey) || fastrand::bool();
     let result = if has_own_key { sending.idempotency_key(id.to_string()) } else { sending }.await;
     if pending.is_heard() {
@@ -73,7 +75,14 @@ async fn enqueue(run: &Arc<Run>, caller: &Caller, from: Option<SiloId>, to: usiz
 }
 
 /// Makes a call with a key that Quark makes, or two with a given one.
-async fn with_key(run: &Arc<Run>, caller: &Caller, from: Option<SiloId>, actor: usize, feature: Feature, limit: Duration) {
+async fn with_key(
+    run: &Arc<Run>,
+    caller: &Caller,
+    from: Option<SiloId>,
+    actor: usize,
+    feature: Feature,
+    limit: Duration,
+) {
     run.count(feature);
     let (is_made, is_patient) = (feature == Feature::MadeKey, from.is_none());
     let (pending, key) = (PendingCall::new(run, actor, from), run.report(Event::NewKey { is_made }));
@@ -81,7 +90,8 @@ async fn with_key(run: &Arc<Run>, caller: &Caller, from: Option<SiloId>, actor: 
     let journal = if is_made { journal.retry() } else { journal.idempotency_key(key.to_string()) };
     let call = async |delay| {
         tokio::time::sleep(delay).await;
-        let result = journal.keyed(key).await.or_else(|error| Declined::of(&error).map(|it| it.turn).ok_or(error));
+        let result =
+            journal.keyed(key).await.or_else(|error| Declined::of(&error).map(|it| it.turn).ok_or(error));
         if result.is_ok() && run.ask(|model| model.ledger().keys[&key].answer.is_some()) {
             run.count(Situation::RememberedAnswer);
         }

@@ -15,10 +15,10 @@ use tokio::time::Instant;
 
 use crate::event::{Event, Moment, SiloId, Write};
 use crate::ledger::{Mail, Queued, label};
-use quark_actors::storage::queues::{QueueStore as _, QueueSummary};
 use crate::plan::{Fault, Situation};
 use crate::run::Run;
 use crate::state::{Contents, State, StoredReminder};
+use quark_actors::storage::queues::{QueueStore as _, QueueSummary};
 
 /// Who has sent a write, and when.
 #[derive(Clone, Copy)]
@@ -140,7 +140,11 @@ impl Database {
         let messages = queues.into_iter().flat_map(|QueueSummary { actor, queue, .. }| {
             let messages = at_once(self.memory.read_queue(actor.clone(), queue.clone(), None, 10_000));
             let actor = actor.actor_id.parse().expect("ids are numbers");
-            messages.into_iter().map(move |(_, message)| Queued { actor, queue: queue.clone(), letter: label::find(&message.body) })
+            messages.into_iter().map(move |(_, message)| Queued {
+                actor,
+                queue: queue.clone(),
+                letter: label::find(&message.body),
+            })
         });
         messages.collect()
     }

@@ -111,18 +111,36 @@ pub(crate) enum Event {
     },
 
     /// A turn refuses on purpose.
-    Refused { turn: TurnId },
+    Refused {
+        turn: TurnId,
+    },
 
     /// A message or job is written.
-    Posted { author: Author, to: usize },
+    Posted {
+        author: Author,
+        to: usize,
+    },
     /// Its sender outside of actors has got the result.
-    Enqueued { letter: LetterId, result: Result<(), Error> },
-    JobBegan { letter: LetterId },
+    Enqueued {
+        letter: LetterId,
+        result: Result<(), Error>,
+    },
+    JobBegan {
+        letter: LetterId,
+    },
     /// A run of a job returns, or refuses.
-    JobEnded { letter: LetterId },
-    NewKey { is_made: bool },
+    JobEnded {
+        letter: LetterId,
+    },
+    NewKey {
+        is_made: bool,
+    },
     /// A call with a key has got the reply or refusal of a turn, or another error. `is_patient` if it outlasts all faults.
-    Answered { key: KeyId, result: Result<TurnId, Error>, is_patient: bool },
+    Answered {
+        key: KeyId,
+        result: Result<TurnId, Error>,
+        is_patient: bool,
+    },
 
     /// The store has applied a write.
     Written(Write),
@@ -149,13 +167,24 @@ pub(crate) enum Effect {
     CancelsReminder {
         name: String,
     },
-    Sends { letter: LetterId },
+    Sends {
+        letter: LetterId,
+    },
     /// The last change of a message's turn.
-    Handles { letter: LetterId },
-    JobTurn { letter: LetterId, run: RunId, attempt: u32, is_last: bool },
+    Handles {
+        letter: LetterId,
+    },
+    JobTurn {
+        letter: LetterId,
+        run: RunId,
+        attempt: u32,
+        is_last: bool,
+    },
     CancelsJobs,
     /// The last change of the turn of a call with a key.
-    Keyed { key: KeyId },
+    Keyed {
+        key: KeyId,
+    },
     /// The last change of a reminder's turn.
     Rang {
         name: String,

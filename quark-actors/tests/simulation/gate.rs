@@ -4,7 +4,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use quark_actors::storage::commit::{Commit, CommitStore, Found, Outcome};
-use quark_actors::storage::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
+use quark_actors::storage::queues::{
+    DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
+};
 use quark_actors::storage::{
     ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Store, Tag,
 };
@@ -211,11 +213,22 @@ impl QueueStore for Gate {
         self.ask(move |database| database.memory().due_messages(actor, now, size))
     }
 
-    fn read_queue(&self, actor: ActorKey, queue: Queue, after: Option<u64>, most: usize) -> Answer<Vec<(u64, StoredMessage)>> {
+    fn read_queue(
+        &self,
+        actor: ActorKey,
+        queue: Queue,
+        after: Option<u64>,
+        most: usize,
+    ) -> Answer<Vec<(u64, StoredMessage)>> {
         self.ask(move |database| database.memory().read_queue(actor, queue, after, most))
     }
 
-    fn list_queues(&self, partitions: Vec<u16>, after: Option<(ActorKey, Queue)>, most: usize) -> Answer<Vec<QueueSummary>> {
+    fn list_queues(
+        &self,
+        partitions: Vec<u16>,
+        after: Option<(ActorKey, Queue)>,
+        most: usize,
+    ) -> Answer<Vec<QueueSummary>> {
         self.ask(move |database| database.memory().list_queues(partitions, after, most))
     }
 }

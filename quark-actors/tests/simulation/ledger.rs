@@ -79,15 +79,27 @@ impl Ledger {
     pub(crate) fn apply(&mut self, now: Moment, event: &Event) {
         match *event {
             Event::Posted { author, to } => {
-                let letter = Letter { author, to, was_queued: false, is_denied: false, turns: Vec::new(), runs: 0, has_ended: false };
+                let letter = Letter {
+                    author,
+                    to,
+                    was_queued: false,
+                    is_denied: false,
+                    turns: Vec::new(),
+                    runs: 0,
+                    has_ended: false,
+                };
                 self.letters.insert(now, letter);
             }
-            Event::Enqueued { letter, result: Err(ref error) } => self.letter(letter).is_denied = is_certain(error),
+            Event::Enqueued { letter, result: Err(ref error) } => {
+                self.letter(letter).is_denied = is_certain(error)
+            }
             Event::Began { cause: Cause::Message(letter), .. } => self.letter(letter).turns.push(now),
             Event::JobBegan { letter } => self.letter(letter).runs += 1,
             Event::JobEnded { letter } => self.letter(letter).has_ended = true,
             Event::Refused { turn } => drop(self.refusals.insert(turn)),
-            Event::NewKey { is_made } => drop(self.keys.insert(now, Key { is_made, answer: None, is_denied: false })),
+            Event::NewKey { is_made } => {
+                drop(self.keys.insert(now, Key { is_made, answer: None, is_denied: false }))
+            }
             Event::Answered { key, ref result, .. } => {
                 let key = self.keys.get_mut(&key).expect("it was made");
                 match result {

@@ -118,7 +118,11 @@ fn changes(plan: &Plan) -> Vec<Step> {
 
 fn change(plan: &Plan) -> Action {
     let (name, millis) = (pick(&REMINDERS).to_owned(), fastrand::u64(..800));
-    let send = |is_job| Action::Send { to: fastrand::usize(..plan.actors), is_job, has_on_error: plan.has(Feature::OnError) && fastrand::bool() };
+    let send = |is_job| Action::Send {
+        to: fastrand::usize(..plan.actors),
+        is_job,
+        has_on_error: plan.has(Feature::OnError) && fastrand::bool(),
+    };
     match fastrand::u8(..24) {
         0..3 if plan.has(Feature::Reminder) => Action::Remind { name, millis, repeats: false },
         3 if plan.has(Feature::RepeatingReminder) => Action::Remind { name, millis, repeats: true },

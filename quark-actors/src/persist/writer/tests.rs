@@ -3,6 +3,8 @@ use std::time::SystemTime;
 use super::*;
 use crate::persist::{Policy, Signature};
 use crate::storage::Record;
+use crate::storage::commit::RowChange;
+use crate::storage::queues::Queue;
 
 /// A writer whose requests wait until the test lets the store take or drop them.
 struct Bench {
@@ -14,6 +16,8 @@ struct Bench {
     losses: usize,
     /// The states that commits have set, with `deleted` for a deletion.
     written: Vec<String>,
+    /// The number of rows that commits have changed.
+    rows: usize,
 }
 
 fn set(state: &'static str) -> Change {
@@ -40,7 +44,7 @@ impl Bench {
         };
         let record = Some((Tag(7), Some(StoredState { data: "0".into(), schema: 1 })));
         let (writer, answers, written) = Default::default();
-        let mut this = Self { policy, writer, record, request: None, answers, losses: 0, written };
+        let mut this = Self { policy, writer, record, request: None, answers, losses: 0, written, rows: 0 };
         this.task("open", Task::Open { is_contested: false }).answer_all().answers.clear();
         this
     }
@@ -99,6 +103,7 @@ impl Bench {
             }
         };
         self.record = Some((tag, state));
+        self.rows += draft.rows.changes().len();
         Outcome::Stored
     }
 
@@ -249,4 +254,33 @@ fn a_conflict_reports_the_unsaved_state_and_ends_all_writes() {
     bench.wake().answer_all().task("2", Task::EndTurn(set("2")));
     assert_eq!((bench.losses, bench.answers[1]), (1, ("2", Err(ErrorKind::Conflict))));
     assert!(bench.written.is_empty());
+}
+
+fn with_rows(state: &'static str) -> Change {
+    let clear = RowChange::Clear { queue: Queue::JOBS, sender: None };
+    Change { rows: Rows::new(Vec::new(), vec![clear]), ..set(state) }
+}
+
+#[test]
+fn a_store_that_was_set_back_behind_messages_is_not_repaired() {
+    for (change, answer) in [(set("1"), Ok(true)), (with_rows("1"), Err(ErrorKind::Conflict))] {
+        let mut bench = Bench::open(None, 1);
+        let backup = bench.record.clone();
+        bench.task("first", Task::EndTurn(change)).answer_all().record = backup;
+        bench.task("second", Task::EndTurn(set("2"))).answer_all();
+        assert_eq!(bench.answers, [("first", Ok(true)), ("second", answer)]);
+    }
+}
+
+#[test]
+fn the_messages_of_a_save_in_doubt_go_with_its_turn_only_if_it_was_not_stored() {
+    for is_stored in [false, true] {
+        let mut bench = Bench::open(None, 1);
+        let in_doubt = bench.task("save", Task::Save(with_rows("1"))).lose_answer();
+        if is_stored {
+            bench.apply(&in_doubt);
+        }
+        bench.task("turn", Task::EndTurn(set("2"))).answer_all();
+        assert_eq!((bench.rows, bench.answers.pop()), (1, Some(("turn", Ok(true)))));
+    }
 }

@@ -12,7 +12,8 @@ const CRASHES: usize = 5;
 
 /// Returns the effects of the entries that a write adds to the state.
 fn new_effects<'a>(model: &'a Model, write: &'a Write) -> impl Iterator<Item = &'a Effect> {
-    let new = write.after.entries().iter().filter(|change| !model.actor(write.actor).ever_stored.contains(change));
+    let new =
+        write.after.entries().iter().filter(|change| !model.actor(write.actor).ever_stored.contains(change));
     new.map(|change| &model.change(*change).effect)
 }
 
@@ -32,19 +33,28 @@ fn may_delete(model: &Model, write: &Write) -> bool {
 fn cancels_jobs(model: &Model, write: &Write) -> bool {
     let cancels = |effect: &Effect| *effect == Effect::CancelsJobs;
     let is_in = |turn| model.turn(turn).changes.iter().any(|change| cancels(&model.change(*change).effect));
-    new_effects(model, write).any(cancels) || write.after.state.is_none() && model.deletions(write.actor).any(|offer| is_in(offer.turn))
+    new_effects(model, write).any(cancels)
+        || write.after.state.is_none() && model.deletions(write.actor).any(|offer| is_in(offer.turn))
 }
 
 pub(super) fn sent_with_their_turn(model: &Model, event: &Event) -> Option<String> {
     let ledger = model.ledger();
     if let Event::Enqueued { letter, result } = event {
         let is_queued = ledger.letters[letter].was_queued;
-        return result.as_ref().map_or_else(|error| is_queued && is_certain(error), |()| !is_queued).then(|| format!("stored: {is_queued}"));
+        return result
+            .as_ref()
+            .map_or_else(|error| is_queued && is_certain(error), |()| !is_queued)
+            .then(|| format!("stored: {is_queued}"));
     }
     if let Some((offer, Verdict::Confirmed)) = model.verdict(event) {
         let turn = model.turn(offer.turn);
-        let mut own = ledger.letters.range(offer.turn..offer.id).filter(|(_, it)| it.author == Author::Turn(offer.turn));
-        return own.find(|(_, it)| it.to != turn.actor && !it.was_queued).map(|(id, _)| format!("letter {id} is missing"));
+        let mut own = ledger
+            .letters
+            .range(offer.turn..offer.id)
+            .filter(|(_, it)| it.author == Author::Turn(offer.turn));
+        return own
+            .find(|(_, it)| it.to != turn.actor && !it.was_queued)
+            .map(|(id, _)| format!("letter {id} is missing"));
     }
     let Event::Written(write) = event else { return None };
     let sends = |letter| new_effects(model, write).any(|effect| *effect == Effect::Sends { letter });
@@ -52,7 +62,9 @@ pub(super) fn sent_with_their_turn(model: &Model, event: &Event) -> Option<Strin
         let letter = &ledger.letters[id];
         let is_wanted = || match letter.author {
             Author::Outside => !letter.is_denied,
-            Author::Turn(turn) => sends(*id) || write.after.state.is_none() && has_offered(model, turn, OfferKind::Deletion),
+            Author::Turn(turn) => {
+                sends(*id) || write.after.state.is_none() && has_offered(model, turn, OfferKind::Deletion)
+            }
             Author::InsteadOf(first) => has(&ledger.mail, first) && !has(&write.mail, first),
         };
         let is_right = has(&ledger.mail, *id) || !letter.was_queued && is_wanted();
@@ -70,32 +82,41 @@ pub(super) fn sent_with_their_turn(model: &Model, event: &Event) -> Option<Strin
 pub(super) fn take_effect_once(model: &Model, event: &Event) -> Option<String> {
     let Event::Written(write) = event else { return None };
     let (ledger, stored) = (model.ledger(), &model.actor(write.actor).stored);
-    let waits = |mail: &[Queued], letter| mail.iter().any(|queued| queued.letter == letter && queued.queue != Queue::ASIDE);
+    let waits = |mail: &[Queued], letter| {
+        mail.iter().any(|queued| queued.letter == letter && queued.queue != Queue::ASIDE)
+    };
     let ended_by = |effect: &Effect| match *effect {
         Effect::Handles { letter } | Effect::JobTurn { letter, is_last: true, .. } => Some(letter),
         _ => None,
     };
     let ended: Vec<_> = new_effects(model, write).filter_map(ended_by).collect();
-    if let Some(letter) = ended.iter().find(|letter| !waits(&ledger.mail, **letter) || has(&write.mail, **letter)) {
+    if let Some(letter) =
+        ended.iter().find(|letter| !waits(&ledger.mail, **letter) || has(&write.mail, **letter))
+    {
         return Some(format!("letter {letter} takes effect without leaving its queue"));
     }
     let lost = ledger.waiting().filter(|queued| !waits(&write.mail, queued.letter)).find(|queued| {
         let (id, letter) = (queued.letter, &ledger.letters[&queued.letter]);
-        let has_seen_all = |turn: &TurnId| stored.state.as_ref().is_none_or(|state| model.turn(*turn).began_with.extends(state));
+        let has_seen_all = |turn: &TurnId| {
+            stored.state.as_ref().is_none_or(|state| model.turn(*turn).began_with.extends(state))
+        };
         let instead = ledger.letters.iter().find(|(_, other)| other.author == Author::InsteadOf(id));
         if has(&write.mail, instead.map_or(id, |(instead, _)| *instead)) {
-            let is_refused = letter.turns.iter().any(|turn| ledger.refusals.contains(turn) && has_seen_all(turn));
+            let is_refused =
+                letter.turns.iter().any(|turn| ledger.refusals.contains(turn) && has_seen_all(turn));
             let may_have_crashed = model.has_strangers() || model.gone_silos() >= CRASHES;
             return !(is_refused || letter.has_ended || may_have_crashed);
         }
         let is_own = matches!(letter.author, Author::Turn(turn) if model.turn(turn).actor == queued.actor);
         let leaves_no_entry = |turn: &TurnId| {
-            let is_quiet = model.turn(*turn).changes.is_empty() && has_offered(model, *turn, OfferKind::Success);
+            let is_quiet =
+                model.turn(*turn).changes.is_empty() && has_offered(model, *turn, OfferKind::Success);
             is_quiet || write.after.state.is_none() && has_offered(model, *turn, OfferKind::Deletion)
         };
         let is_job = queued.queue == Queue::JOBS;
         let is_done = ended.contains(&id) || letter.turns.iter().any(leaves_no_entry) || letter.has_ended;
-        let is_dropped = may_delete(model, write) && (is_own || is_job && letter.runs > 0) || is_job && cancels_jobs(model, write);
+        let is_dropped = may_delete(model, write) && (is_own || is_job && letter.runs > 0)
+            || is_job && cancels_jobs(model, write);
         queued.actor != write.actor || !(is_done || is_dropped) || has(&write.mail, id)
     })?;
     Some(format!("{lost:?} is gone"))
@@ -105,10 +126,15 @@ pub(super) fn keep_their_order(model: &Model, event: &Event) -> Option<String> {
     let Event::Written(write) = event else { return None };
     let is_ordered = |queued: &Queued| queued.queue.sender().is_some();
     let is_same_queue = |one: &Queued, other: &Queued| (one.actor, &one.queue) == (other.actor, &other.queue);
-    if let Some(pair) = write.mail.windows(2).find(|two| is_ordered(&two[0]) && is_same_queue(&two[0], &two[1]) && two[0].letter > two[1].letter) {
+    if let Some(pair) = write
+        .mail
+        .windows(2)
+        .find(|two| is_ordered(&two[0]) && is_same_queue(&two[0], &two[1]) && two[0].letter > two[1].letter)
+    {
         return Some(format!("{pair:?}"));
     }
-    let mut pairs = model.ledger().mail.windows(2).filter(|two| is_ordered(&two[0]) && is_same_queue(&two[0], &two[1]));
+    let mut pairs =
+        model.ledger().mail.windows(2).filter(|two| is_ordered(&two[0]) && is_same_queue(&two[0], &two[1]));
     let overtaken = pairs.find(|two| write.mail.contains(&two[0]) && !write.mail.contains(&two[1]))?;
     Some(format!("{overtaken:?}"))
 }
@@ -138,20 +164,28 @@ pub(super) fn all_are_handled(model: &Model, event: &Event) -> Option<String> {
 
 pub(super) fn keys_take_effect_once(model: &Model, event: &Event) -> Option<String> {
     let stored_turn = |key| {
-        let mut stored = model.actors().iter().flat_map(|actor| &actor.ever_stored).map(|change| model.change(*change));
+        let mut stored =
+            model.actors().iter().flat_map(|actor| &actor.ever_stored).map(|change| model.change(*change));
         stored.find(|change| change.effect == Effect::Keyed { key }).map(|change| change.turn)
     };
     match event {
         Event::Written(write) => new_effects(model, write).find_map(|effect| {
             let Effect::Keyed { key: id } = *effect else { return None };
             let key = &model.ledger().keys[&id];
-            (stored_turn(id).is_some() || key.answer.is_some() || key.is_denied).then(|| format!("key {id} was decided before"))
+            (stored_turn(id).is_some() || key.answer.is_some() || key.is_denied)
+                .then(|| format!("key {id} was decided before"))
         }),
         Event::Answered { key, result: Ok(turn), .. } => {
-            let other = model.ledger().keys[key].answer.into_iter().chain(stored_turn(*key)).find(|other| other != turn)?;
+            let other = model.ledger().keys[key]
+                .answer
+                .into_iter()
+                .chain(stored_turn(*key))
+                .find(|other| other != turn)?;
             Some(format!("turn {other} has decided this key"))
         }
-        Event::Answered { key, result: Err(error), .. } if model.ledger().keys[key].is_made && is_certain(error) => {
+        Event::Answered { key, result: Err(error), .. }
+            if model.ledger().keys[key].is_made && is_certain(error) =>
+        {
             stored_turn(*key).map(|turn| format!("turn {turn} is stored"))
         }
         _ => None,
