@@ -1,11 +1,12 @@
 //! The formats of stored data. Every release must read the files in `testdata`, and its own writes must match the files
-//! of the newest format exactly. These files never change; a new format adds others. The files `format-1-marks` have
-//! what releases after 0.1.0 add to format 1.
+//! of the newest format exactly. These files never change; a new format adds others. The files `format-1-marks` and
+//! `format-1-messages` have what releases after 0.1.0 add to format 1.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use quark_actors::storage::commit::{Found, Outcome};
+use quark_actors::storage::queues::{DueMessages, PageSize, Queue};
 use quark_actors::storage::{ActorKey, Record, Reminder, ReminderChange, Store, Tag, open};
 use redis::Value;
 use redis::aio::MultiplexedConnection;
@@ -17,7 +18,7 @@ use crate::{ann, commit, fence, record, sqlite_url, store};
 
 const STORE_ID: &str = "0123456789abcdef0123456789abcdef";
 
-fn testdata(name: &str) -> PathBuf {
+pub(crate) fn testdata(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(name)
 }
 
@@ -117,6 +118,12 @@ async fn sqlite_files_of_format_1_are_read() {
     let store = store(&sqlite_url(&folder));
     assert_eq!(read(&*store, bob()).await, Found::Nothing);
     assert_eq!(store.list(None, None, 100).await.unwrap().len(), records().len());
+    let commits = store.commits().unwrap();
+    let (queues, size) = (commits.queues().unwrap(), PageSize { queues: 1, each: 1, bytes: 1 });
+    assert_eq!(queues.load_key(ann(), "pay".into()).await.unwrap(), None);
+    assert_eq!(queues.due_messages(ann(), SystemTime::now(), size).await.unwrap(), DueMessages::default());
+    assert_eq!(queues.read_queue(ann(), Queue::JOBS, None, 1).await.unwrap(), []);
+    assert_eq!(queues.list_queues(vec![ann().partition()], None, 1).await.unwrap(), []);
     let log = std::fs::metadata(folder.path().join("states.db-wal")).unwrap();
     assert_eq!(log.len(), 0, "reads change nothing");
     assert_eq!(store.id().await.unwrap(), STORE_ID);

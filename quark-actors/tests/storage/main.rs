@@ -4,9 +4,12 @@
 //! the `redis-server` on the PATH.
 
 mod formats;
+mod kept_messages;
 mod killed;
+mod messages;
 mod redis_faults;
 mod redis_forms;
+mod redis_relay;
 mod rules;
 #[path = "../../../quark-core/tests/redis_forms/servers.rs"]
 #[allow(dead_code, reason = "other suites use the rest")]

@@ -10,10 +10,20 @@ use crate::servers::{Folder, Nodes, Server, Watched, free_port, has_tls};
 use crate::support::eventually;
 use crate::{ann, commit, fence, left_out, record, refusal, store, unavailable};
 
+/// The ACL line in the docs of Quark 0.1.0. Users have copied it.
+const RELEASED_RIGHTS: &str = "ACL SETUSER quark-states on >PASSWORD ~quark:* resetchannels -@all +ping +info +get +set +eval \
+    +hget +hset +hmget +hdel +del +zadd +zrem +zrange +zrangebylex +time +wait +select +role +cluster|slots +asking";
+
 #[tokio::test]
-async fn a_cluster_keeps_all_rules() {
+async fn a_cluster_keeps_all_rules_with_the_released_rights() {
     let nodes = Nodes::start().await;
-    check_store(&*store(&nodes.url())).await.unwrap();
+    for node in &nodes.0 {
+        node.tell(RELEASED_RIGHTS).await;
+    }
+    check_store(&*store(&nodes.url().replace("://", "://quark-states:PASSWORD@"))).await.unwrap();
+    for node in &nodes.0 {
+        assert_eq!(node.ask::<Vec<redis::Value>>("ACL LOG").await, []);
+    }
 }
 
 #[tokio::test]

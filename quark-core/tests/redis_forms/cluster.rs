@@ -227,7 +227,7 @@ async fn a_row_is_found_after_it_moves_to_another_node() {
 #[tokio::test]
 async fn row_13_when_a_primary_of_a_cluster_dies_its_replica_takes_over() {
     let mut nodes = Nodes::start().await;
-    let replica = nodes.add_replica_of_last_node().await;
+    let replica = nodes.add_replica_of(2).await;
     let mut cluster = with_one_row_in_the_last_node(&nodes).await;
     let (a, b, c) = (cluster.member("a").await, cluster.member("b").await, cluster.member("c").await);
     for silo in [&a, &b, &c] {

@@ -196,18 +196,18 @@ impl Nodes {
         Server::start(&arguments.split(' ').collect::<Vec<_>>()).await
     }
 
-    /// Adds a replica of the last node and waits until it is in sync.
-    pub(crate) async fn add_replica_of_last_node(&self) -> Server {
+    /// Adds a replica of a node and waits until it is in sync.
+    pub(crate) async fn add_replica_of(&self, node: usize) -> Server {
         let replica = Self::node().await;
-        let last: String = self.0[2].ask("CLUSTER MYID").await;
+        let primary: String = self.0[node].ask("CLUSTER MYID").await;
         replica.tell(&format!("CLUSTER MEET 127.0.0.1 {}", self.0[0].port)).await;
         eventually("the node becomes a replica", || async {
-            replica.try_ask::<redis::Value>(&format!("CLUSTER REPLICATE {last}")).await.ok()
+            replica.try_ask::<redis::Value>(&format!("CLUSTER REPLICATE {primary}")).await.ok()
         })
         .await;
         for node in &self.0 {
             eventually("the replica is in sync, knows all slots, and is known to all nodes", || async {
-                let known: Vec<String> = node.ask(&format!("CLUSTER REPLICAS {last}")).await;
+                let known: Vec<String> = node.ask(&format!("CLUSTER REPLICAS {primary}")).await;
                 let slots: Vec<redis::Value> = replica.ask("CLUSTER SLOTS").await;
                 let info: String = replica.ask("INFO replication").await;
                 let is_known = known.iter().any(|line| line.contains(&replica.address()));

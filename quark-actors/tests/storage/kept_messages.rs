@@ -1,0 +1,230 @@
+//! The stored forms of messages and keys. The files `format-1-messages` in `testdata` have what a silo left: messages that wait,
+//! have failed or were set aside, a job that had begun, a reply and a refusal. They never change.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use quark_actors::host::Options;
+use quark_actors::messages::{Addressee as _, Enqueue as _, enqueue};
+use quark_actors::storage::commit::RowChange;
+use quark_actors::storage::queues::{Queue, StoredKey};
+use quark_actors::storage::{ActorKey, MemoryStore, PARTITIONS, Store};
+use quark_actors::{Beside, LoopbackNetwork, Refusal, Result, Silo, Turn, WithActors as _, actor};
+use rusqlite::Connection;
+
+use crate::formats::testdata;
+use crate::messages::{change, poll};
+use crate::servers::{Folder, Server};
+use crate::support::{eventually, raw, unique};
+use crate::{sqlite_url, store};
+
+const SQL: &str = "format-1-messages.sql";
+const REDIS: &str = "format-1-messages.redis";
+const CENTURY: Duration = Duration::from_secs(100 * 365 * 86_400);
+
+#[derive(Debug, PartialEq, Refusal, serde::Serialize, serde::Deserialize)]
+struct Short {
+    by: i64,
+}
+
+struct Account {
+    /// Deposits fail, and audits never end.
+    is_stuck: bool,
+}
+
+#[actor(state = i64, keep_keys = CENTURY)]
+impl Account {
+    async fn open(&self, balance: &mut Turn<i64>, amount: i64) -> Result<i64> {
+        **balance += amount;
+        balance.enqueue(Self::to("eve e").deposit(20))?;
+        balance.enqueue(Self::to("eve e").withdraw(100).on_error(Self::to("ann:1")._refund(100)))?;
+        balance.enqueue(Self::to("joe").withdraw(1).on_error(Self::to("joe").deposit(3)))?;
+        balance.enqueue(Self::to("ann:1")._audit())?;
+        Ok(**balance)
+    }
+
+    async fn deposit(&self, balance: &mut Turn<i64>, amount: i64) -> Result<i64> {
+        if self.is_stuck {
+            return Err("the bank is closed".to_owned().into());
+        }
+        **balance += amount;
+        Ok(**balance)
+    }
+
+    async fn withdraw(&self, balance: &mut Turn<i64>, amount: i64) -> Result<()> {
+        Err(Short { by: amount - **balance }.into())
+    }
+
+    async fn _refund(&self, balance: &mut Turn<i64>, amount: i64) {
+        **balance += amount;
+    }
+
+    #[job]
+    async fn _audit(&self, _balance: Beside<i64>) {
+        if self.is_stuck {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+async fn start(store: &Arc<dyn Store>, is_stuck: bool) -> Silo {
+    let options = Options { store: Some(store.clone()), ..Options::default() };
+    let silo = Silo::builder("web 1").membership(format!("memory://{}", unique("kept")).parse().unwrap());
+    let silo = silo.network(&LoopbackNetwork::new()).actor_with(options, move |_: &str| Account { is_stuck });
+    silo.start().await.unwrap()
+}
+
+/// Makes the calls whose keys are in the files.
+async fn call_with_keys(silo: &Silo) {
+    let ann = || Account::at(silo, "ann:1");
+    assert_eq!(ann().idempotency_key("order-17").open(50).await.unwrap(), 50);
+    let refusal = ann().idempotency_key("order 18").withdraw(70).await.unwrap_err();
+    assert_eq!(Short::of(&refusal), Some(Short { by: 20 }));
+}
+
+fn ann() -> ActorKey {
+    ActorKey::new("Account", "ann:1")
+}
+
+/// Returns the receivers of the queues that are not empty, with true for messages that were set aside.
+async fn queues(store: &dyn Store) -> Vec<(String, bool)> {
+    let all = poll(store, (0..PARTITIONS).collect()).await.unwrap();
+    all.iter().map(|queue| (queue.actor.actor_id.to_string(), queue.queue == Queue::ASIDE)).collect()
+}
+
+/// Returns the rows that write all messages and keys of a store again.
+async fn rows(store: &dyn Store) -> Vec<RowChange> {
+    let (commits, mut rows) = (store.commits().unwrap(), Vec::new());
+    let read = commits.queues().unwrap();
+    for listed in poll(store, (0..PARTITIONS).collect()).await.unwrap() {
+        let (to, queue) = (listed.actor, listed.queue);
+        for (_, message) in read.read_queue(to.clone(), queue.clone(), None, 100).await.unwrap() {
+            rows.push(RowChange::Append { to: to.clone(), queue: queue.clone(), message });
+        }
+    }
+    for name in ["open\norder-17", "withdraw\norder 18"] {
+        rows.extend(read.load_key(ann(), name.into()).await.unwrap().map(RowChange::Key));
+    }
+    rows
+}
+
+/// Writes rows to new stores, and returns the two files for these.
+async fn files(rows: &[RowChange]) -> [String; 2] {
+    let (folder, server) = (Folder::new(), Server::start(&[]).await);
+    for url in [sqlite_url(&folder), server.url()] {
+        change(&*store(&url), &ann(), rows.to_vec()).await.unwrap();
+    }
+    [statements(&Connection::open(folder.path().join("states.db")).unwrap()), commands(&server).await]
+}
+
+fn statements(file: &Connection) -> String {
+    let texts = |query: &str| -> Vec<String> {
+        file.prepare(query).unwrap().query_map((), |row| row.get(0)).unwrap().map(Result::unwrap).collect()
+    };
+    let mut all = texts(
+        "SELECT sql FROM sqlite_schema WHERE tbl_name IN ('queue', 'message', 'answer') AND sql NOT NULL",
+    );
+    for table in ["queue", "message", "answer"] {
+        let values =
+            texts(&format!("SELECT 'quote(' || name || ')' FROM pragma_table_info('{table}')")).join(", ");
+        all.extend(texts(&format!(
+            "SELECT 'INSERT INTO {table} VALUES (' || concat_ws(', ', {values}) || ')' FROM {table}"
+        )));
+    }
+    all.join(";\n") + ";\n"
+}
+
+/// Returns a command for each field and entry, in the syntax of `redis-cli`.
+async fn commands(server: &Server) -> String {
+    let (mut keys, mut text) = (server.ask::<Vec<String>>("KEYS quark:{*").await, String::new());
+    keys.sort();
+    for key in keys {
+        let is_hash = server.ask::<String>(&format!("TYPE {key}")).await == "hash";
+        let read = if is_hash { format!("HGETALL {key}") } else { format!("ZRANGE {key} 0 -1 WITHSCORES") };
+        let mut pairs: Vec<(Vec<u8>, Vec<u8>)> = server.ask(&read).await;
+        pairs.sort();
+        for (name, value) in pairs {
+            let (command, first, second) =
+                if is_hash { ("HSET", name, value) } else { ("ZADD", value, name) };
+            let [key, first, second] = [key.as_bytes(), &first, &second].map(quoted);
+            writeln!(text, "{command} {key} {first} {second}").unwrap();
+        }
+    }
+    text
+}
+
+fn quoted(word: &[u8]) -> String {
+    let show = |byte: &u8| match byte {
+        b' '..=b'~' if !b"\"\\".contains(byte) => char::from(*byte).to_string(),
+        _ => format!("\\x{byte:02x}"),
+    };
+    format!("\"{}\"", word.iter().map(show).collect::<String>())
+}
+
+fn unquoted(word: &str) -> Vec<u8> {
+    let mut pieces = word.split("\\x");
+    let mut bytes = Vec::from(pieces.next().unwrap());
+    for piece in pieces {
+        bytes.push(u8::from_str_radix(&piece[..2], 16).unwrap());
+        bytes.extend(piece[2..].bytes());
+    }
+    bytes
+}
+
+#[tokio::test]
+async fn kept_messages_and_keys_are_read_written_alike_and_take_effect() {
+    let kept = [SQL, REDIS].map(|name| std::fs::read_to_string(testdata(name)).unwrap());
+    let (folder, server) = (Folder::new(), Server::start(&[]).await);
+    std::fs::copy(testdata("format-1.db"), folder.path().join("states.db")).unwrap();
+    Connection::open(folder.path().join("states.db")).unwrap().execute_batch(&kept[0]).unwrap();
+    let mut redis = raw(&server.url()).await;
+    for line in kept[1].lines() {
+        let arguments: Vec<_> = line.split('"').skip(1).step_by(2).map(unquoted).collect();
+        redis::cmd(&line[..4]).arg(arguments).exec_async(&mut redis).await.unwrap();
+    }
+    let checks = [sqlite_url(&folder), server.url()].map(async |url| {
+        let store = store(&url);
+        assert_eq!(files(&rows(&*store).await).await, kept, "{url}");
+        let silo = start(&store, false).await;
+        let is_done = || async { (queues(&*store).await == [("bob".to_owned(), true)]).then_some(()) };
+        eventually("only the message that was set aside is left", is_done).await;
+        call_with_keys(&silo).await;
+        for (id, balance) in [("ann:1", 100), ("eve e", 20), ("joe", 3)] {
+            assert_eq!(Account::at(&silo, id).deposit(0).await.unwrap(), balance, "{id} on {url}");
+        }
+    });
+    futures_util::future::join_all(checks).await;
+}
+
+/// Writes the files, once, if `QUARK_TEST_WRITE_FORMAT` is set. Does nothing in a regular test run.
+#[tokio::test]
+async fn write_files() {
+    if std::env::var_os("QUARK_TEST_WRITE_FORMAT").is_none() {
+        return;
+    }
+    let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
+    let silo = start(&store, true).await;
+    call_with_keys(&silo).await;
+    enqueue(&silo, Account::to("bob").withdraw(9)).await.unwrap();
+    let has_note = |row: &&RowChange| matches!(row, RowChange::Append { message, .. } if !message.progress.note.is_empty());
+    let mut rows = eventually("all but one message have had an attempt", || async {
+        Some(rows(&*store).await).filter(|rows| rows.iter().filter(has_note).count() == 4)
+    })
+    .await;
+    // Times that are right on any day.
+    let past = SystemTime::UNIX_EPOCH + Duration::from_millis(1_700_000_000_123);
+    for row in &mut rows {
+        match row {
+            RowChange::Append { message, .. } => {
+                (message.sent, message.progress.due) =
+                    (past, message.progress.due.min(past + Duration::from_secs(1)));
+            }
+            RowChange::Key(StoredKey { until, .. }) => *until = past + CENTURY,
+            _ => {}
+        }
+    }
+    for (name, text) in [SQL, REDIS].into_iter().zip(files(&rows).await) {
+        std::fs::write(testdata(name), text).unwrap();
+    }
+}
