@@ -332,7 +332,7 @@ async fn messages_wait_for_a_silo_that_runs_their_type() {
 async fn letters_that_could_never_be_handled_are_refused_at_once() {
     let world = World::new();
     let silo = world.silo("a").await;
-    let _handler = world.builder("h").handler("Raw", async |_| Ok(Vec::new())).start().await.unwrap();
+    let _handler = world.builder("h").handler_for("Raw", |_| async { Ok("") }).start().await.unwrap();
     drop(silo.watch().wait_for(|view| view.silos().len() == 2).await);
     let ann = Board::at(&silo, "ann");
     for (actor_type, method, count, problem) in [

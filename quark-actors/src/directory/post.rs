@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout};
 use super::Directory;
 use super::errand::{Errand, Errands};
 use super::job::Host;
+use super::slot::silo_ended;
 use crate::clock::{Alarm, Clock, WorkGuard};
 use crate::delivery::Suspects;
 use crate::delivery::messages::{self, Attempt, Next, Rounds, Runner};
@@ -255,7 +256,7 @@ impl<H: Host> Round<'_, H> {
         }
         if attempt.needs_claim(woken) {
             let claim = attempt.claim(Runner::of(self.caller), now + self.directory.operations.keep_keys);
-            if !self.link.commit_rows(self.actor.clone(), claim).await? {
+            if !self.commit(claim).await? {
                 return Ok(Ending::Changed);
             }
         }
@@ -340,7 +341,7 @@ impl<H: Host> Round<'_, H> {
         }
         if is_circumstance(&error) || !self.is_here() {
             if let Some(rows) = attempt.interrupted() {
-                self.link.commit_rows(self.actor.clone(), rows).await?;
+                self.commit(rows).await?;
             }
             return Ok(if errand.is_cancelled() { Ending::Changed } else { Ending::Interrupted });
         }
@@ -359,10 +360,18 @@ impl<H: Host> Round<'_, H> {
         Ok(ending)
     }
 
-    /// Commits rows by themselves. Returns `ending` if their message was still there.
+    /// Commits rows by themselves. Returns false if their message has changed meanwhile.
+    async fn commit(&self, rows: Rows) -> Result<bool> {
+        if self.directory.is_dropped() || !self.caller.is_running() {
+            return Err(silo_ended());
+        }
+        self.link.commit_rows(self.actor.clone(), rows).await
+    }
+
+    /// Commits rows, and wakes the receivers of their messages. Returns `ending` if their message was still there.
     async fn store(&self, rows: Rows, ending: Ending) -> Result<Ending> {
         let wake = messages::waker(&rows);
-        if !self.link.commit_rows(self.actor.clone(), rows).await? {
+        if !self.commit(rows).await? {
             return Ok(Ending::Changed);
         }
         wake(self.caller, || self.directory.post.alarm.work());
