@@ -34,15 +34,16 @@ def counts():
     return threads, descriptors, len(gc.get_objects()), size()
 
 def flat(life):
-    for _ in range(100):
+    warm, first, second = (100, 150, 250) if os.environ.get("QUARK_TEST_DEEP") else (40, 20, 100)
+    for _ in range(warm):
         life()
     # Threads end shortly after their silo has stopped.
     until(lambda: len(os.listdir("/proc/self/task")) <= 4)
     before = counts()
-    for _ in range(150):
+    for _ in range(first):
         life()
     half = counts()
-    for _ in range(250):
+    for _ in range(second):
         life()
     # The runtime's thread closes some descriptors just before it ends.
     until(lambda: len(os.listdir("/proc/self/task")) <= before[0] and len(os.listdir("/proc/self/fd")) <= before[1])
@@ -53,7 +54,7 @@ def flat(life):
 """
 
 
-def test_row_32_starting_a_blocking_silo_five_hundred_times_leaks_nothing():
+def test_row_32_starting_a_blocking_silo_many_times_leaks_nothing():
     ends_well(
         COMMON
         + """
@@ -68,7 +69,7 @@ flat(life)
     )
 
 
-def test_row_32_starting_a_silo_five_hundred_times_on_one_loop_leaks_nothing():
+def test_row_32_starting_a_silo_many_times_on_one_loop_leaks_nothing():
     ends_well(
         COMMON
         + """
@@ -88,7 +89,7 @@ loop.close()
     )
 
 
-def test_row_32_five_hundred_event_loops_leak_nothing():
+def test_row_32_many_event_loops_leak_nothing():
     ends_well(
         COMMON
         + """

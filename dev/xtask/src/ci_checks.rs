@@ -70,13 +70,17 @@ fn lints() -> Result<()> {
 
 /// Lints the crates without optional features, and with each of them alone. `lints` has them all together.
 fn features() -> Result<()> {
-    let packages: [(_, &[_]); 2] =
-        [("quark-core", &["", "redis", "gossip", "http3"]), ("quark-actors", &["", "redis", "sqlite"])];
+    // With these features of tokio, quark-actors finds all of its dependencies checked by `lints`.
+    let of_actors = ["", "redis", "sqlite"].map(|one| format!("{one},{}", process::tokio_of_the_tests()));
+    let packages = [
+        ("quark-core", ["", "redis", "gossip", "http3"].map(str::to_owned).to_vec()),
+        ("quark-actors", of_actors.to_vec()),
+    ];
     step("features", || {
         for (package, combinations) in packages {
             let clippy = ["clippy", "--quiet", "--locked", "--no-default-features", "--package", package];
             for features in combinations {
-                process::run(checker(&clippy)?.args(["--features", features, "--", "-D", "warnings"]))?;
+                process::run(checker(&clippy)?.args(["--features", &features, "--", "-D", "warnings"]))?;
             }
         }
         Ok(())

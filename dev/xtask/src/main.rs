@@ -1,7 +1,7 @@
 //! The development commands of the project: `cargo xtask COMMAND`.
 //!
 //! Most commands have their own module. The main shared modules are `process` (running programs), `python` (the
-//! environment and the wheel), `interpreter` and `redis`.
+//! environment and the wheel), `interpreter`, `json_headers` and `redis`.
 
 mod args;
 mod artifact_size;
@@ -18,6 +18,7 @@ mod generated_files;
 mod install;
 mod instruction_counts;
 mod interpreter;
+mod json_headers;
 mod markdown_links;
 mod membership_scale;
 mod mixed_versions;

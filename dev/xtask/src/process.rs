@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Output, Stdio};
 use std::time::Instant;
 
+use crate::json_headers;
+
 pub(crate) type Result<T> = std::result::Result<T, Failure>;
 
 /// Selects the packages of the tests. The wheel is tested from Python, the generators by `gen`.
@@ -108,6 +110,7 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     }
     // Hundreds of interpreters start, and each would compile the same modules again.
     command.env_remove("PYTHONDONTWRITEBYTECODE");
+    command.envs(json_headers::search_path().map(|path| (json_headers::VARIABLE, path)));
     if let Some(paths) = std::env::var_os("LD_LIBRARY_PATH") {
         let target = target();
         let of_cargo = |path: &PathBuf| {

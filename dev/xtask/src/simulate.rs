@@ -9,9 +9,9 @@ const SIMULATIONS: [(&str, &[&str], &str); 6] = [
     ("quark-core", &["--test", "core"], "the_delivery_rules_hold_in_every_seed"),
     ("quark-core", &["--lib"], "no_seed_evicts_a_live_silo_or_keeps_a_dead_one"),
     ("quark-actors", &["--test", "simulation"], "the_promises_hold_in_every_seed"),
-    ("quark-actors", &["--test", "moves"], "nobody_notices_a_move"),
-    ("quark-actors", &["--test", "stored"], "no_answered_entry_is_lost_and_none_is_stored_twice"),
-    ("quark-actors", &["--test", "reminder_races"], "a_reminder_rings_as_it_was_set_last"),
+    ("quark-actors", &["--test", "actors"], "nobody_notices_a_move"),
+    ("quark-actors", &["--test", "actors"], "no_answered_entry_is_lost_and_none_is_stored_twice"),
+    ("quark-actors", &["--test", "actors"], "a_reminder_rings_as_it_was_set_last"),
 ];
 
 pub(crate) fn run(mut args: Args) -> Result<()> {

@@ -5,13 +5,14 @@ If both are installed, the package installed last overwrites ``__init__.py``, bu
 """
 
 import sys
-from importlib import metadata
 
 _OURS = "quark-cluster"
 
 
 def _others() -> str:
     """Returns the other packages that own ``quark/__init__.py``."""
+    from importlib import metadata  # Slow to import.
+
     owners = {
         package.metadata["Name"]
         for package in metadata.distributions()

@@ -7,7 +7,7 @@ use std::fs;
 
 use crate::process::{self, Failure, Result, step};
 use crate::python::{Needs, Profile, Venv};
-use crate::redis;
+use crate::{json_headers, redis};
 use extract::Example;
 
 pub(crate) fn check() -> Result<()> {
@@ -15,6 +15,7 @@ pub(crate) fn check() -> Result<()> {
     for page in pages()? {
         examples.extend(marked(&page)?);
     }
+    json_headers::install()?;
     let venv = Venv::ready(Needs::Tests)?;
     venv.install_wheel(Profile::Debug)?;
     let redis = redis::start()?;

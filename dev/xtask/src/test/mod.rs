@@ -18,7 +18,7 @@ use rust::Program;
 use crate::args::Args;
 use crate::process::{self, Failure, Result, step, target};
 use crate::python::{Needs, Profile, Venv};
-use crate::{dist, dist_wheel, redis};
+use crate::{dist, dist_wheel, json_headers, redis};
 
 /// Failed jobs are run a second time only if there are at most this many.
 const MAX_RETRIES: usize = 8;
@@ -86,6 +86,9 @@ impl Selection {
     fn jobs(&self) -> Result<Vec<Job>> {
         let filter = self.filter.as_deref();
         let tree = (self.dist && self.has("c")).then(dist::tree).transpose()?;
+        if self.has("c") || self.has("python") {
+            json_headers::install()?;
+        }
         let venv = self.has("python").then(|| Venv::ready(Needs::Tests)).transpose()?;
         let programs = Program::build_all()?;
         let mut jobs = Vec::new();
@@ -104,10 +107,12 @@ impl Selection {
                 step("installation of the source distribution", dist_wheel::install_sources)?;
             }
             step("installation of the wheel", || venv.install_built(&wheel))?;
+            // Under valgrind, the programs in C are the slowest kind.
+            let at = if self.dist { jobs.len() } else { 0 };
             if self.dist || self.deep {
-                jobs.splice(..0, python::jobs_of_other_versions(&wheel, self.deep, filter)?);
+                jobs.splice(at..at, python::jobs_of_other_versions(&wheel, self.deep, filter)?);
             }
-            jobs.splice(..0, python::jobs(&venv, self.deep || !self.dist, filter)?);
+            jobs.splice(at..at, python::jobs(&venv, self.deep || !self.dist, filter)?);
         }
         Ok(jobs)
     }

@@ -1,8 +1,9 @@
 """Parsing of the command line."""
 
 import argparse
+import importlib
 import math
-from typing import TYPE_CHECKING, Any, Callable, Dict, List, NoReturn, Optional, Sequence, Tuple, Type
+from typing import TYPE_CHECKING, Any, Callable, List, NoReturn, Optional, Sequence, Tuple, Type
 
 from .._quark import variable
 from .._types import Tls
@@ -125,27 +126,34 @@ QUARK_DEBUG=1 shows the traceback of an error.
 Exit codes: 0 success, 1 failure, 2 invalid usage, 130 interrupted."""
 
 
+#: Each is a module of this package.
+COMMANDS = ("silo", "call", "actors", "status", "top", "web", "state", "ring", "certs", "version")
+
+
+def _command(name: str) -> Any:
+    """Imports a command. Together they take longer to import than most take to run."""
+    return importlib.import_module(f".{name}", __package__)
+
+
 def parse(argv: Sequence[str]) -> Options:
     """Parses a command line."""
-    from . import actors, call, certs, ring, silo, state, status, top, version, web
-
-    commands: Dict[str, Any] = {"silo": silo, "call": call, "actors": actors, "status": status, "top": top, "web": web}
-    commands.update(state=state, ring=ring, certs=certs, version=version)
     if not argv:
-        raise UsageError(f"a command is missing: {', '.join(commands)}", "quark")
+        raise UsageError(f"a command is missing: {', '.join(COMMANDS)}", "quark")
     name = argv[0]
     if name == "certs":
+        from . import certs
+
         return certs.parsed(argv[1:])
-    if name in commands:
-        command = commands[name]
+    if name in COMMANDS:
+        command = _command(name)
         parser = Parser(f"quark {name}", command.DESCRIPTION)
         command.add_options(parser)
         parser.set_defaults(command=name, run=command.run)
         return _unmarked(parser.parse_intermixed_args(_marked(argv[1:]), Options()))
-    about = "".join(f"\n  quark {name:8} {command.HELP}" for name, command in commands.items())
+    about = "".join(f"\n  quark {name:8} {_command(name).HELP}" for name in COMMANDS)
     parser = Parser("quark", f"Runs silos, calls actors and shows the members of a Quark cluster.\n{about}", EPILOG)
-    parser.add_argument("--version", action="version", version=version.text(), help="the same as quark version")
-    parser.add_argument("command", metavar="COMMAND", choices=list(commands), help="described by quark COMMAND --help")
+    parser.add_argument("--version", action="version", version=_command("version").text(), help="the same as quark version")
+    parser.add_argument("command", metavar="COMMAND", choices=list(COMMANDS), help="described by quark COMMAND --help")
     return parser.parse_args(argv, Options())
 
 

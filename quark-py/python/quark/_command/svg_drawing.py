@@ -1,8 +1,8 @@
 """Elements of SVG drawings. Text is escaped here and nowhere else."""
 
 import math
+from html import escape
 from typing import Iterable, List, Tuple
-from xml.sax.saxutils import escape, quoteattr
 
 from . import output
 
@@ -37,7 +37,7 @@ def fitting(value: str, width: float) -> str:
 def text(x: float, y: float, value: str, kind: str = "", whole: str = "") -> str:
     """Returns a text element with the classes ``kind`` and the tooltip ``whole``."""
     title = f"<title>{escape(plain(whole))}</title>" if whole else ""
-    which = f" class={quoteattr(kind)}" if kind else ""
+    which = f' class="{escape(kind)}"' if kind else ""
     return f'<text x="{x:g}" y="{y:g}"{which}>{title}{escape(plain(value))}</text>'
 
 
@@ -85,7 +85,7 @@ def frame(width: float, height: float, title: str, content: Iterable[str]) -> st
     said = escape(plain(title))
     return "\n".join([
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{width:g}" height="{height:g}" viewBox="0 0 {width:g} {height:g}" '
-        f"role=\"img\" aria-label={quoteattr(plain(title))}>",
+        f"role=\"img\" aria-label=\"{said}\">",
         f"<title>{said}</title>\n<style>{_STYLE}</style>",
         f'<rect class="bg" width="{width:g}" height="{height:g}"/>',
         *content,

@@ -1,0 +1,11 @@
+//! Actors written in Rust, in silos. One program, because each further one would compile and link the same code again.
+
+mod calls;
+mod moves;
+mod refusals;
+mod reminder_races;
+mod reminders;
+mod saves;
+mod store_clock;
+mod stored;
+mod timers;
