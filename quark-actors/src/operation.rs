@@ -86,7 +86,7 @@ pub struct OperationOptions {
     pub parameters: Vec<(Text, Vec<Parameter>)>,
 }
 
-/// A parameter of a method whose arguments are JSON.
+/// A parameter of a method whose arguments are JSON or MessagePack.
 #[derive(Clone, Debug, Default)]
 pub struct Parameter {
     /// Its name.

@@ -11,6 +11,7 @@ use quark_core::host::CallKey;
 use quark_core::{Error, Result, Text};
 use serde_json::value::RawValue;
 
+use super::msgpack;
 use crate::letter::StoredError;
 use crate::operation::{Parameter, digest};
 use crate::persist::Moment;
@@ -28,6 +29,7 @@ const MAX_DEPTH: usize = 32;
 pub(crate) struct KeyUse<'a> {
     pub(crate) method: &'a str,
     pub(crate) arguments: &'a [u8],
+    pub(crate) encoding: &'a str,
     pub(crate) parameters: &'a [Parameter],
     pub(crate) is_message: bool,
     /// The time until its caller gives up.
@@ -71,8 +73,10 @@ impl KeyedAttempt {
             let life = usage.may_take + SLACK;
             (life, usage.keep_keys.max(2 * life + SLACK))
         };
-        let arguments =
-            digest(&canonical_arguments(usage.arguments, usage.parameters)).to_be_bytes().to_vec();
+        let json =
+            (usage.encoding == "msgpack").then(|| msgpack::as_json(usage.arguments, MAX_DEPTH)).flatten();
+        let arguments = json.as_ref().map_or(usage.arguments, String::as_bytes);
+        let arguments = digest(&canonical_arguments(arguments, usage.parameters)).to_be_bytes().to_vec();
         Self {
             name: format!("{}\n{}", usage.method, key.text()).into(),
             key,

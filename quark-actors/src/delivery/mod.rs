@@ -7,6 +7,7 @@
 mod due;
 pub(crate) mod keys;
 pub(crate) mod messages;
+mod msgpack;
 mod notice;
 mod reader;
 mod retries;

@@ -218,6 +218,7 @@ impl<H: Host> Job<H> {
             let usage = KeyUse {
                 method: request.method_name(),
                 arguments: request.payload(),
+                encoding: &directory.options.encoding,
                 parameters: directory.operations.parameters_of(request.method_name()),
                 is_message: false,
                 time_left: request.time_left(),

@@ -85,6 +85,7 @@ pub(crate) async fn take_in(
     let usage = KeyUse {
         method: &body.method,
         arguments: &body.arguments,
+        encoding: &body.encoding,
         parameters: options.parameters_of(&body.method),
         is_message: true,
         time_left: request.time_left(),
