@@ -19,6 +19,7 @@ class Request:
     """Stands in for `quark.Request`."""
 
     reminder = None
+    _is_own = False
 
     def __init__(self, method_name: str, payload: bytes) -> None:
         self.method_name, self.payload, self.is_answered = method_name, payload, False
@@ -27,9 +28,9 @@ class Request:
 class Job:
     """Stands in for the native job."""
 
-    #: The fake silos have no timers or reminders.
+    #: The fake silos have no timers, reminders or jobs.
     timer = None
-    is_loan = False
+    is_loan = is_job = is_cancelled = False
 
     def __init__(self, mailbox: "Mailbox", request: Any = None, reason: Any = None, ticket: Any = None) -> None:
         self.mailbox, self.request, self.reason, self.ticket = mailbox, request, reason, ticket

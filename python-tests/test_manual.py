@@ -197,7 +197,7 @@ def value(text: str) -> Any:
     if found is None:
         return code_in(text)[0] if text.startswith("`") else None
     number, unit = int(found[1].replace(",", "")), found[2]
-    times = {"ms": 0.001, "s": 1, "min": 60}
+    times = {"ms": 0.001, "s": 1, "min": 60, "h": 3600}
     return number * times[unit] if unit in times else number * UNITS[unit]
 
 
@@ -267,7 +267,7 @@ def test_the_page_has_the_settings_of_actors() -> None:
     python = [setting.name for setting in on_the_page if setting.is_in("Python")]
     compare("quark.Actor", python, {*attributes, "supervisor"})
     of_the_host = {"interleaved", "methods", "default_state", "encoding"}  # Set by `actor_with`, or for other languages.
-    of_the_macro = {"silence_timeout"}  # An argument of `#[actor]`.
+    of_the_macro = {"silence_timeout", "keep_keys", "give_up_after", "max_jobs"}  # Arguments of `#[actor]`.
     in_rust = [setting.name for setting in on_the_page if setting.is_in("Rust")]
     compare("host::Options", in_rust, {*OPTIONS} - of_the_host | of_the_macro)
     for setting in on_the_page:

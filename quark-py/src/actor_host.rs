@@ -8,6 +8,7 @@ use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use quark_actors::host::{Host, Job as CoreJob, Options, Work};
+use quark_actors::messages::OperationOptions;
 use quark_actors::storage::Store;
 use quark_actors::{ActorType, Clock};
 use quark_core::host::{Mailbox, Workers};
@@ -17,6 +18,7 @@ use crate::actor_job::Job;
 use crate::actor_options_and_supervisor;
 use crate::asyncio_bridge::{Bridge, LoopEvent};
 use crate::interpreter_state::{self, call_python};
+use crate::operations;
 use crate::shared_callable::SharedCallable;
 use crate::thread_setup::python_hooks;
 
@@ -35,6 +37,7 @@ pub(crate) struct PythonActors {
     pub(crate) start: Arc<SharedCallable>,
     is_async: bool,
     options: Mutex<Option<Options>>,
+    operations: OperationOptions,
     silence_timeout: Duration,
 }
 
@@ -45,7 +48,8 @@ impl PythonActors {
             "silence_timeout",
             &settings.bind(py).as_any().get_item("silence_timeout")?,
         )?;
-        Ok(Self { name, start: SharedCallable::new(start), is_async, options, silence_timeout })
+        let operations = operations::options(settings.bind(py))?;
+        Ok(Self { name, start: SharedCallable::new(start), is_async, options, operations, silence_timeout })
     }
 
     /// Returns the function that adds the type to a silo. Without a store, states live in memory.
@@ -70,10 +74,12 @@ impl PythonActors {
             }
             (false, _) => None,
         };
-        let pool = |name| {
-            Workers::with_hooks(name, MAX_THREADS, python_hooks(), run_on_thread).blocking_up_to(MAX_BLOCKED)
+        let pool = |name, threads| {
+            Workers::with_hooks(name, threads, python_hooks(), run_on_thread).blocking_up_to(MAX_BLOCKED)
         };
-        let (turns, interleaved) = (pool("quark-actor"), pool("quark-interleaved"));
+        let (turns, interleaved) = (pool("quark-actor", MAX_THREADS), pool("quark-interleaved", MAX_THREADS));
+        // A job that was cancelled keeps its thread until it notices.
+        let jobs = pool("quark-job", self.operations.max_jobs.min(MAX_BLOCKED) + MAX_THREADS);
         let mut options = self.options.lock().expect("no panic while locked").take().unwrap_or_default();
         (options.store, options.max_state, options.clock) = (store.cloned(), max_state, clock.clone());
         let actors = ActorType::new(
@@ -84,6 +90,8 @@ impl PythonActors {
                 mailbox,
                 turns,
                 interleaved,
+                jobs,
+                operations: self.operations.clone(),
                 silence_timeout: self.silence_timeout,
             },
         );
@@ -96,9 +104,11 @@ pub(crate) struct PythonHost {
     start: Arc<SharedCallable>,
     /// The event loop, if the class has coroutine functions.
     mailbox: Option<Arc<Mailbox<LoopEvent>>>,
-    /// The threads of `def` methods. Interleaved ones have their own, so that slow ones hold up no turn.
+    /// The threads of `def` methods. Interleaved ones and jobs have their own, so that slow ones hold up no turn.
     turns: Workers<ThreadWork>,
     interleaved: Workers<ThreadWork>,
+    jobs: Workers<ThreadWork>,
+    operations: OperationOptions,
     silence_timeout: Duration,
 }
 
@@ -123,8 +133,13 @@ impl PythonHost {
     }
 
     /// Calls a function on one of the class's threads.
-    pub(crate) fn call_on_thread(&self, function: Py<PyAny>, is_interleaved: bool) {
-        if is_interleaved { &self.interleaved } else { &self.turns }.push(ThreadWork::Call(function));
+    pub(crate) fn call_on_thread(&self, function: Py<PyAny>, is_interleaved: bool, is_job: bool) {
+        let pool = match (is_interleaved, is_job) {
+            (false, _) => &self.turns,
+            (true, false) => &self.interleaved,
+            (true, true) => &self.jobs,
+        };
+        pool.push(ThreadWork::Call(function));
     }
 }
 
@@ -144,6 +159,10 @@ impl Host for PythonHost {
 
     fn silence_timeout(&self) -> Duration {
         self.silence_timeout
+    }
+
+    fn operation_options(&self) -> OperationOptions {
+        self.operations.clone()
     }
 
     fn add_stuck(&self, change: isize) {

@@ -1,22 +1,26 @@
-//! The class `Job`, with which Python reads one step of an actor, saves its state, sets timers and reminders, and ends it.
+//! The class `Job`, with which Python reads one step of an actor, saves its state, sets timers and reminders, sends
+//! messages, and ends it.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, OnceLock};
 
 use pyo3::exceptions::{PyRuntimeError, PyTypeError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyCFunction};
 use quark_actors::host::{Failure, Job as CoreJob, Then, TurnChanges, Turns, Work};
+use quark_actors::messages::{Operation, OperationKind};
 use quark_actors::{Schedule, Timer};
 use quark_core::host::{self, RequestScope};
-use quark_core::{Delivered, Error, ErrorKind};
+use quark_core::{Delivered, Error, ErrorKind, Text};
 
 use crate::actor_host::{ActorTask, PythonHost};
 use crate::args;
 use crate::async_or_blocking::{ResultSink, ReturnValue, begin};
 use crate::asyncio_bridge::{Bridge, CancelHandle, LoopEvent};
+use crate::call_envelopes::CallArguments;
 use crate::errors::OrRaise as _;
-use crate::inherited_context::Scope;
+use crate::inherited_context::{self, CallOrigin, Scope};
+use crate::operations::{self, Receipt};
 use crate::request::Request;
 
 /// One step of an actor: its activation, a method call, a turn or its deactivation.
@@ -33,6 +37,9 @@ pub(crate) struct Job {
     /// True if the called method is interleaved.
     #[pyo3(get)]
     interleaved: bool,
+    /// True if the called method is a `quark.job`.
+    #[pyo3(get)]
+    is_job: bool,
     /// The reason for a deactivation or, with a ticket, for denying the turn.
     #[pyo3(get)]
     reason: Option<String>,
@@ -51,6 +58,8 @@ pub(crate) struct Job {
     /// The reason for denying a turn.
     denial: Option<Error>,
     is_on_thread: AtomicBool,
+    /// The operation id of a step without a request.
+    operation_id: OnceLock<Text>,
 }
 
 impl Job {
@@ -61,6 +70,7 @@ impl Job {
             scope: None,
             request: None,
             interleaved: false,
+            is_job: false,
             reason: None,
             ticket: None,
             timer: None,
@@ -69,6 +79,7 @@ impl Job {
             is_loan: false,
             denial: None,
             is_on_thread: AtomicBool::new(false),
+            operation_id: OnceLock::new(),
         };
         let mut job = match task {
             ActorTask::Job(job) => job,
@@ -78,11 +89,16 @@ impl Job {
             }
         };
         (this.scope, this.is_loan) = (job.take_scope(), job.is_loan());
-        let due = job.due_call().cloned();
         match job.take_work() {
-            Some(Work::Turn(request)) => this.request = Py::new(py, Request::of_actor(request, due)).ok(),
+            Some(Work::Turn(request)) => this.request = Py::new(py, Request::of_actor(request, &job)).ok(),
             Some(Work::Interleaved(request)) => {
-                this.request = Py::new(py, Request::new(request)).ok();
+                let request = Request::of_actor(request, &job);
+                this.is_job = job.operation().is_some_and(|operation| operation.kind == OperationKind::Job);
+                if this.is_job {
+                    // The cancellation of a task replaces this.
+                    job.on_cancel(request.canceller());
+                }
+                this.request = Py::new(py, request).ok();
                 (this.interleaved, this.turns) = (true, Some(job.turns()));
             }
             Some(Work::Granted(ticket)) => this.ticket = Some(ticket),
@@ -97,6 +113,20 @@ impl Job {
     /// Returns the context that outgoing calls inherit; `None` once the step has ended.
     pub(crate) fn scope(&self) -> Option<RequestScope> {
         self.with(|_| self.scope.clone()).flatten()
+    }
+
+    pub(crate) fn operation_id(&self) -> &str {
+        self.operation_id.get_or_init(Operation::new_id)
+    }
+
+    /// Lets the core add to the changes of the step.
+    fn change<T>(
+        &self,
+        py: Python<'_>,
+        change: impl FnOnce(&CoreJob<PythonHost>, &mut TurnChanges) -> quark_core::Result<T>,
+    ) -> PyResult<T> {
+        let changed = self.with(|job| change(job, &mut self.changes.lock().expect("no panic while locked")));
+        changed.ok_or_else(|| PyRuntimeError::new_err("this step has ended"))?.or_raise(py)
     }
 
     fn take(&self) -> PyResult<CoreJob<PythonHost>> {
@@ -163,6 +193,12 @@ impl Job {
         stored.map(|stored| (stored.schema, PyBytes::new(py, &stored.data)))
     }
 
+    /// True if the step is a `quark.job` whose run was cancelled.
+    #[getter]
+    fn is_cancelled(&self) -> bool {
+        self.with(CoreJob::is_cancelled).unwrap_or(false)
+    }
+
     /// Raises the error with which the turn was denied, if it was.
     fn check_granted(&self, py: Python<'_>) -> PyResult<()> {
         self.denial.clone().map_or(Ok(()), Err).or_raise(py)
@@ -173,7 +209,7 @@ impl Job {
         self.is_on_thread.store(true, Ordering::Relaxed);
         self.with(|job| {
             job.set_running(false);
-            job.host().call_on_thread(function, self.interleaved);
+            job.host().call_on_thread(function, self.interleaved, self.is_job);
         });
     }
 
@@ -183,7 +219,7 @@ impl Job {
     }
 
     /// Sets the function that cancels the step's task. The function runs on the event loop when the step times out, or when
-    /// the silo's time for its stop is over.
+    /// the silo's time for its stop is over, or when a `quark.job` is cancelled.
     fn on_cancel(&self, bridge: &Bound<'_, Bridge>, cancel: Py<PyAny>) {
         if !self.is_on_thread.load(Ordering::Relaxed) {
             let mailbox = bridge.get().mailbox();
@@ -286,8 +322,13 @@ impl Job {
     ) -> PyResult<Option<Self>> {
         let kind = code.and_then(ErrorKind::from_number).unwrap_or(ErrorKind::HandlerFailed);
         // Whatever the code usually says, this method has run.
-        let has_stored_nothing =
-            matches!(kind, ErrorKind::HandlerFailed | ErrorKind::Conflict | ErrorKind::PayloadTooLarge);
+        let has_stored_nothing = matches!(
+            kind,
+            ErrorKind::HandlerFailed
+                | ErrorKind::Conflict
+                | ErrorKind::InvalidArgument
+                | ErrorKind::PayloadTooLarge
+        );
         let delivered = if has_stored_nothing { Delivered::Yes } else { Delivered::Unknown };
         let error = Error::new(kind, message).with_data(data.unwrap_or_default().to_vec());
         let error = error.with_delivered(delivered).with_retryable(false);
@@ -350,6 +391,33 @@ impl Job {
 
     fn cancel_reminder(&self, name: String) {
         self.changes.lock().expect("no panic while locked").cancel_reminder(name);
+    }
+
+    /// Adds a message to the turn. With `instead_of`, it is sent only if that message is refused or given up.
+    fn enqueue<'py>(
+        &self,
+        py: Python<'py>,
+        message: CallArguments<'py>,
+        current: Option<CallOrigin<'py>>,
+        instead_of: Option<&Bound<'py, Receipt>>,
+    ) -> PyResult<Option<Receipt>> {
+        let letter = operations::letter(message, inherited_context::inherited(current.as_ref()))?;
+        self.change(py, |job, changes| match instead_of {
+            Some(first) => job.on_error(changes, first.get().0, letter).map(|()| None),
+            None => job.enqueue(changes, letter).map(|id| Some(Receipt(id))),
+        })
+    }
+
+    fn cancel_jobs(&self, py: Python<'_>) -> PyResult<()> {
+        self.change(py, |job, changes| {
+            job.cancel_jobs(changes);
+            Ok(())
+        })
+    }
+
+    /// Makes this the last turn of the `quark.job` that takes it.
+    fn finish_job(&self, py: Python<'_>) -> PyResult<()> {
+        self.change(py, CoreJob::finish_job)
     }
 
     /// Same as `ask_turn`, and blocks until the ticket calls the function that `prepare` is given. Another thread of the class

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use bytes::Bytes;
 use pyo3::prelude::*;
 use pyo3::types::{PyList, PyTuple};
+use quark_actors::messages;
 use quark_core::{Caller as CoreCaller, ClusterWatch, Error, ErrorKind, Health, SiloId, host};
 
 use crate::args;
@@ -16,6 +17,7 @@ use crate::errors::{OrRaise as _, raise};
 use crate::inherited_context::{self, CallOrigin};
 use crate::interpreter_state;
 use crate::metrics;
+use crate::operations;
 use crate::ownership::OwnershipWatch;
 use crate::parts::Parts;
 use crate::ring::HashRing;
@@ -74,8 +76,9 @@ impl Caller {
         self.id.lock().expect("no panic while locked").clone()
     }
 
-    /// Like `started`, but also fails on the thread that finalizes the interpreter.
-    fn caller_for_calls(&self, py: Python<'_>) -> PyResult<CoreCaller> {
+    /// Like `started`, but also fails on the thread that finalizes the interpreter, and in a job that was cancelled.
+    fn caller_for_calls(&self, py: Python<'_>, current: Option<&CallOrigin<'_>>) -> PyResult<CoreCaller> {
+        current.map_or(Ok(()), CallOrigin::check_may_call).or_raise(py)?;
         interpreter_state::check_exit().or_raise(py)?;
         self.started(py)
     }
@@ -107,6 +110,8 @@ impl Caller {
 #[pymethods]
 impl Caller {
     /// Calls an actor. Returns the reply as a memoryview if `view` is set.
+    #[pyo3(signature = (bridge, message, timeout, view, current, idempotency_key = None, retry = None))]
+    #[expect(clippy::too_many_arguments, reason = "a tuple of options would slow each call down")]
     fn call<'py>(
         &self,
         py: Python<'py>,
@@ -115,20 +120,50 @@ impl Caller {
         timeout: &Bound<'py, PyAny>,
         view: bool,
         current: Option<CallOrigin<'py>>,
+        idempotency_key: Option<&Bound<'py, PyAny>>,
+        retry: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let caller = self.caller_for_calls(py)?;
+        let key = idempotency_key.map(|key| args::text("idempotency_key", key)).transpose()?;
+        let has_key = retry.map_or(Ok(false), |retry| args::flag("retry", retry))? || key.is_some();
+        let caller = self.caller_for_calls(py, current.as_ref())?;
         let context = inherited_context::inherited(current.as_ref());
         let envelope = call_envelopes::envelope(message, context.as_ref())?;
         let timeout = args::timeout("timeout", timeout)?;
         let outcome = if view { ReturnValue::View } else { ReturnValue::Bytes };
         let blocking_calls = self.blocking_calls(bridge, [&envelope]);
         begin_calls(py, bridge, blocking_calls, |completion| {
+            let done = move |ended: quark_core::Result<Bytes>| completion.complete(ended.map(outcome));
             inherited_context::run_in(context, || {
-                caller
-                    .call_with(envelope, timeout, move |ended| completion.complete(ended.map(outcome)))
-                    .into()
+                if !has_key {
+                    return caller.call_with(envelope, timeout, done).into();
+                }
+                let call = operations::keyed_call(&caller, envelope, key);
+                timeout.into_iter().fold(call, quark_core::Call::timeout).with(done).into()
             })
         })
+    }
+
+    /// Has a message from outside of actors stored.
+    fn enqueue<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        message: CallArguments<'py>,
+        timeout: &Bound<'py, PyAny>,
+        current: Option<CallOrigin<'py>>,
+        idempotency_key: Option<&Bound<'py, PyAny>>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let caller = self.caller_for_calls(py, current.as_ref())?;
+        let context = inherited_context::inherited(current.as_ref());
+        let mut enqueuing = messages::enqueue(&caller, operations::letter(message, context.clone())?);
+        if let Some(key) = idempotency_key {
+            enqueuing = enqueuing.idempotency_key(args::text("idempotency_key", key)?);
+        }
+        if let Some(timeout) = args::timeout("timeout", timeout)? {
+            enqueuing = enqueuing.timeout(timeout);
+        }
+        let stored = async move { enqueuing.await.map(|()| ReturnValue::Nothing) };
+        run(py, bridge, inherited_context::run_in(context, || host::inheriting(stored)))
     }
 
     /// Calls an actor, and returns the parts of the answer. With `or_whole`, a single reply is accepted too.
@@ -141,7 +176,7 @@ impl Caller {
         current: Option<CallOrigin<'py>>,
         or_whole: bool,
     ) -> PyResult<Parts> {
-        let caller = self.caller_for_calls(py)?;
+        let caller = self.caller_for_calls(py, current.as_ref())?;
         let context = inherited_context::inherited(current.as_ref());
         let envelope = call_envelopes::envelope(message, context.as_ref())?;
         let timeout = args::timeout("timeout", timeout)?;
@@ -159,7 +194,7 @@ impl Caller {
         timeout: &Bound<'py, PyAny>,
         current: Option<CallOrigin<'py>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let caller = self.caller_for_calls(py)?;
+        let caller = self.caller_for_calls(py, current.as_ref())?;
         let context = inherited_context::inherited(current.as_ref());
         let envelopes = call_envelopes::envelopes(calls, context.as_ref())?;
         let timeout = args::timeout("timeout", timeout)?;
@@ -192,7 +227,7 @@ impl Caller {
         timeout: &Bound<'py, PyAny>,
         current: Option<CallOrigin<'py>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let caller = self.caller_for_calls(py)?;
+        let caller = self.caller_for_calls(py, current.as_ref())?;
         let context = inherited_context::inherited(current.as_ref());
         let envelope = call_envelopes::envelope(message, context.as_ref())?;
         let timeout = args::timeout("timeout", timeout)?;
@@ -212,7 +247,7 @@ impl Caller {
         timeout: &Bound<'py, PyAny>,
         current: Option<CallOrigin<'py>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let caller = self.caller_for_calls(py)?;
+        let caller = self.caller_for_calls(py, current.as_ref())?;
         let timeout = args::timeout("timeout", timeout)?;
         let envelope = Envelope::of("envelope", envelope)?;
         let blocking_calls = self.blocking_calls(bridge, [&envelope]);

@@ -34,6 +34,11 @@ impl Scope {
 
 #[pymethods]
 impl Scope {
+    #[getter]
+    fn _operation_id(&self) -> &str {
+        self.request.as_ref().map_or_else(|| self.job.get().operation_id(), |it| it.get().operation_id())
+    }
+
     /// True once the step has ended and its request, if there is one, was answered.
     #[getter]
     fn is_over(&self) -> bool {
@@ -47,6 +52,17 @@ impl Scope {
 pub(crate) enum CallOrigin<'py> {
     Request(Bound<'py, Request>),
     Scope(Bound<'py, Scope>),
+}
+
+impl CallOrigin<'_> {
+    /// # Errors
+    /// `CANCELLED` in a `def` job that was cancelled.
+    pub(crate) fn check_may_call(&self) -> quark_core::Result<()> {
+        match self {
+            Self::Request(request) => request.get().check_may_call(),
+            Self::Scope(scope) => scope.get().request.as_ref().map_or(Ok(()), |it| it.get().check_may_call()),
+        }
+    }
 }
 
 /// Returns the context that calls inherit; `None` outside of handlers and actors.

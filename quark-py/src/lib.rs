@@ -27,6 +27,7 @@ mod interpreter_state;
 mod log;
 mod membership;
 mod metrics;
+mod operations;
 mod ownership;
 mod parts;
 mod placement;
@@ -54,6 +55,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<envelope::Envelope>()?;
     module.add_class::<membership::Membership>()?;
     module.add_class::<silo_or_client::SiloOrClient>()?;
+    module.add_class::<operations::Receipt>()?;
     module.add_class::<request::Request>()?;
     module.add_class::<state_command::Store>()?;
     module.add_class::<ownership::OwnershipWatch>()?;

@@ -1,33 +1,81 @@
 //! The class `quark.Request`.
 
-use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::SystemTime;
 
 use bytes::Bytes;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyMemoryView};
-use quark_actors::host::DueCall;
+use quark_actors::host::{DueCall, Host, Job};
+use quark_actors::messages::{Operation, OperationKind};
 use quark_core::host::{self, RequestScope};
-use quark_core::{Error, Request as CoreRequest};
+use quark_core::{Error, ErrorKind, Request as CoreRequest, Text};
 
 use crate::args;
 use crate::async_or_blocking::{ReturnValue, run};
 use crate::asyncio_bridge::Bridge;
 use crate::buffer;
-use crate::errors::OrRaise as _;
+use crate::errors::{OrRaise as _, exception};
 
 /// A received request. The handler answers it by returning or raising.
 #[pyclass(frozen, module = "quark")]
-pub(crate) struct Request(Mutex<CoreRequest>, Option<DueCall>);
+pub(crate) struct Request(Mutex<CoreRequest>, OnceLock<Box<Purpose>>);
+
+/// The operation of a request. Plain calls have none until their id is read.
+struct Purpose {
+    id: Text,
+    operation: Option<Operation>,
+    due: Option<DueCall>,
+    /// Set for a job that runs on a thread, which nothing can interrupt.
+    is_cancelled: Arc<AtomicBool>,
+}
+
+impl Purpose {
+    fn new(operation: Option<&Operation>, due: Option<&DueCall>) -> Box<Self> {
+        let id = operation.map_or_else(Operation::new_id, |operation| operation.id.clone());
+        Box::new(Self { id, operation: operation.cloned(), due: due.cloned(), is_cancelled: Arc::default() })
+    }
+}
 
 impl Request {
     pub(crate) fn new(request: CoreRequest) -> Self {
-        Self(Mutex::new(request), None)
+        Self(Mutex::new(request), OnceLock::new())
     }
 
-    /// Creates the request for an actor's method. `due` is set if a reminder triggered the call.
-    pub(crate) fn of_actor(request: CoreRequest, due: Option<DueCall>) -> Self {
-        Self(Mutex::new(request), due)
+    /// Creates the request for the method that `job` runs.
+    pub(crate) fn of_actor(request: CoreRequest, job: &Job<impl Host>) -> Self {
+        let purpose = job.operation().map(|operation| Purpose::new(Some(operation), job.due_call()));
+        Self(Mutex::new(request), purpose.map_or_else(OnceLock::new, OnceLock::from))
+    }
+
+    fn purpose(&self) -> &Purpose {
+        self.1.get_or_init(|| Purpose::new(None, None))
+    }
+
+    fn operation(&self) -> Option<&Operation> {
+        self.1.get()?.operation.as_ref()
+    }
+
+    /// Returns the function that marks the request's job as cancelled.
+    pub(crate) fn canceller(&self) -> impl FnOnce() + Send + use<> {
+        let is_cancelled = self.purpose().is_cancelled.clone();
+        move || is_cancelled.store(true, Ordering::Release)
+    }
+
+    fn is_cancelled(&self) -> bool {
+        let is_marked = self.1.get().is_some_and(|purpose| purpose.is_cancelled.load(Ordering::Acquire));
+        is_marked && !self.is_answered()
+    }
+
+    /// Stops a cancelled job at its next call, as a task is stopped at its next `await`.
+    pub(crate) fn check_may_call(&self) -> quark_core::Result<()> {
+        if !self.is_cancelled() {
+            return Ok(());
+        }
+        let message =
+            format!("the job {} was cancelled, or begins again on another silo", self.method_name());
+        Err(Error::new(ErrorKind::Cancelled, message).with_delivered(quark_core::Delivered::No))
     }
 
     /// Returns the context for the handler's calls. `turn` is the context of a turn taken by an interleaved
@@ -72,6 +120,36 @@ impl Request {
     /// Returns the nanoseconds since the arrival of the request, for its span.
     fn _waited_ns(&self) -> u128 {
         self.with(host::waited).as_nanos()
+    }
+
+    #[getter(_operation_id)]
+    pub(crate) fn operation_id(&self) -> &str {
+        &self.purpose().id
+    }
+
+    /// True if the actor itself has asked for the call, so that its method may begin with `_`.
+    #[getter]
+    fn _is_own(&self) -> bool {
+        self.operation().is_some_and(|operation| operation.is_own)
+    }
+
+    /// True for a message or a job.
+    #[getter]
+    fn _is_enqueued(&self) -> bool {
+        self.operation().is_some_and(|it| matches!(it.kind, OperationKind::Message | OperationKind::Job))
+    }
+
+    /// For a message or a job: 1, plus its failures and counted crashes so far. Otherwise 1.
+    #[getter]
+    fn attempt(&self) -> u32 {
+        self.operation().map_or(1, |operation| operation.attempt)
+    }
+
+    /// In a method that ``on_error`` has named: the error of the first message, as a caller would have got it. Otherwise None.
+    #[getter]
+    fn cause<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
+        let cause = self.operation().and_then(|operation| operation.cause.as_ref());
+        cause.map(|cause| exception(py, cause)).transpose()
     }
 
     /// The actor's type.
@@ -151,10 +229,11 @@ impl Request {
         self.with(CoreRequest::is_answered)
     }
 
-    /// True if the caller no longer waits: it cancelled the call, the deadline passed, or the link broke.
+    /// True if the caller no longer waits: it cancelled the call, the deadline passed, or the link broke. Also true in a
+    /// ``def`` job that was cancelled.
     #[getter]
     fn is_abandoned(&self) -> bool {
-        self.with(CoreRequest::is_abandoned)
+        self.is_cancelled() || self.with(CoreRequest::is_abandoned)
     }
 
     /// The version of the view that the sender used to choose this silo.
@@ -172,7 +251,8 @@ impl Request {
     /// The reminder that triggered this call, if any.
     #[getter]
     fn reminder<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
-        let Some(DueCall { reminder, due, missed }) = &self.1 else { return Ok(None) };
+        let due = self.1.get().and_then(|purpose| purpose.due.as_ref());
+        let Some(DueCall { reminder, due, missed }) = due else { return Ok(None) };
         let due = due.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs_f64();
         py.import("quark._types")?.getattr("_reminder")?.call1((reminder.as_str(), due, missed)).map(Some)
     }

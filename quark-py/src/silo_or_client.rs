@@ -1,7 +1,7 @@
 //! The native half of `quark.Silo` and `quark.Client`: their start, stop and settings, for asyncio and blocking
 //! programs.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use pyo3::gc::{PyTraverseError, PyVisit};
@@ -69,6 +69,8 @@ pub(crate) struct SiloOrClient {
     storage: Option<StorageUrl>,
     /// A store written in Python, used instead of a URL.
     custom_store: Option<Arc<SharedCallable>>,
+    /// The store while the silo runs, used by `quark.testing`.
+    store: OnceLock<Weak<dyn Store>>,
     /// Maximum size of an actor's state, in bytes.
     max_state: usize,
     /// Placement functions.
@@ -87,6 +89,11 @@ pub(crate) struct SiloOrClient {
 }
 
 impl SiloOrClient {
+    /// Returns the caller and the store of a running silo that has one.
+    pub(crate) fn with_store(&self, py: Python<'_>) -> Option<(CoreCaller, Arc<dyn Store>)> {
+        Some((self.running(py).ok()?.caller().clone(), self.store.get()?.upgrade()?))
+    }
+
     fn running(&self, py: Python<'_>) -> PyResult<Arc<RunningNode>> {
         self.caller.started(py)?;
         let running = self.running.lock().expect("no panic while locked").clone();
@@ -145,6 +152,7 @@ impl SiloOrClient {
                 .collect::<PyResult<_>>()?,
             storage,
             custom_store,
+            store: OnceLock::new(),
             max_state,
             policies,
             is_silo,
@@ -189,6 +197,7 @@ impl SiloOrClient {
         let store = self.storage.as_ref().map(open).transpose().or_raise(py)?;
         let own = |dispatch| Arc::new(CustomStore::new(dispatch, self.max_state)) as Arc<dyn Store>;
         let store = store.or_else(|| self.custom_store.clone().map(own));
+        store.iter().for_each(|store| drop(self.store.set(Arc::downgrade(store))));
         let simulated =
             SimulatedNetwork::of(&mut config).map(|simulated| (simulated.network, simulated.clock));
         let (network, clock) = simulated.unzip();

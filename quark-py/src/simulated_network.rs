@@ -3,14 +3,15 @@
 use std::time::{Duration, SystemTime};
 
 use pyo3::prelude::*;
-use quark_actors::Clock;
 use quark_actors::host::SimulatedNetwork;
-use quark_core::{Error, host};
+use quark_actors::{Clock, messages};
+use quark_core::{Error, ErrorKind, host};
 
 use crate::args;
 use crate::async_or_blocking::{ReturnValue, run};
 use crate::asyncio_bridge::Bridge;
 use crate::errors::{OrRaise as _, raise};
+use crate::silo_or_client::SiloOrClient;
 
 /// Returns the current time in Unix seconds. Uses the clock of the simulated network `cluster`, if it exists.
 #[pyfunction]
@@ -88,6 +89,26 @@ impl Network {
         run(py, bridge, async move {
             clock.advance(by).await;
             Ok(ReturnValue::Nothing)
+        })
+    }
+
+    /// Waits for the messages and jobs in the store of one of these hosts; see `quark.testing.Cluster.settle`.
+    fn settle_messages<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        hosts: Vec<Bound<'py, SiloOrClient>>,
+        timeout: &Bound<'py, PyAny>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let (clock, timeout) = (self.simulated.clock.clone(), args::duration("timeout", timeout)?);
+        let Some((caller, store)) = hosts.iter().find_map(|host| host.get().with_store(py)) else {
+            return Err(raise(
+                py,
+                &Error::new(ErrorKind::NoSilo, "no silo with a store runs in this cluster"),
+            ));
+        };
+        run(py, bridge, async move {
+            messages::settle(&caller, &*store, &clock, timeout).await.map(|()| ReturnValue::Nothing)
         })
     }
 

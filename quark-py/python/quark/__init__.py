@@ -21,7 +21,7 @@ _quark.check_interpreter()  # Must be the first call into the native module.
 from . import blocking, testing
 from ._clock import now
 from ._errors import *
-from ._handlers import current_request
+from ._handlers import current_request, operation_id
 from ._quark import Envelope, HashRanges, HashRing, Request, __version__, hash
 from ._types import Explanation, Health, MembershipEvent, OwnershipChange, Reminder, SiloInfo, SiloStatus, Tls
 
@@ -35,6 +35,7 @@ __all__ = [
     "Client",
     "ConflictError",
     "ConnectionLostError",
+    "Enqueued",
     "Envelope",
     "Explanation",
     "HandlerFailedError",
@@ -74,24 +75,29 @@ __all__ = [
     "blocking",
     "call",
     "current_request",
+    "enqueue",
     "hash",
     "interleaved",
+    "job",
     "now",
+    "operation_id",
     "testing",
 ]
 
 if TYPE_CHECKING:
     from ._actor_errors import ActorError
-    from ._actor_interleaving import interleaved
-    from ._actors import Actor, call
+    from ._actor_interleaving import interleaved, job
+    from ._actors import Actor, Enqueued, call
     from ._asyncio_api import Client, Membership, Silo, Transport
+    from ._messages import enqueue
 else:
     # Imported on first use, because blocking programs do not need asyncio, which takes a third of an idle silo's
     # memory, and programs without actors do not need msgspec.
     _LATER = {
         **dict.fromkeys(("Client", "Membership", "Silo", "Transport"), "_asyncio_api"),
-        **dict.fromkeys(("Actor", "call"), "_actors"),
-        "interleaved": "_actor_interleaving",
+        **dict.fromkeys(("Actor", "Enqueued", "call"), "_actors"),
+        **dict.fromkeys(("interleaved", "job"), "_actor_interleaving"),
+        "enqueue": "_messages",
         "ActorError": "_actor_errors",
     }
 

@@ -59,7 +59,11 @@ class Method:
         self.is_async = test in (inspect.isasyncgenfunction, inspect.iscoroutinefunction)
         #: True if the method is a generator. Generators are always interleaved.
         self.has_parts = test in (inspect.isasyncgenfunction, inspect.isgeneratorfunction)
-        self.is_interleaved = self.has_parts or any(hasattr(layer, "_quark_is_interleaved") for layer in member.layers())
+        self.is_job = member.is_job
+        if self.is_job and self.has_parts:
+            raise TypeError(f"{self.full_name}: a job cannot yield, because nobody would read its parts")
+        is_marked = any(hasattr(layer, "_quark_is_interleaved") for layer in member.layers())
+        self.is_interleaved = self.has_parts or self.is_job or is_marked
 
     def without_loop(self) -> "Method":
         """Returns the method for a silo without an event loop, where a ``def`` wrapper must run what it wraps."""
@@ -122,6 +126,21 @@ class Method:
             takes_name = parameter.kind is not parameter.POSITIONAL_ONLY
             found.append(_Parameter(name, annotation, parameter.default, takes_position, takes_name, converter))
         return found
+
+    def spellings(self) -> List[Tuple[str, Optional[str], bool]]:
+        """Returns the name of each parameter, its default as JSON, and whether it has sets. With these, the silo
+        recognises the arguments of a key in another spelling.
+        """
+        return [(one.name, self._default_as_json(one), one.converter.has_sets) for one in self._parameters]
+
+    def _default_as_json(self, parameter: _Parameter) -> Optional[str]:
+        if parameter.default is EMPTY or isinstance(self.codec, RawCodec):
+            return None
+        try:
+            data = parameter.converter.write(parameter.default, reports=False)
+            return (data if self.codec.is_json else msgspec.json.encode(self.codec.plain(data))).decode()
+        except Exception:  # No caller can send it either.
+            return None
 
     @cached_property
     def _returned(self) -> Any:
@@ -364,13 +383,20 @@ def methods_of(kind: Any) -> Methods:
 
 
 @cached
-def turn_method(kind: Any, name: str) -> Method:
-    """Returns a method that a timer or reminder can call. Its name may begin with ``_``."""
+def own_method(kind: Any, name: str) -> Method:
+    """Returns a method that the actor itself has named, which may begin with ``_``."""
     member = functions_of(kind).get(name)
     if member is None:
         there = ", ".join(functions_of(kind))
         raise InvalidArgumentError(f"method={shortened(name)}: {kind.__name__} has no such method; it has {there}")
-    method = Method(kind, name, member)
+    return Method(kind, name, member)
+
+
+def turn_method(kind: Any, name: str) -> Method:
+    """Returns a method that a timer or reminder can call."""
+    method = own_method(kind, name)
+    if method.is_job:
+        raise InvalidArgumentError(f"method={name!r}: is a job; let the timer or reminder call a method that enqueues it")
     if method.is_interleaved:
         raise InvalidArgumentError(f"method={name!r}: is interleaved; timers and reminders call the others")
     return method

@@ -6,7 +6,7 @@ import inspect
 import typing
 from typing import Any, Callable, Dict, Iterator, NamedTuple
 
-from ._actors import Actor
+from ._actors import FREE_NAMES, Actor
 
 _STREAMS = (abc.Iterator, abc.Iterable, abc.Generator, abc.AsyncIterator, abc.AsyncIterable, abc.AsyncGenerator)
 
@@ -35,6 +35,10 @@ class Member(NamedTuple):
         if found is None:
             raise TypeError(f"its decorator {type(self.value).__name__} hides the function, unlike one with functools.wraps")
         return found
+
+    @property
+    def is_job(self) -> bool:
+        return any(hasattr(layer, "_quark_is_job") for layer in self.layers())
 
     @property
     def takes_self(self) -> bool:
@@ -82,13 +86,16 @@ def member_of(kind: Any, name: str) -> Member:
     """Returns an attribute of an actor class."""
     owner = next(base for base in kind.__mro__ if name in vars(base))
     value = vars(owner)[name]
+    if name in FREE_NAMES:  # It may have been copied from a mixin after `Actor`.
+        owner = next(base for base in reversed(kind.__mro__) if name in vars(base) and vars(base)[name] is value)
     return Member(value, owner, inspect.isfunction(value) and kind.__mro__.index(owner) <= kind.__mro__.index(Actor))
 
 
 def functions_of(kind: Any) -> Dict[str, Member]:
     """Returns the functions of an actor class and its bases, including private ones, those of the bases first."""
-    names = (name for base in reversed(kind.__mro__) for name in vars(base))
-    members = {name: member_of(kind, name) for name in names if name not in vars(Actor) and not name.startswith("__")}
+    names = (name for base in reversed(kind.__mro__) if base is not Actor for name in vars(base))
+    taken = vars(Actor).keys() - FREE_NAMES
+    members = {name: member_of(kind, name) for name in names if name not in taken and not name.startswith("__")}
     return {name: member for name, member in members.items() if _is_function(member.value)}
 
 

@@ -1,11 +1,11 @@
-"""Interleaved methods: their copy of the state, and the turns that they take to change it."""
+"""Interleaved methods and jobs: their copy of the state, and the turns that they take to change it."""
 
 import contextvars
 from typing import TYPE_CHECKING, Any, Callable, Optional, TypeVar
 
 from . import _handlers
 from ._actor_errors import own
-from ._errors import ActivationFailedError, NotRunningError, QuarkError
+from ._errors import ActivationFailedError, InvalidArgumentError, NotRunningError, QuarkError
 from ._process import has_running_loop
 
 if TYPE_CHECKING:
@@ -29,6 +29,17 @@ def interleaved(method: Function) -> Function:
     method, takes a turn to change it.
     """
     setattr(method, "_quark_is_interleaved", True)
+    return method
+
+
+def job(method: Function) -> Function:
+    """Makes a method a job: long work that is started with ``enqueue`` and survives crashes.
+
+    It runs beside the turns of its actor and takes turns, like an :func:`interleaved` method. After a crash, a move or a
+    failure it begins again, and sees what its turns have stored. It ends when it returns, or with
+    ``self.turn(last=True)``. The jobs of one actor run one at a time, in order.
+    """
+    setattr(method, "_quark_is_job", True)
     return method
 
 
@@ -84,13 +95,17 @@ class View:
 class Turn:
     """A turn that an interleaved method takes. Returned by :meth:`Actor.turn`."""
 
-    __slots__ = ("_actor", "_view", "_wake", "_job", "_proceed", "_is_abandoned", "task")
+    __slots__ = ("_actor", "_view", "_wake", "_job", "_proceed", "_is_abandoned", "_is_last", "task")
 
-    def __init__(self, actor: Any) -> None:
+    def __init__(self, actor: Any, is_last: bool = False) -> None:
         view = running.get()
         if not isinstance(view, View) or view.actor is not actor:
             raise RuntimeError(f"{actor!r}: turn() is for interleaved methods; the others are turns, and turns do not nest")
-        self._actor, self._view, self._is_abandoned = actor, view, False
+        if not isinstance(is_last, bool):
+            raise TypeError(f"last={is_last!r}: must be bool, not {type(is_last).__name__}")
+        if is_last and not view.job.is_job:
+            raise InvalidArgumentError("last=True: only a job has a last turn; give the method @quark.job")
+        self._actor, self._view, self._is_abandoned, self._is_last = actor, view, False, is_last
         self._job: Any = None
         #: The task that waits for the turn; None if a thread does.
         self.task: "Optional[asyncio.Task[Any]]" = None
@@ -196,6 +211,8 @@ class Turn:
             self._undo(job, actor, error)
             return None
         try:
+            if self._is_last:
+                job.finish_job()
             state, end = actor._quark_runner.leave_turn(actor)
         except Exception as problem:  # The state cannot be encoded.
             self._undo(job, actor, problem)

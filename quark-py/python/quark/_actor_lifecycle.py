@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Awaitable, Callable, Iterator, Mapping, O
 
 from . import _handlers, _logging, _parts, _quark
 from ._actor_errors import ArgumentsError, failure, is_own, own
-from ._actor_encoding import Method, State, shortened, turn_method
+from ._actor_encoding import Method, State, own_method, shortened, turn_method
 from ._actor_interleaving import NO_TURN, Turn, View, running
 from ._errors import InvalidArgumentError, QuarkError
 from ._handlers import current
@@ -34,6 +34,9 @@ class Job(Protocol):
     request: Optional[_quark.Request]
     #: True if the called method is interleaved.
     interleaved: bool
+    #: True if the called method is a `quark.job`, and if its run was cancelled.
+    is_job: bool
+    is_cancelled: bool
     #: The reason for a deactivation or, with a ticket, for denying the turn.
     reason: Optional[str]
     #: The turn that an interleaved method asked for, if that is the step.
@@ -74,6 +77,11 @@ class Job(Protocol):
         self, method: str, after: Optional[float], every: Optional[float], arguments: bytes, name: Optional[str]
     ) -> None: ...
     def cancel_reminder(self, name: str) -> None: ...
+    def enqueue(self, message: Any, current: Any, instead_of: Any) -> Any:
+        """Adds a message to the turn, and returns its receipt. `instead_of` is that of the message whose ``on_error`` it is."""
+    def cancel_jobs(self) -> None: ...
+    def finish_job(self) -> None:
+        """Makes this the last turn of the `quark.job` that takes it."""
     def on_cancel(self, bridge: _quark.Bridge, cancel: Callable[[], object]) -> None:
         """Sets the function with which the silo cancels the step."""
     def scope(self, request: Optional[_quark.Request]) -> _quark.Scope:
@@ -132,6 +140,8 @@ class Runner:
         method = self._methods.get(request.method_name)
         if method is None and request.reminder is not None:
             method = turn_method(self._kind, request.method_name)
+        elif method is None and request._is_own:
+            method = self._message_method(request.method_name)
         if method is None:
             there = ", ".join(self._methods)
             raise ArgumentsError(f"{self.actor_type} has no method {shortened(request.method_name)}; it has {there}")
@@ -148,6 +158,23 @@ class Runner:
             actor._quark_turn = job
             running.set(job)
         return actor, method, values, names
+
+    def _message_method(self, name: str) -> Method:
+        """Returns the method of the actor's message to itself, which another version of the program may have written."""
+        try:
+            method = self.runnable(own_method(self._kind, name))
+        except InvalidArgumentError as error:
+            raise ArgumentsError(error.message) from None
+        if method.is_interleaved and not method.is_job:
+            raise ArgumentsError(f"method={name!r}: is interleaved, so it takes no message")
+        return method
+
+    def runnable(self, method: Method) -> Method:
+        """Returns a method in the form in which this silo runs it. Raises an error if it cannot."""
+        method = method if self._has_loop else method.without_loop()
+        if method.is_async and not self._has_loop:
+            raise InvalidArgumentError(f"method={method.name!r}: is an `async def`, which needs an event loop: use quark.Silo")
+        return method
 
     def _begin_hook(self, job: Job) -> Step:
         current.set(job.scope(None))
@@ -296,7 +323,7 @@ class Runner:
         changed = False
         if method is not None and not method.is_interleaved:
             changed = self.undo_turn(actor) or is_left_running
-        if log and not is_refusal:
+        if log and not is_refusal and not job.is_cancelled:
             what = f"timer {job.timer}" if job.timer else "start" if job.reason is None else "end"
             step = job.request or f"the {what} of {self.actor_type} {job.actor_id!r}"
             _logging.log_failure("quark.handler", self.actor_type, error, "%s failed", step)

@@ -5,11 +5,12 @@ import inspect
 import weakref
 from typing import Any, Callable, Dict, Iterable, List, Optional, Tuple, Type
 
-from . import _handlers
-from ._actor_encoding import Method, State, methods_of
+from . import _handlers, _logging
+from ._actor_encoding import Method, State, methods_of, own_method
 from ._actor_functions import functions_of, member_of
 from ._actor_lifecycle import Hook, Runner, run_on_loop
-from ._actors import Actor, hidden_by_actor
+from ._actors import OPERATION_SETTINGS, Actor, hidden_by_actor
+from ._errors import InvalidArgumentError
 from ._proxies import is_async
 from ._values.converter import warn
 
@@ -81,6 +82,13 @@ def _native_actor(
     state = State(kind)
     runner = Runner(create, methods, (hooks[0], hooks[1]), state, handler_context, silo, coroutine is not None)
     options = {name: getattr(kind, name) for name in _SETTINGS}
+    jobs = [runner.runnable(own_method(kind, name)) for name, member in functions_of(kind).items() if member.is_job]
+    for job in jobs:
+        if job.name not in methods:
+            job.check_types()
+    options.update(_operation_settings(kind, bool(jobs)))
+    options["jobs"] = [job.name for job in jobs]
+    options["parameters"] = [(method.name, method.spellings()) for method in methods.values()]
     options["default_state"] = state.default
     options["interleaved"] = [method.name for method in methods.values() if method.is_interleaved]
     options["methods"] = [(method.name, method.signature_text) for method in methods.values()]
@@ -88,6 +96,23 @@ def _native_actor(
     options["supervisor"] = functools.partial(_supervisor, kind.supervisor) if has_supervisor else None
     start = runner.run_on_thread if coroutine is None else run_on_loop(runner)
     return kind.type_name, start, coroutine is not None, options
+
+
+def _operation_settings(kind: Any, has_jobs: bool) -> Dict[str, Any]:
+    """Returns the valid settings for keys, messages and jobs. A class without jobs may be older than their names, and mean
+    something else by them, so an invalid one does not stop it.
+    """
+    settings = {}
+    for name, (is_valid, expected) in OPERATION_SETTINGS.items():
+        value = inspect.getattr_static(kind, name)
+        if is_valid(value):
+            settings[name] = value
+        elif not hasattr(value, "__get__"):
+            problem = f"{kind.__name__}.{name}={value!r}: must be {expected}"
+            if has_jobs:
+                raise InvalidArgumentError(problem)
+            _logging.logger("quark.handler").warning("%s to be a setting; Quark uses %s", problem, getattr(Actor, name))
+    return settings
 
 
 def _supervisor(find: Callable[[str], Any], actor_id: str) -> Optional[Tuple[str, str]]:

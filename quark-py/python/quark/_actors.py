@@ -1,5 +1,6 @@
 """The base class of actors, with the defaults and checks of its settings, and ``quark.call``."""
 
+import functools
 import inspect
 import math
 from datetime import timedelta
@@ -101,6 +102,12 @@ class Actor(Generic[StateT]):
     #: A value whose content would be lost is always refused. One that would come back in another form, such as a tuple
     #: as a list, causes one warning in the log for each field. If this is True, such warnings are errors.
     exact_values: ClassVar[bool] = False
+    #: Seconds for which the answer to a call with an ``idempotency_key`` is remembered. An older job does not begin again.
+    keep_keys: ClassVar[Seconds] = 72 * 3600.0
+    #: Seconds from its first failure after which a message or job that still fails is set aside.
+    give_up_after: ClassVar[Seconds] = 24 * 3600.0
+    #: The number of jobs of this class that a silo runs at once.
+    max_jobs: ClassVar[int] = 100
 
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
@@ -113,6 +120,9 @@ class Actor(Generic[StateT]):
             for name in _ATTRIBUTES.keys() & vars(base).keys() - _FORMAT:
                 is_default = not any(name in vars(earlier) for earlier in cls.__mro__[: cls.__mro__.index(Actor)])
                 if is_default and _ATTRIBUTES[name][0](getattr(base, name)):
+                    setattr(cls, name, vars(base)[name])
+            for name in FREE_NAMES.intersection(vars(base)):
+                if next(one for one in cls.__mro__ if name in vars(one)) is Actor:
                     setattr(cls, name, vars(base)[name])
         for name, (is_valid, expected) in _ATTRIBUTES.items():
             value = getattr(cls, name)
@@ -168,11 +178,13 @@ class Actor(Generic[StateT]):
         self._quark_require_turn("state can be set")
         self._quark_state = state
 
-    def turn(self) -> "Turn":
-        """Takes a turn in an interleaved method, to change the state: ``async with self.turn():``, or ``with`` in a
-        ``def`` method. The changes are stored at the end of the block, or undone if it raises.
+    def turn(self, *, last: bool = False) -> "Turn":
+        """Takes a turn in an interleaved method or a job, to change the state: ``async with self.turn():``, or ``with`` in
+        a ``def`` method. The changes are stored at the end of the block, or undone if it raises.
+
+        With ``last``, the job ends in the same commit, so it never begins again after this turn.
         """
-        return Turn(self)
+        return Turn(self, last)
 
     def save(self) -> "Awaitable[None]":
         """Stores the state now, in the middle of a turn: ``await self.save()``, or ``self.save()`` in a ``def`` method. If the
@@ -180,7 +192,7 @@ class Actor(Generic[StateT]):
 
         Raises :class:`quark.ConflictError` if another silo has stored a newer state, and
         :class:`quark.StorageUnavailableError` if the store does not answer. The actor is then deactivated after the
-        turn.
+        turn. In a message or a call with a key it raises :class:`quark.InvalidArgumentError`, because these have one commit.
         """
         self._quark_require_turn("save() works")
         return self._quark_runner.save(self)
@@ -228,13 +240,33 @@ class Actor(Generic[StateT]):
         self._quark_turn.cancel_reminder(name)
         return Done()
 
+    def enqueue(
+        self, method: "Callable[_Parameters, Any]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs"
+    ) -> "Enqueued":
+        """Sends a message or starts a job: ``self.enqueue(account.deposit, 5)``. ``method`` is that of a proxy, or of this
+        actor; then its name may begin with ``_``. Needs a silo with ``storage=``.
+
+        The message is stored with this turn, or not at all, and takes effect once. Messages to one actor are handled in
+        the order in which they were sent. One that fails is repeated. One that is refused, or still fails after
+        ``give_up_after``, is set aside, unless :meth:`Enqueued.on_error` names another.
+        """
+        self._quark_require_turn("enqueue() works")
+        return Enqueued(self, _enqueue_in_turn()(self, method, values, names))
+
+    def cancel_jobs(self) -> None:
+        """Ends the actor's running job and drops those that wait, when this turn is stored. Jobs that the turn enqueues
+        afterwards stay.
+        """
+        self._quark_require_turn("cancel_jobs() works")
+        self._quark_turn.cancel_jobs()
+
     def deactivate(self) -> None:
         """Deactivates the actor after this turn. The next call activates it again."""
         self._quark_require_turn("deactivate() works")
         self._quark_end = self._quark_end or "deactivate"
 
     def delete(self) -> None:
-        """Deactivates the actor after this turn, and deletes its state and its reminders."""
+        """Deactivates the actor after this turn, and deletes its state, its reminders, its jobs and its messages to itself."""
         self._quark_require_turn("delete() works")
         self._quark_end = "delete"
 
@@ -244,6 +276,35 @@ class Actor(Generic[StateT]):
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {getattr(self, 'id', None)!r}>"
+
+
+class Enqueued(Done):
+    """A message of the running turn. Returned by :meth:`Actor.enqueue`; it may be awaited, but need not be."""
+
+    def __init__(self, actor: "Actor[Any]", receipt: object) -> None:
+        self._actor, self._turn, self._receipt = actor, running.get(), receipt
+
+    def on_error(
+        self, method: "Callable[_Parameters, Any]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs"
+    ) -> None:
+        """Names a second message, which is sent if the first is refused or given up, in place of setting that aside:
+        ``self.enqueue(payee.deposit, 5).on_error(self._refund, 5)``.
+
+        In its method, ``quark.current_request().cause`` is the error of the first.
+        """
+        if running.get() is not self._turn or self._actor._quark_turn is not self._turn:
+            raise RuntimeError(f"{self._actor!r}: on_error() works only in the turn that has enqueued the message")
+        if self._receipt is None:
+            raise RuntimeError(f"{self._actor!r}: the message has its on_error() already")
+        self._receipt = _enqueue_in_turn()(self._actor, method, values, names, self._receipt)
+
+
+@functools.lru_cache(maxsize=None)
+def _enqueue_in_turn() -> Callable[..., Any]:
+    """Imports on first use what needs this module itself. Cached, because an import statement would slow each message down."""
+    from ._messages import enqueue_in_turn
+
+    return enqueue_in_turn
 
 
 @overload
@@ -314,4 +375,12 @@ _ATTRIBUTES: Dict[str, Tuple[Callable[[Any], bool], str]] = {
 }
 #: Attributes that a mixin after ``Actor`` cannot set: states that are stored without them would become unreadable.
 _FORMAT = {"type_name", "encoding", "schema"}
-_OWN_NAMES = {name for name in vars(Actor) if not name.startswith("_")} - set(_ATTRIBUTES)
+#: Like `_ATTRIBUTES`, for the settings whose names a class may use for something else.
+OPERATION_SETTINGS = {
+    "keep_keys": _ATTRIBUTES["idle"],
+    "give_up_after": _ATTRIBUTES["idle"],
+    "max_jobs": _ATTRIBUTES["mailbox"],
+}
+#: Members of ``Actor`` that give way to those of any other class, because programs had these names first.
+FREE_NAMES = {"enqueue", "cancel_jobs", *OPERATION_SETTINGS}
+_OWN_NAMES = {name for name in vars(Actor) if not name.startswith("_")} - set(_ATTRIBUTES) - FREE_NAMES

@@ -72,6 +72,8 @@ class _AsyncMethods(Base):
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
         view: Literal[False] = False,
+        idempotency_key: Optional[str] = None,
+        retry: bool = False,
     ) -> bytes: ...
 
     @overload
@@ -88,6 +90,8 @@ class _AsyncMethods(Base):
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
         view: Literal[True],
+        idempotency_key: Optional[str] = None,
+        retry: bool = False,
     ) -> memoryview: ...
 
     async def call(
@@ -103,6 +107,8 @@ class _AsyncMethods(Base):
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
         view: bool = False,
+        idempotency_key: Optional[str] = None,
+        retry: bool = False,
     ) -> Union[bytes, memoryview]:
         """Calls an actor, wherever it lives, and returns the reply.
 
@@ -113,12 +119,13 @@ class _AsyncMethods(Base):
         ended. With ``view``, the reply is a read-only memoryview, which saves copying it to ``bytes``; its memory
         is freed when all views of it are gone or released.
 
-        ``encoding`` names the format of payload and reply for handlers that support several.
+        ``encoding`` names the format of payload and reply for handlers that support several. ``idempotency_key`` and
+        ``retry`` are those of :meth:`actor`.
 
         Raises a :class:`quark.QuarkError` if the call fails.
         """
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
-        future, handle = self._native.call(_event_loop.bridge(), message, timeout, view, current.get())
+        future, handle = self._native.call(_event_loop.bridge(), message, timeout, view, current.get(), idempotency_key, retry)
         try:
             reply: Union[bytes, memoryview] = await future
             return reply

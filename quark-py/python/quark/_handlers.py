@@ -30,6 +30,18 @@ def current_request() -> Optional[Request]:
     return found.request if isinstance(found, Scope) else found
 
 
+def operation_id() -> str:
+    """Returns an id that is unique in the cluster, and the same in each run of one message, job, call with a key or due
+    reminder. Other calls, hooks and timers get a new one, because they are never repeated.
+
+    Make keys for nested calls and for other services from it: ``f"{quark.operation_id()}:charge"``.
+    """
+    found = current.get()
+    if found is None:
+        raise RuntimeError("operation_id() is available only in the methods of actors and in handlers")
+    return found._operation_id
+
+
 def is_in_handler_of(handler_context: "HandlerContext") -> bool:
     """Returns whether the running code is part of an unfinished handler or actor step under ``handler_context``."""
     found = current.get()

@@ -2,9 +2,9 @@
 
 import functools
 import inspect
-from typing import TYPE_CHECKING, Any, Callable, Mapping, Optional, Sequence, Type, TypeVar
+from typing import TYPE_CHECKING, Any, Callable, Dict, Mapping, NamedTuple, Optional, Sequence, Type, TypeVar
 
-from ._actor_encoding import cached, checked, methods_of, payload_encoder, untyped
+from ._actor_encoding import Method, cached, checked, methods_of, payload_encoder, untyped
 from ._actors import Actor
 from ._errors import InvalidArgumentError
 from ._parts import AsyncParts, BlockingParts
@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 ActorT = TypeVar("ActorT", bound=Actor[Any])
 _Encode = Callable[[Sequence[Any], Mapping[str, Any]], bytes]
+#: The option that gives a call its key.
+_Key = Dict[str, Any]
 
 
 def proxy(
@@ -25,6 +27,8 @@ def proxy(
     timeout: Optional[Seconds] = None,
     one_way: bool = False,
     encoding: "Optional[_Encoding]" = None,
+    idempotency_key: Optional[str] = None,
+    retry: bool = False,
 ) -> Any:
     """Returns an object whose methods call an actor through a silo or client.
 
@@ -32,17 +36,64 @@ def proxy(
     type, any method can be called, results are plain values such as dicts, and ``encoding`` must match the type's.
     ``timeout`` is in seconds and applies to each call. With ``one_way``, calls return None as soon as they are queued.
     """
+    key = None if idempotency_key is None and retry is False else _key_options(idempotency_key, retry, one_way)
     if isinstance(actor, str):
         codec = CODECS.get("json" if encoding is None else encoding)
         if codec is None:
             raise InvalidArgumentError(f"encoding={encoding!r}: must be json, msgpack or raw")
-        return _Untyped(caller, actor, actor_id, timeout, one_way, codec)
+        return _Untyped(caller, actor, actor_id, timeout, one_way, key, codec)
     if not isinstance(actor, type) or not issubclass(actor, Actor):
         raise TypeError(f"actor={actor!r}: must be a subclass of quark.Actor or the name of a type")
     kind: Any = actor
     if encoding not in (None, kind.encoding):
         raise InvalidArgumentError(f"encoding={encoding!r}: {kind.type_name} takes {kind.encoding}")
-    return _proxy_class(kind, type(caller))(caller, kind.type_name, actor_id, timeout, one_way)
+    return _proxy_class(kind, type(caller))(caller, kind.type_name, actor_id, timeout, one_way, key)
+
+
+def _key_options(idempotency_key: Optional[str], retry: bool, one_way: bool) -> _Key:
+    if not isinstance(retry, bool):
+        raise TypeError(f"retry={retry!r}: must be bool, not {type(retry).__name__}")
+    if idempotency_key is not None and not isinstance(idempotency_key, str):
+        raise TypeError(f"idempotency_key={idempotency_key!r}: must be str, not {type(idempotency_key).__name__}")
+    key: _Key = {"retry": True} if idempotency_key is None else {"idempotency_key": idempotency_key}
+    if one_way:
+        raise _not_repeatable(key, "a one-way call", "; use enqueue")
+    return key
+
+
+def _not_repeatable(key: _Key, what: str, advice: str = "") -> InvalidArgumentError:
+    [(name, value)] = key.items()
+    return InvalidArgumentError(f"{name}={value!r}: {what} cannot be repeated, because nothing is remembered of it{advice}")
+
+
+class Target(NamedTuple):
+    """The method of one actor, to which a message goes."""
+
+    caller: Any
+    actor_type: str
+    actor_id: str
+    name: str
+    encoding: str
+    encode: _Encode
+    #: None if the class is unknown.
+    method: Optional[Method]
+    timeout: Optional[Seconds]
+    key: Optional[str]
+
+
+def target_of(function: Any) -> Optional[Target]:
+    """Returns what the method of a proxy calls; None for anything else."""
+    if isinstance(function, _UntypedMethod):
+        proxy, name, method = function.args[0], function.func.__name__, None
+        codec, encode = proxy._codec, payload_encoder(f"{proxy._type}.{name}", proxy._codec)
+    elif isinstance(getattr(function, "__self__", None), _Proxy) and function.__name__ in function.__self__._methods:
+        proxy, name = function.__self__, function.__name__
+        method = proxy._methods[name]
+        codec, encode = method.codec, method.payload
+    else:
+        return None
+    key = proxy._key and proxy._key.get("idempotency_key")
+    return Target(proxy._caller, proxy._type, proxy._id, name, codec.name, encode, method, proxy._timeout, key)
 
 
 def is_async(caller: Any) -> bool:
@@ -58,11 +109,15 @@ def _has_async_calls(kind: Any) -> bool:
 class _Proxy:
     """Base class of proxies."""
 
-    __slots__ = ("_caller", "_type", "_id", "_timeout", "_one_way")
+    __slots__ = ("_caller", "_type", "_id", "_timeout", "_one_way", "_key")
+    #: The methods of the actor's class, if that is known.
+    _methods: Mapping[str, Method] = {}
 
-    def __init__(self, caller: Any, actor_type: str, actor_id: str, timeout: Optional[Seconds], one_way: bool) -> None:
+    def __init__(
+        self, caller: Any, actor_type: str, actor_id: str, timeout: Optional[Seconds], one_way: bool, key: Optional[_Key]
+    ) -> None:
         self._caller, self._type, self._id = caller, actor_type, actor_id
-        self._timeout, self._one_way = timeout, one_way
+        self._timeout, self._one_way, self._key = timeout, one_way, key
 
     def __repr__(self) -> str:
         return f"<proxy of {self._type} {self._id!r}>"
@@ -74,9 +129,16 @@ class _Untyped(_Proxy):
     __slots__ = ("_codec",)
 
     def __init__(
-        self, caller: Any, actor_type: str, actor_id: str, timeout: Optional[Seconds], one_way: bool, codec: Codec
+        self,
+        caller: Any,
+        actor_type: str,
+        actor_id: str,
+        timeout: Optional[Seconds],
+        one_way: bool,
+        key: Optional[_Key],
+        codec: Codec,
     ) -> None:
-        super().__init__(caller, actor_type, actor_id, timeout, one_way)
+        super().__init__(caller, actor_type, actor_id, timeout, one_way, key)
         self._codec = codec
 
     def __getattr__(self, name: str) -> Any:
@@ -115,7 +177,7 @@ def _left_out(reason: str) -> property:
 @cached
 def _proxy_class(actor: Any, caller: Any) -> Type[_Proxy]:
     """Returns the class of the proxies for an actor class and a class of silos or clients."""
-    names: "dict[str, Any]" = {"__slots__": (), "__doc__": actor.__doc__}
+    names: "dict[str, Any]" = {"__slots__": (), "__doc__": actor.__doc__, "_methods": methods_of(actor).callable}
     names.update({name: _left_out(reason) for name, reason in methods_of(actor).left_out.items()})
     for name, method in methods_of(actor).callable.items():
         make = _parts_function if method.has_parts else _function
@@ -135,12 +197,18 @@ def _function(
         caller, content = proxy._caller, encode(values, names)
         if proxy._one_way:
             return await caller.notify(proxy._type, proxy._id, name, content, timeout=proxy._timeout, encoding=encoding)
+        if proxy._key:
+            options = {"timeout": proxy._timeout, "encoding": encoding, **proxy._key}
+            return decode(await caller.call(proxy._type, proxy._id, name, content, **options))
         return decode(await caller.call(proxy._type, proxy._id, name, content, timeout=proxy._timeout, encoding=encoding))
 
     def call_blocking(proxy: Any, /, *values: Any, **names: Any) -> Any:
         caller, content = proxy._caller, encode(values, names)
         if proxy._one_way:
             return caller.notify(proxy._type, proxy._id, name, content, timeout=proxy._timeout, encoding=encoding)
+        if proxy._key:
+            options = {"timeout": proxy._timeout, "encoding": encoding, **proxy._key}
+            return decode(caller.call(proxy._type, proxy._id, name, content, **options))
         return decode(caller.call(proxy._type, proxy._id, name, content, timeout=proxy._timeout, encoding=encoding))
 
     function = call if has_async_calls else call_blocking
@@ -157,6 +225,8 @@ def _parts_function(
     def call(proxy: Any, /, *values: Any, **names: Any) -> Any:
         if proxy._one_way:
             raise TypeError(f"{full_name}: answers in parts, which one_way=True does not wait for")
+        if proxy._key:
+            raise _not_repeatable(proxy._key, f"{full_name} answers in parts, and")
         message = (proxy._type, proxy._id, name, encode(values, names))
         options = {"timeout": proxy._timeout, "encoding": codec.name}
         return kind(functools.partial(proxy._caller._begin_parts, *message, **options), decode)

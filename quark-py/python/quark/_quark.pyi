@@ -5,6 +5,7 @@ from typing import Any, Awaitable, Callable, Dict, Iterable, Iterator, List, Opt
 
 from typing_extensions import disjoint_base
 
+from ._errors import QuarkError
 from ._types import Call, Payload, Reminder, Seconds, SiloInfo, Strings
 
 __all__ = [
@@ -17,6 +18,7 @@ __all__ = [
     "Network",
     "SiloOrClient",
     "Store",
+    "Receipt",
     "Request",
     "Scope",
     "HashRanges",
@@ -117,7 +119,9 @@ class Request:
         """True if the request has been answered."""
     @property
     def is_abandoned(self) -> bool:
-        """True if the caller no longer waits: it cancelled the call, the deadline passed, or the link broke."""
+        """True if the caller no longer waits: it cancelled the call, the deadline passed, or the link broke. Also true in a
+        ``def`` job that was cancelled.
+        """
     @property
     def view_version(self) -> int:
         """The version of the view that the sender used to choose this silo."""
@@ -127,6 +131,18 @@ class Request:
     @property
     def reminder(self) -> Optional[Reminder]:
         """The reminder that triggered this call, if any."""
+    @property
+    def attempt(self) -> int:
+        """For a message or a job: 1, plus its failures and counted crashes so far. Otherwise 1."""
+    @property
+    def cause(self) -> Optional[QuarkError]:
+        """In a method that ``on_error`` has named: the error of the first message, as a caller would have got it. Otherwise None."""
+    @property
+    def _operation_id(self) -> str: ...
+    @property
+    def _is_own(self) -> bool: ...
+    @property
+    def _is_enqueued(self) -> bool: ...
     def send_part(self, part: Payload) -> Awaitable[None]:
         """Sends a part of the answer, before the reply: ``await request.send_part(data)``, or without ``await`` in ``def``
         handlers. Waits if the caller falls behind.
@@ -146,6 +162,10 @@ class Request:
 class Scope:
     request: Optional[Request]
     is_over: bool
+    _operation_id: str
+
+@final
+class Receipt: ...
 
 @final
 class HashRanges:
@@ -272,6 +292,8 @@ class Job:
     state: Optional[Tuple[int, bytes]]
     request: Optional[Request]
     interleaved: bool
+    is_job: bool
+    is_cancelled: bool
     is_loan: bool
     reason: Optional[str]
     ticket: Any
@@ -298,6 +320,9 @@ class Job:
         self, method: str, after: Optional[Seconds], every: Optional[Seconds], arguments: bytes, name: Optional[str]
     ) -> None: ...
     def cancel_reminder(self, name: str) -> None: ...
+    def enqueue(self, message: _Message, current: _Current, instead_of: Optional[Receipt]) -> Optional[Receipt]: ...
+    def cancel_jobs(self) -> None: ...
+    def finish_job(self) -> None: ...
     def check_granted(self) -> None: ...
     def on_thread(self, function: Callable[[], object]) -> None: ...
     def set_running(self) -> None: ...
@@ -313,6 +338,16 @@ class Caller:
         timeout: Optional[Seconds],
         view: bool,
         current: _Current,
+        idempotency_key: Optional[str] = None,
+        retry: Optional[bool] = None,
+    ) -> Any: ...
+    def enqueue(
+        self,
+        bridge: Optional[Bridge],
+        message: _Message,
+        timeout: Optional[Seconds],
+        current: _Current,
+        idempotency_key: Optional[str],
     ) -> Any: ...
     def call_many(
         self, bridge: Optional[Bridge], calls: Iterable[Call], timeout: Optional[Seconds], current: _Current
@@ -384,6 +419,7 @@ class Network:
     def heal_all(self) -> None: ...
     def reset(self, one: str, other: str) -> None: ...
     def settle(self) -> None: ...
+    def settle_messages(self, bridge: Optional[Bridge], hosts: List[SiloOrClient], timeout: Seconds) -> Any: ...
     def advance(self, bridge: Optional[Bridge], seconds: float) -> Any: ...
 
 @final

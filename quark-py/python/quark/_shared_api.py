@@ -54,7 +54,14 @@ class Base:
 
     @overload
     def actor(
-        self, actor: "Type[ActorT]", actor_id: str, *, timeout: Optional[Seconds] = None, one_way: bool = False
+        self,
+        actor: "Type[ActorT]",
+        actor_id: str,
+        *,
+        timeout: Optional[Seconds] = None,
+        one_way: bool = False,
+        idempotency_key: Optional[str] = None,
+        retry: bool = False,
     ) -> "ActorT": ...
 
     @overload
@@ -66,6 +73,8 @@ class Base:
         timeout: Optional[Seconds] = None,
         one_way: bool = False,
         encoding: "Optional[_Encoding]" = None,
+        idempotency_key: Optional[str] = None,
+        retry: bool = False,
     ) -> Any: ...
 
     def actor(
@@ -76,14 +85,20 @@ class Base:
         timeout: Optional[Seconds] = None,
         one_way: bool = False,
         encoding: "Optional[_Encoding]" = None,
+        idempotency_key: Optional[str] = None,
+        retry: bool = False,
     ) -> Any:
         """Returns an object with the methods of an actor: ``await silo.actor(Cart, "ann").add("apple")``.
 
         ``actor`` is a class, or the name of a type whose class is elsewhere. With a name, ``encoding`` must match the
         type's and defaults to JSON. ``timeout`` is in seconds and applies to each call. With ``one_way``, calls return
         None as soon as they are queued.
+
+        With ``idempotency_key``, a call of a method takes effect once, however often it is made: the actor remembers its
+        reply or refusal for ``keep_keys``. Quark repeats such a call after crashes and outages, until its deadline.
+        ``retry`` does the same with a new key for each call. Both need a silo with ``storage=``.
         """
-        return _proxy_function()(self, actor, actor_id, timeout, one_way, encoding)
+        return _proxy_function()(self, actor, actor_id, timeout, one_way, encoding, idempotency_key, retry)
 
     def owner(self, actor_type: str, actor_id: str) -> Optional[str]:
         """Returns the id of the silo that owns an actor on the ring, or None if no silo serves its type."""

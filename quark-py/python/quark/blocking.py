@@ -68,6 +68,8 @@ class _BlockingMethods(Base):
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
         view: Literal[False] = False,
+        idempotency_key: Optional[str] = None,
+        retry: bool = False,
     ) -> bytes: ...
 
     @overload
@@ -84,6 +86,8 @@ class _BlockingMethods(Base):
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
         view: Literal[True],
+        idempotency_key: Optional[str] = None,
+        retry: bool = False,
     ) -> memoryview: ...
 
     def call(
@@ -99,10 +103,12 @@ class _BlockingMethods(Base):
         tracestate: Optional[str] = None,
         encoding: Optional[str] = None,
         view: bool = False,
+        idempotency_key: Optional[str] = None,
+        retry: bool = False,
     ) -> Union[bytes, memoryview]:
         """Calls an actor, wherever it lives, and returns the reply; see :meth:`quark.Silo.call`."""
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
-        reply: Union[bytes, memoryview] = self._native.call(None, message, timeout, view, current.get())
+        reply: Union[bytes, memoryview] = self._native.call(None, message, timeout, view, current.get(), idempotency_key, retry)
         return reply
 
     def call_stream(

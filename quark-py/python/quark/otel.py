@@ -24,6 +24,7 @@ from ._metrics import BOUNDS, Durations, Metric
 from ._quark import Request, __version__
 
 if TYPE_CHECKING:
+    from ._messages import Letter
     from ._shared_api import Base
 
 __all__ = ["MetricProducer", "instrument", "uninstrument"]
@@ -36,7 +37,7 @@ _replaced: List[Tuple[Any, str, Any]] = []
 
 
 def instrument(tracer_provider: Optional[TracerProvider] = None) -> None:
-    """Records a span for each call, and for each request that a handler or an actor handles.
+    """Records a span for each call and each ``enqueue``, and for each request that a handler or an actor handles.
 
     Applies to silos that are created afterwards, and to all calls except :meth:`quark.Silo.call_many`,
     :meth:`quark.Silo.send` and calls answered in parts. New spans are children of the current span. If there is none, the
@@ -44,7 +45,7 @@ def instrument(tracer_provider: Optional[TracerProvider] = None) -> None:
     """
     if _replaced:
         return
-    from . import _actor_lifecycle, _asyncio_api
+    from . import _actor_lifecycle, _asyncio_api, _messages
 
     tracer = trace.get_tracer("quark", __version__, tracer_provider)
     for methods in (_asyncio_api._AsyncMethods, blocking._BlockingMethods):
@@ -74,6 +75,7 @@ def instrument(tracer_provider: Optional[TracerProvider] = None) -> None:
         _end_request(error)
         return reject(self, job, error)
 
+    _replace(_messages, "sending", functools.partial(_traced_letter, tracer))
     _replace(_handlers, "wrap", wrap_traced)
     for name, function in (("begin", begin_traced), ("end", end_traced), ("fail", fail_traced), ("reject", reject_traced)):
         _replace(runner, name, function)
@@ -100,22 +102,33 @@ def _fail(span: Span, error: BaseException) -> None:
     span.set_status(Status(StatusCode.ERROR, _handlers._describe(error)))
 
 
-def _traced_call(tracer: Tracer, original: Callable[..., Any]) -> Callable[..., Any]:
-    @contextlib.contextmanager
-    def client_span(actor_type: str, method: str, options: Dict[str, Any]) -> Iterator[None]:
-        if options.get("traceparent") is not None:  # The program has its own span.
+@contextlib.contextmanager
+def _sending_span(tracer: Tracer, kind: SpanKind, actor_type: str, method: str, options: Dict[str, Any]) -> Iterator[None]:
+    """Records the span of a call or a message, and puts it into `options`."""
+    if options.get("traceparent") is not None:  # The program has its own span.
+        yield
+        return
+    attributes = _attributes(actor_type, method)
+    with tracer.start_as_current_span(
+        f"{actor_type}/{method}", kind=kind, attributes=attributes, record_exception=False, set_status_on_exception=False
+    ) as span:
+        _PROPAGATOR.inject(options)
+        try:
             yield
-            return
-        attributes = _attributes(actor_type, method)
-        with tracer.start_as_current_span(
-            f"{actor_type}/{method}", kind=SpanKind.CLIENT, attributes=attributes, record_exception=False, set_status_on_exception=False
-        ) as span:
-            _PROPAGATOR.inject(options)
-            try:
-                yield
-            except BaseException as error:
-                _fail(span, error)
-                raise
+        except BaseException as error:
+            _fail(span, error)
+            raise
+
+
+@contextlib.contextmanager
+def _traced_letter(tracer: Tracer, letter: "Letter") -> "Iterator[Letter]":
+    options: Dict[str, Any] = {}
+    with _sending_span(tracer, SpanKind.PRODUCER, letter.actor_type, letter.method, options):
+        yield letter._replace(**options)
+
+
+def _traced_call(tracer: Tracer, original: Callable[..., Any]) -> Callable[..., Any]:
+    client_span = functools.partial(_sending_span, tracer, SpanKind.CLIENT)
 
     @functools.wraps(original)
     async def call(self: Any, actor_type: str, actor_id: str, method: str, *payload: Any, **options: Any) -> Any:
@@ -136,7 +149,7 @@ def _begin_request(tracer: Tracer, request: Request) -> None:
     span = tracer.start_span(
         f"{request.actor_type}/{request.method_name}",
         caller,
-        SpanKind.SERVER,
+        SpanKind.CONSUMER if request._is_enqueued else SpanKind.SERVER,
         _attributes(request.actor_type, request.method_name),
         start_time=time.time_ns() - request._waited_ns(),
     )

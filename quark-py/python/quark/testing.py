@@ -14,7 +14,7 @@ The pytest fixture ``quark_cluster`` provides a cluster and closes it at the end
 
 from datetime import timedelta
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Awaitable, List, Optional, Type, TypeVar, Union
+from typing import TYPE_CHECKING, Any, Awaitable, Callable, List, Optional, Type, TypeVar, Union
 from uuid import uuid4
 
 from . import _package_conflict
@@ -52,7 +52,7 @@ class Cluster:
     def silo(self, silo_id: str, **options: Any) -> "Silo":
         """Creates a silo in this cluster, to be started; takes the options of :class:`quark.Silo`.
 
-        The states and reminders of actors are stored in memory, so that they outlive killed silos. ``storage=None``
+        The states, reminders and messages of actors are stored in memory, so that they outlive killed silos. ``storage=None``
         prevents that.
         """
         from ._asyncio_api import Silo
@@ -128,22 +128,28 @@ class Cluster:
         """Advances the clock of this cluster: ``await cluster.advance(hours=25)``, or without ``await`` in
         programs without an event loop.
 
-        Timers, reminders, idle timeouts, deferred saves and backoff follow this clock, and so does
-        :func:`quark.now`. Everything that becomes due runs in order of due time. Returns when all of it has
-        finished. Timeouts of calls are not affected.
+        Timers, reminders, retries of messages and jobs, idle timeouts, deferred saves and backoff follow this clock, and so
+        does :func:`quark.now`. Everything that becomes due runs in order of due time. Returns when all of it has
+        finished, except jobs, for which :meth:`settle` waits. Timeouts of calls are not affected.
         """
         span = seconds if isinstance(seconds, timedelta) else timedelta(seconds=seconds)
         total = (span + timedelta(minutes=minutes, hours=hours, days=days)).total_seconds()
         if has_running_loop():
-            return self._advance_on_loop(total)
+            return _on_loop(self._network.advance, total)
         self._network.advance(None, total)
         return Done()
 
-    async def _advance_on_loop(self, seconds: float) -> None:
-        from ._event_loop import bridge
+    def settle(self, timeout: Seconds = 30.0) -> "Awaitable[None]":
+        """Waits until no message or job is due or running: ``await cluster.settle()``, or without ``await`` in programs
+        without an event loop. Those that have failed wait for :meth:`advance`.
 
-        ended, _ = self._network.advance(bridge(), seconds)
-        await ended
+        Raises :class:`quark.HandlerFailedError` if one was set aside, :class:`quark.NoSiloError` if no silo runs its
+        type, and :class:`quark.QuarkTimeoutError` after ``timeout`` seconds. Each names the message.
+        """
+        if has_running_loop():
+            return _on_loop(self._network.settle_messages, self._running(), timeout)
+        self._network.settle_messages(None, self._running(), timeout)
+        return Done()
 
     def close(self) -> None:
         """Kills all remaining silos and clients. Closing twice has no effect."""
@@ -178,6 +184,13 @@ class Cluster:
 
     def __repr__(self) -> str:
         return f"<quark.testing.Cluster {self.url} {sorted(native.id for native in self._running())}>"
+
+
+async def _on_loop(begin: Callable[..., Any], *arguments: Any) -> None:
+    from ._event_loop import bridge
+
+    ended, _ = begin(bridge(), *arguments)
+    await ended
 
 
 def _id(host: Host) -> str:

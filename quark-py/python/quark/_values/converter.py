@@ -46,6 +46,8 @@ class Converter:
         within = form.reachable()
         #: True if encoded values must not appear in messages.
         self.has_secrets = any(part.is_secret for part in within)
+        #: True if the order within some of the encoded lists means nothing.
+        self.has_sets = any(isinstance(part.cls, type) and issubclass(part.cls, (set, frozenset)) for part in within)
         self._has_models = any(part.is_opaque for part in within)
         self._trusts_equality = all(part.has_full_equality for part in within)
         #: msgspec's decoder, if it is right for data without notes.

@@ -1,0 +1,175 @@
+"""Calls with keys: they take effect once, and Quark repeats them."""
+
+import asyncio
+from pathlib import Path
+from typing import Any, AsyncIterator, FrozenSet, List
+
+import pytest
+
+import quark
+from quark import blocking
+from quark.testing import Cluster
+from support import until
+
+#: The operation id of each run of a method.
+runs: List[str] = []
+
+
+@pytest.fixture(autouse=True)
+def fresh() -> None:
+    runs.clear()
+
+
+class TooMuch(quark.ActorError):
+    most: int
+
+
+class Till(quark.Actor[int]):
+    keep_keys = 3600
+
+    async def add(self, amount: int, tags: FrozenSet[str] = frozenset(), *, note: str = "none") -> int:
+        runs.append(quark.operation_id())
+        self.state += amount
+        if amount > 100:
+            raise TooMuch(100)
+        if note == "fails once" and len(runs) == 1:
+            raise ValueError("not yet")
+        if note == "hangs once" and len(runs) == 1:
+            await until("it runs again", lambda: len(runs) > 1)
+        if note == "saves":
+            await self.save()
+        return self.state
+
+    async def total(self) -> int:
+        return self.state
+
+    async def clear(self) -> None:
+        self.delete()
+
+    async def encoding_of_request(self) -> str:
+        request = quark.current_request()
+        return request.encoding if request else ""
+
+    @quark.interleaved
+    async def ids(self, takes_turn: bool) -> List[str]:
+        found = [quark.operation_id()]
+        if takes_turn:
+            async with self.turn():
+                found.append(quark.operation_id())
+        return found
+
+    async def count(self) -> AsyncIterator[int]:
+        yield 1
+
+
+@pytest.fixture(params=["memory"])
+async def silo(request: Any, quark_cluster: Cluster, tmp_path: Path) -> AsyncIterator[quark.Silo]:
+    storage = quark_cluster.url if request.param == "memory" else f"sqlite:{tmp_path}/quark.db"
+    async with quark_cluster.silo("a", actors=[Till], handlers={"Echo": lambda request: b""}, storage=storage) as running:
+        yield running
+
+
+@pytest.mark.parametrize("silo", ["memory", "sqlite"], indirect=True)
+async def test_a_reply_or_refusal_is_remembered_beyond_delete_until_keep_keys(quark_cluster: Cluster, silo: quark.Silo) -> None:
+    plain, keyed, refused = (silo.actor(Till, "1", idempotency_key=key) for key in (None, "a", "b"))
+    assert await asyncio.gather(keyed.add(5), keyed.add(5), plain.add(1)) == [5, 5, 6]
+    for _ in range(2):
+        with pytest.raises(TooMuch) as refusal:
+            await refused.add(500)
+        assert refusal.value.most == 100
+    await plain.clear()
+    assert (await keyed.add(5), await keyed.total(), len(runs)) == (5, 0, 3)
+    await quark_cluster.advance(hours=2)
+    assert (await keyed.add(7), await plain.total()) == (7, 7)
+
+
+async def test_a_failure_is_not_remembered_and_its_repetition_has_the_same_id(silo: quark.Silo) -> None:
+    till = silo.actor(Till, "1", idempotency_key="a")
+    with pytest.raises(quark.HandlerFailedError, match="not yet"):
+        await till.add(5, note="fails once")
+    assert await till.add(5, note="fails once") == 5
+    assert runs[0] == runs[1]
+
+
+@pytest.mark.parametrize("encoding", ["json", "msgpack"])
+async def test_a_key_takes_the_same_arguments_in_any_spelling_and_no_others(quark_cluster: Cluster, encoding: Any) -> None:
+    kind: Any = type("Till", (Till,), {"encoding": encoding})
+    async with quark_cluster.silo("a", actors=[kind]) as silo:
+        till, untyped = (silo.actor(actor, "1", idempotency_key="a", encoding=encoding) for actor in (kind, "Till"))
+        assert await till.add(5, frozenset("xy")) == 5
+        assert await till.add(tags=frozenset("xy"), amount=5, note="none") == 5
+        assert (await untyped.add(5, ["x", "y"]), await untyped.add(5, ["y", "x"]), len(runs)) == (5, 5, 1)
+        for other in ((6, frozenset("xy")), (5, frozenset("x")), (5,)):
+            with pytest.raises(quark.InvalidArgumentError, match="idempotency_key=.a.: was used for add with other arguments"):
+                await till.add(*other)
+
+
+@pytest.mark.parametrize("options", [{"retry": True}, {"idempotency_key": "a"}])
+async def test_killing_a_silo_fails_no_call_with_a_key(quark_cluster: Cluster, silo: quark.Silo, options: Any) -> None:
+    async with quark_cluster.silo("b", actors=[Till]) as doomed:
+        name = next(name for name in map(str, range(99)) if doomed.owns("Till", name))
+        call = asyncio.ensure_future(silo.actor(Till, name, **options).add(5, note="hangs once"))
+        await until("it runs", lambda: len(runs) == 1)
+        quark_cluster.kill(doomed)
+    assert (await call, await silo.actor(Till, name).total()) == (5, 5)
+    assert runs[0] == runs[1]
+
+
+async def test_a_keyed_turn_is_stored_at_once_despite_save_every(quark_cluster: Cluster) -> None:
+    kind: Any = type("Till", (Till,), {"save_every": 3600})
+    for silo_id in "ab":
+        async with quark_cluster.silo(silo_id, actors=[kind]) as silo:
+            assert await silo.actor(kind, "1", idempotency_key="a").add(5) == 5
+            assert await silo.actor(kind, "1").total() == 5
+            quark_cluster.kill(silo)
+    assert len(runs) == 1
+
+
+async def test_each_plain_or_retried_call_has_an_id_of_its_own(silo: quark.Silo) -> None:
+    plain, retried = silo.actor(Till, "1"), silo.actor(Till, "1", retry=True)
+    assert [await till.add(1) for till in (plain, plain, retried, retried)] == [1, 2, 3, 4]
+    outside, inside = await plain.ids(True)
+    assert outside == inside and len({*runs, outside}) == 5
+    assert await retried.encoding_of_request() == "json"
+    with pytest.raises(RuntimeError, match="only in the methods of actors"):
+        quark.operation_id()
+
+
+async def test_a_key_is_refused_where_it_cannot_hold(quark_cluster: Cluster, silo: quark.Silo) -> None:
+    keyed = silo.actor(Till, "1", idempotency_key="a")
+    with pytest.raises(quark.InvalidArgumentError, match="save") as error:
+        await keyed.add(1, note="saves")
+    assert (error.value.delivered, await silo.actor(Till, "1").total()) == ("yes", 0)
+    assert await keyed.ids(False) == await keyed.ids(False)
+    with pytest.raises(quark.HandlerFailedError, match="can take no turn"):
+        await keyed.ids(True)
+    with pytest.raises(quark.InvalidArgumentError, match="idempotency_key='a': Till.count answers in parts"):
+        keyed.count()
+    with pytest.raises(quark.InvalidArgumentError, match="retry=True: a one-way call"):
+        silo.actor(Till, "1", retry=True, one_way=True)
+    with pytest.raises(TypeError, match="idempotency_key=17: must be str"):
+        silo.actor(Till, "1", idempotency_key=17)  # type: ignore[call-overload]
+    with pytest.raises(TypeError, match="retry=3: must be bool"):
+        silo.actor(Till, "1", retry=3)  # type: ignore[call-overload]
+    with pytest.raises(quark.InvalidArgumentError, match="idempotency_key="):
+        await silo.actor(Till, "1", idempotency_key="").add(1)
+    with pytest.raises(quark.InvalidArgumentError, match="handler"):
+        await silo.call("Echo", "1", "say", retry=True)
+
+
+async def test_a_key_needs_a_store(quark_cluster: Cluster) -> None:
+    async with quark_cluster.silo("a", actors=[Till], storage=None) as silo:
+        with pytest.raises(quark.InvalidArgumentError, match="stor"):
+            await silo.actor(Till, "1", retry=True).add(1)
+    assert runs == []
+
+
+def test_blocking_calls_have_keys(quark_cluster: Cluster) -> None:
+    class Counter(quark.Actor[int]):
+        def next(self) -> int:
+            self.state += 1
+            return self.state
+
+    with blocking.Silo("a", membership=quark_cluster.url, actors=[Counter], storage=quark_cluster.url) as silo:
+        assert [silo.actor(Counter, "1", idempotency_key=key).next() for key in "aab"] == [1, 1, 2]
+        assert [silo.call("Counter", "1", "next", idempotency_key="a"), silo.call("Counter", "1", "next", retry=True)] == [b"1", b"3"]

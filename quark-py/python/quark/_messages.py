@@ -1,0 +1,118 @@
+"""Messages: finds the receiver and the method that ``enqueue`` is given, and checks the arguments."""
+
+import contextlib
+import inspect
+from typing import TYPE_CHECKING, Any, Awaitable, Callable, ContextManager, Mapping, NamedTuple, Optional, Sequence
+
+from ._actor_encoding import Method, own_method
+from ._actor_errors import ArgumentsError
+from ._actor_functions import functions_of
+from ._actor_interleaving import View, running
+from ._errors import InvalidArgumentError
+from ._handlers import current
+from ._process import Done
+from ._proxies import Target, is_async, target_of
+from ._values.messages import shortened
+
+if TYPE_CHECKING:
+    from typing_extensions import ParamSpec
+
+    _Parameters = ParamSpec("_Parameters")
+
+
+class Letter(NamedTuple):
+    """A message, with the fields that the native module takes for a call."""
+
+    actor_type: str
+    actor_id: str
+    method: str
+    payload: bytes
+    correlation_id: Optional[str] = None
+    traceparent: Optional[str] = None
+    tracestate: Optional[str] = None
+    encoding: Optional[str] = None
+
+
+#: Surrounds the sending of a letter. ``quark.otel`` replaces it, to put a span into the letter.
+sending: "Callable[[Letter], ContextManager[Letter]]" = contextlib.nullcontext
+
+
+def enqueue(
+    method: "Callable[_Parameters, Any]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs"
+) -> Awaitable[None]:
+    """Sends a message or starts a job from outside of actors: ``await quark.enqueue(account.deposit, 5)``, or without
+    ``await`` if the proxy is that of a blocking silo or client.
+
+    Returns when the message is stored, once, also through crashes. If the proxy has an ``idempotency_key`` that the method
+    has had before, nothing more is stored. Within a turn, use :meth:`Actor.enqueue`.
+    """
+    step = running.get()
+    if step is not None and not isinstance(step, View) and step.actor_id is not None:
+        raise InvalidArgumentError("within a turn, use self.enqueue: quark.enqueue would send even if the turn fails")
+    target = target_of(method)
+    if target is None:
+        raise _not_a_method(method, "a proxy, as in enqueue(account.deposit, 5)")
+    letter = _letter(target, values, names)
+    if is_async(target.caller):
+        return _enqueue_on_loop(target, letter)
+    with sending(letter) as letter:
+        target.caller._native.enqueue(None, letter, target.timeout, current.get(), target.key)
+    return Done()
+
+
+async def _enqueue_on_loop(target: Target, letter: Letter) -> None:
+    from ._asyncio_api import _wait_for
+    from ._event_loop import bridge
+
+    with sending(letter) as letter:
+        await _wait_for(target.caller._native.enqueue(bridge(), letter, target.timeout, current.get(), target.key))
+
+
+def enqueue_in_turn(actor: Any, method: Any, values: Sequence[Any], names: Mapping[str, Any], instead_of: Any = None) -> Any:
+    """Adds a message to the actor's turn, and returns its receipt. `instead_of` is the receipt of the message that it
+    stands in for after an error.
+    """
+    target = target_of(method) or _own_target(actor, method)
+    if target.key is not None:
+        problem = "a message from a turn takes effect once without a key, and nothing would compare it"
+        raise InvalidArgumentError(f"idempotency_key={shortened(target.key)}: {problem}")
+    if target.caller is not actor.silo:
+        problem = f"its proxy belongs to {target.caller!r}, which may be of another cluster; use self.silo.actor(…)"
+        raise InvalidArgumentError(f"method={target.name!r}: {problem}")
+    with sending(_letter(target, values, names)) as letter:
+        return actor._quark_turn.enqueue(letter, current.get(), instead_of)
+
+
+def _own_target(actor: Any, function: Any) -> Target:
+    kind, name = type(actor), getattr(function, "__name__", "")
+    if name.startswith("__") or getattr(actor, name, None) != function:  # A decorator may have renamed it.
+        name = next((name for name in functions_of(kind) if getattr(actor, name) == function), None)
+    if name is None:
+        raise _not_a_method(function, "this actor or of a proxy, as in self.enqueue(account.deposit, 5)")
+    method = actor._quark_runner.runnable(own_method(kind, name))
+    return Target(actor.silo, kind.type_name, actor.id, name, method.codec.name, method.payload, method, None, None)
+
+
+def _letter(target: Target, values: Sequence[Any], names: Mapping[str, Any]) -> Letter:
+    payload = target.encode(values, names)
+    if target.method is not None:
+        _check(target.method, payload)
+    return Letter(target.actor_type, target.actor_id, target.name, payload, encoding=target.encoding)
+
+
+def _check(method: Method, payload: bytes) -> None:
+    """Raises now what the receiver would report later, to nobody who waits."""
+    if method.is_interleaved and not method.is_job:
+        what = "yields" if method.has_parts else "is interleaved"
+        raise InvalidArgumentError(f"method={method.full_name!r}: {what}, so it takes no message; make it a turn or a job")
+    try:
+        method.arguments(payload)
+    except ArgumentsError as error:  # Converted, or the running method's own arguments would be blamed.
+        raise InvalidArgumentError(error.message) from None
+
+
+def _not_a_method(given: Any, owner: str) -> TypeError:
+    if inspect.iscoroutine(given):
+        given.close()
+    advice = "" if callable(given) else "; do not call it"
+    return TypeError(f"method={shortened(given)}: must be a method of {owner}{advice}")
