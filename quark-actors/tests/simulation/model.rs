@@ -423,6 +423,7 @@ impl Model {
         if matches!(turn.cause, Cause::Deactivation(reason) if reason != EndReason::Failed)
             && kind == OfferKind::Success
             && state != turn.began_with
+            && !self.silos[&turn.silo].is_gone
         {
             (is_deferred, verdict) = (true, Verdict::Confirmed);
         }
