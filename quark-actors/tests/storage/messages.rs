@@ -87,6 +87,32 @@ async fn keys_that_have_ended_are_swept_by_commits_and_also_without_any() {
 }
 
 #[tokio::test]
+async fn a_long_queue_that_was_cleared_is_swept_without_its_successor() {
+    let (folder, server) = (Folder::new(), Server::start(&[]).await);
+    let stores = [sqlite_url(&folder), server.url()].map(|url| store(&url));
+    for store in &stores {
+        let mut rows: Vec<_> = (0..1_500).map(|number| send(&ann(), &ann(), number)).collect();
+        rows.extend([RowChange::Clear { queue: Queue::of(&ann()), sender: None }, send(&ann(), &ann(), 7)]);
+        change(&**store, &ann(), rows).await.unwrap();
+    }
+    let file = rusqlite::Connection::open(folder.path().join("states.db")).unwrap();
+    let sizes = || async {
+        let count = "SELECT (SELECT count(*) FROM queue), (SELECT count(*) FROM message)";
+        let rows: (u32, u32) = file.query_row(count, (), |row| row.try_into()).unwrap();
+        let entries: u32 = server.ask("ZCARD quark:{27c}:mail-index").await;
+        (rows, entries, server.ask::<u32>("HLEN quark:{27c}:mail").await)
+    };
+    assert_eq!(sizes().await, ((2, 1_501), 1_504, 3_004));
+    for store in &stores {
+        poll(&**store, vec![ann().partition()]).await.unwrap();
+    }
+    eventually("one message is left", || async { (sizes().await == ((1, 1), 3, 4)).then_some(()) }).await;
+    for store in &stores {
+        assert_eq!(received(&**store, &ann(), &ann()).await.unwrap(), [7]);
+    }
+}
+
+#[tokio::test]
 async fn messages_that_are_gone_leave_nothing_but_a_counter_in_redis() {
     let server = Server::start(&[]).await;
     let (store, bob) = (store(&server.url()), ActorKey::new("Cart", "bob"));

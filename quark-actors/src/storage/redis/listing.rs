@@ -53,6 +53,14 @@ pub(super) async fn find(
     Ok(found)
 }
 
+/// Returns the command that reads the first entry of an index which begins with this letter and a colon. It costs much less than
+/// a script.
+pub(super) fn first_of(index: &str, letter: char) -> RedisCommand {
+    let command =
+        RedisCommand::new("ZRANGEBYLEX").arg(index).arg(format!("({letter}:")).arg(format!("({letter};"));
+    command.arg("LIMIT").arg("0").arg("1")
+}
+
 /// Returns a count that Redis and Lua take for what it is.
 pub(super) fn limit(count: usize) -> u32 {
     count.try_into().unwrap_or(u32::MAX)

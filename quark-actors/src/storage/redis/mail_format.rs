@@ -17,6 +17,7 @@
 //!   d:Cart:ann:<due ms>:<rank><name>      the queues for turns; the time has 19 digits
 //!   m:<queue><position><id>               the order of a queue
 //!   s:<queue><sender> <id>                the messages that have a sender
+//!   g:<queue>                             a queue that was cleared, and whose messages are yet to be swept
 //!   o:<partition><number>                 the order of an outbox
 //! <cluster>:{1a3}:answers       hash: "Cart:ann:<name of the key>" to "<until ms> <body>"
 //! <cluster>:{1a3}:answer-ends   sorted set: "Cart:ann:<name of the key>" with that time

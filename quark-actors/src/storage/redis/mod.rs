@@ -5,12 +5,12 @@ mod claims;
 mod commits;
 mod connection;
 mod format;
-mod keys;
 mod listing;
 mod mail_format;
 mod queues;
 mod relay;
 mod script;
+mod sweeper;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -21,10 +21,10 @@ use quark_core::{BoxFuture, Error, RedisClient, RedisCommand, RedisUrl, RedisVal
 use self::checks::Checks;
 use self::commits::Setup;
 use self::connection::LazyConnection;
-use self::keys::Keys;
 use self::listing::entries;
 use self::queues::Queues;
 use self::relay::Relay;
+use self::sweeper::Sweeper;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
 use super::{
@@ -48,7 +48,7 @@ struct Inner {
     /// With replicas, this is another connection, because `WAIT` blocks it.
     writes: Arc<LazyConnection>,
     checks: Arc<Checks>,
-    keys: Arc<Keys>,
+    sweeper: Arc<Sweeper>,
     /// Only in a Redis Cluster.
     relay: Option<Arc<Relay>>,
     cluster: String,
@@ -65,11 +65,11 @@ impl RedisStore {
         };
         let reads = connection()?;
         let writes = if replicas > 0 { connection()? } else { reads.clone() };
-        let keys = Arc::new(Keys::new(cluster, reads.clone()));
+        let sweeper = Arc::new(Sweeper::new(cluster, reads.clone()));
         let relay =
             url.is_cluster().then(|| Arc::new(Relay::new(cluster, reads.clone(), writes.clone(), replicas)));
         let (cluster, max_state) = (cluster.to_owned(), options.max_state);
-        Ok(Self(Arc::new(Inner { reads, writes, checks, keys, relay, cluster, replicas, max_state })))
+        Ok(Self(Arc::new(Inner { reads, writes, checks, sweeper, relay, cluster, replicas, max_state })))
     }
 
     /// Runs an operation that holds the store, so that its future can outlive the handle.
@@ -122,7 +122,7 @@ impl CommitStore for RedisStore {
 
 impl QueueStore for RedisStore {
     fn load_key(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<StoredKey>>> {
-        self.run(|store| async move { store.keys.load(&actor, name).await })
+        self.run(|store| async move { store.queues().key(&actor, name).await })
     }
 
     fn due_messages(
@@ -144,7 +144,7 @@ impl QueueStore for RedisStore {
         self.run(|store| async move { store.queues().read(&actor, &queue, after, most).await })
     }
 
-    /// Silos call this at intervals, so its first page also sweeps keys and empties outboxes, unless this process only reads.
+    /// Silos call this at intervals, so its first page also begins a sweep and empties outboxes, unless this process only reads.
     fn list_queues(
         &self,
         partitions: Vec<u16>,
@@ -153,7 +153,7 @@ impl QueueStore for RedisStore {
     ) -> BoxFuture<'static, Result<Vec<QueueSummary>>> {
         self.run(|store| async move {
             if after.is_none() && store.checks.is_prepared() {
-                store.keys.begin_sweep(&partitions);
+                store.sweeper.begin(&partitions);
                 if let Some(relay) = &store.relay {
                     relay.recover(&partitions).await;
                 }

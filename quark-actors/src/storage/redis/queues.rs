@@ -1,16 +1,16 @@
-//! Reads the queues of messages.
+//! Reads messages and keys.
 
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use quark_core::{Error, RedisCommand, RedisValue, Result};
+use quark_core::{Error, RedisCommand, RedisValue, Result, Text};
 
 use super::connection::LazyConnection;
 use super::format;
 use super::listing::{self, items, limit};
-use super::mail_format::{self, MAIL, MAIL_INDEX, QUEUES};
+use super::mail_format::{self, ANSWERS, MAIL, MAIL_INDEX, QUEUES};
 use super::script::{Part, Script, Table, text};
-use crate::storage::queues::{DueMessages, PageSize, Queue, QueueSummary, StoredMessage};
+use crate::storage::queues::{DueMessages, PageSize, Queue, QueueSummary, StoredKey, StoredMessage};
 use crate::storage::{ActorKey, MAX_LIST_BYTES, from_millis, to_millis};
 
 /// The maximum number of messages in a page of a queue, because a script stops the server.
@@ -26,6 +26,17 @@ pub(super) struct Queues<'a> {
 impl<'a> Queues<'a> {
     pub(super) fn new(cluster: &'a str, connection: &'a LazyConnection) -> Self {
         Self { cluster, connection }
+    }
+
+    pub(super) async fn key(&self, actor: &ActorKey, name: Text) -> Result<Option<StoredKey>> {
+        let key = format::partition_key(self.cluster, actor.partition(), ANSWERS);
+        let load = RedisCommand::new("HGET").arg(&key).arg(format::row_entry(actor, &name));
+        let Some(RedisValue::Bytes(answer)) = self.connection.read(vec![load]).await?.pop() else {
+            return Ok(None);
+        };
+        mail_format::parse_answer(name, answer)
+            .map(Some)
+            .ok_or_else(|| self.connection.unreadable("answer", &key))
     }
 
     pub(super) async fn due(&self, actor: &ActorKey, now: SystemTime, size: PageSize) -> Result<DueMessages> {
@@ -70,7 +81,7 @@ impl<'a> Queues<'a> {
             );
             let mut names = names.await?;
             let load = |(partition, entry): &(u16, String)| {
-                RedisCommand::new("HGET").arg(self.key(*partition)).arg(entry)
+                RedisCommand::new("HGET").arg(self.mail(*partition)).arg(entry)
             };
             let rows = self.connection.read(names.iter().map(load).collect()).await?;
             for ((partition, entry), row) in names.iter().zip(rows) {
@@ -102,12 +113,12 @@ impl<'a> Queues<'a> {
             .ok_or_else(|| self.unreadable(partition))
     }
 
-    fn key(&self, partition: u16) -> String {
+    fn mail(&self, partition: u16) -> String {
         format::partition_key(self.cluster, partition, MAIL)
     }
 
     fn unreadable(&self, partition: u16) -> Error {
-        self.connection.unreadable("queue", &self.key(partition))
+        self.connection.unreadable("queue", &self.mail(partition))
     }
 }
 

@@ -50,6 +50,7 @@ parts! {
     Commit: "commit" needs Steps;
     Push: "push" needs Steps;
     Sweep: "sweep" needs Steps, Keys;
+    Purge: "purge" needs Steps, Front;
     Due: "due" needs Read;
     Page: "page" needs Read;
     Take: "take";

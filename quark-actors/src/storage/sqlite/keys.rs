@@ -7,18 +7,12 @@ use rusqlite::{Connection, OptionalExtension as _, Result, Row, params};
 use crate::storage::queues::StoredKey;
 use crate::storage::{ActorKey, from_millis, to_millis};
 
-/// The number of keys that one step of the sweep deletes.
-pub(super) const SWEPT_AT_ONCE: usize = 256;
-
 const LOAD: &str =
     "SELECT until_ms, body FROM answer WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND name = ?4";
 const IS_TAKEN: &str =
     "SELECT 1 FROM answer WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND name = ?4 AND until_ms >= ?5";
 const SET: &str =
     "INSERT OR REPLACE INTO answer (cluster, type, id, name, until_ms, body) VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
-const HAS_ENDED: &str = "SELECT 1 FROM answer INDEXED BY answer_end WHERE until_ms < ?1";
-const SWEEP: &str = "DELETE FROM answer
-    WHERE rowid IN (SELECT rowid FROM answer INDEXED BY answer_end WHERE until_ms < ?1 LIMIT ?2)";
 
 pub(super) fn load(
     connection: &Connection,
@@ -49,18 +43,4 @@ pub(super) fn set(connection: &Connection, cluster: &str, actor: &ActorKey, key:
     let (of, id) = (actor.actor_type.as_str(), actor.actor_id.as_str());
     let row = params![cluster, of, id, key.name.as_str(), to_millis(key.until), &key.body[..]];
     connection.prepare_cached(SET)?.execute(row).map(drop)
-}
-
-/// Returns true if there is a key to sweep.
-pub(super) fn any_has_ended(connection: &Connection, now: SystemTime) -> Result<bool> {
-    connection.prepare_cached(HAS_ENDED)?.exists([to_millis(now)])
-}
-
-/// Deletes keys that have ended; so few that the transaction is not delayed. Returns true if others are left.
-pub(super) fn sweep(connection: &Connection, now: SystemTime) -> Result<bool> {
-    if !any_has_ended(connection, now)? {
-        return Ok(false);
-    }
-    connection.prepare_cached(SWEEP)?.execute((to_millis(now), SWEPT_AT_ONCE.cast_signed()))?;
-    any_has_ended(connection, now)
 }

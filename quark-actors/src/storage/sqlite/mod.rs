@@ -8,6 +8,7 @@ mod queues;
 mod reminders;
 mod schema;
 mod states;
+mod sweep;
 mod threads;
 
 use std::path::Path;
@@ -125,7 +126,7 @@ impl QueueStore for SqliteStore {
         })
     }
 
-    /// Silos call this at intervals, so it also has keys swept when there are no commits.
+    /// Silos call this at intervals, so it also begins a sweep when there are no commits.
     fn list_queues(
         &self,
         partitions: Vec<u16>,
@@ -134,7 +135,7 @@ impl QueueStore for SqliteStore {
     ) -> BoxFuture<'static, Result<Vec<QueueSummary>>> {
         let threads = self.threads.clone();
         self.query_table("queue", move |connection, cluster| {
-            if keys::any_has_ended(connection, SystemTime::now())? {
+            if sweep::is_due(connection, SystemTime::now())? {
                 threads.sweep();
             }
             queues::list(connection, cluster, &partitions, after.as_ref(), most)

@@ -16,6 +16,8 @@ const FIND_QUEUE: &str = "SELECT number, first FROM queue INDEXED BY queue_name
 const ADD_QUEUE: &str = "INSERT INTO queue (cluster, part, type, id, name, length, first, sent_ms, due_ms)
     VALUES (?1, ?2, ?3, ?4, ?5, 0, 0, 0, 0)";
 const DELETE_QUEUE: &str = "DELETE FROM queue WHERE number = ?1";
+const RETIRE: &str =
+    "UPDATE queue SET cluster = '', name = number, rank = NULL WHERE number = ?1 AND length > 1000";
 const COUNT: &str = "UPDATE queue SET length = length + ?2 WHERE number = ?1";
 const SET_FIRST: &str = "UPDATE queue SET length = length + ?2, first = ?3, sent_ms = ?4, due_ms = ?5, rank = ?6 WHERE number = ?1";
 const LAST_RANK: &str = "SELECT rank FROM queue INDEXED BY queue_due
@@ -122,6 +124,10 @@ impl<'a> Messages<'a> {
     pub(super) fn clear(&self, sender: Option<&Queue>) -> Result<()> {
         let Some(queue) = self.row()? else { return Ok(()) };
         let statement = |statement| self.connection.prepare_cached(statement);
+        // A long queue is left to the sweep, because all other writes wait for this one.
+        if sender.is_none() && statement(RETIRE)?.execute([queue.number])? > 0 {
+            return Ok(());
+        }
         let removed = match sender {
             None => statement(CLEAR)?.execute([queue.number]),
             Some(sender) if sender == self.queue => statement(CLEAR_OWN)?.execute([queue.number]),

@@ -55,7 +55,8 @@ const CREATE_MARK: &str = "CREATE TABLE mark (
 CREATE INDEX mark_end ON mark (ends_ms)";
 
 /// The queues that have messages. `first` is the position of the first message, and `sent_ms` and `due_ms` are copied from it.
-/// `rank` orders an actor's queues that are due at the same time; it is null unless the messages are turns.
+/// `rank` orders an actor's queues that are due at the same time; it is null unless the messages are turns. A queue
+/// with an empty `cluster` was cleared, and its messages are yet to be swept.
 ///
 /// A message's `queue` is the `number` of its queue, and its `sender` is null if that is the queue's name. No position is given
 /// out twice.

@@ -12,7 +12,7 @@ use quark_core::{Delivered, Error, ErrorKind, Result};
 use tokio::sync::{mpsc, oneshot};
 
 use super::database::{Access, Database, DatabaseFile};
-use super::{keys, states};
+use super::{states, sweep};
 use crate::storage::commit::{Commit, Outcome, expired};
 
 /// The capacity of each thread's queue, and the maximum number of batches in a transaction.
@@ -30,7 +30,7 @@ pub(super) struct Threads {
 
 enum Write {
     Batch(Batch),
-    /// There are keys that have ended.
+    /// There is something to sweep.
     Sweep,
 }
 
@@ -84,7 +84,7 @@ impl Threads {
         answered.await.map_err(|_| ended())?
     }
 
-    /// Has the writing thread sweep keys. If its queue is full, it does so anyway.
+    /// Has the writing thread sweep. If its queue is full, it does so anyway.
     pub(super) fn sweep(&self) {
         let _ = self.writes.try_send(Write::Sweep);
     }
@@ -106,12 +106,12 @@ fn ended() -> Error {
 }
 
 fn run_writes(mut database: Database, cluster: &str, mut queue: mpsc::Receiver<Write>) {
-    let (mut writes, mut has_ended_keys) = (Vec::with_capacity(QUEUE), false);
+    let (mut writes, mut is_sweep_due) = (Vec::with_capacity(QUEUE), false);
     loop {
-        if has_ended_keys && queue.is_empty() && !queue.is_closed() {
+        if is_sweep_due && queue.is_empty() && !queue.is_closed() {
             std::thread::sleep(SWEEP_PAUSE);
         }
-        let only_sweeps = has_ended_keys && queue.is_empty() && !queue.is_closed();
+        let only_sweeps = is_sweep_due && queue.is_empty() && !queue.is_closed();
         if !only_sweeps && queue.blocking_recv_many(&mut writes, QUEUE) == 0 {
             return;
         }
@@ -119,7 +119,7 @@ fn run_writes(mut database: Database, cluster: &str, mut queue: mpsc::Receiver<W
         for write in writes.drain(..) {
             match write {
                 // A process that only reads leaves the file as it is.
-                Write::Sweep => has_ended_keys = database.is_open(),
+                Write::Sweep => is_sweep_due = database.is_open(),
                 Write::Batch(Batch { commits, answer, .. }) if commits.is_empty() => {
                     let _ = answer.send(database.store_id().map(|_| Vec::new()));
                 }
@@ -128,16 +128,15 @@ fn run_writes(mut database: Database, cluster: &str, mut queue: mpsc::Receiver<W
                 Write::Batch(batch) => batches.push(batch),
             }
         }
-        if !std::mem::take(&mut has_ended_keys) && batches.is_empty() {
+        if !std::mem::take(&mut is_sweep_due) && batches.is_empty() {
             continue;
         }
         let written = database.write(|transaction| {
             let now = SystemTime::now();
             states::sweep_marks(transaction, now)?;
             // Each commit may add a key, so the sweep must keep up with them.
-            for _ in 0..=batches.iter().map(|batch| batch.commits.len()).sum::<usize>() / keys::SWEPT_AT_ONCE
-            {
-                has_ended_keys = keys::sweep(transaction, now)?;
+            for _ in 0..=batches.iter().map(|batch| batch.commits.len()).sum::<usize>() / sweep::AT_ONCE {
+                is_sweep_due = sweep::step(transaction, now)?;
             }
             let decide = |batch: &Batch| {
                 if now > batch.expires {
@@ -149,7 +148,7 @@ fn run_writes(mut database: Database, cluster: &str, mut queue: mpsc::Receiver<W
             };
             batches.iter().map(decide).collect()
         });
-        has_ended_keys &= written.is_ok();
+        is_sweep_due &= written.is_ok();
         let results = written.unwrap_or_else(|error| vec![Err(error); batches.len()]);
         for (batch, result) in batches.into_iter().zip(results) {
             let _ = batch.answer.send(result);

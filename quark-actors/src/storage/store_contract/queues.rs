@@ -187,12 +187,12 @@ impl CheckQueues<'_> {
             rows(&actor, vec![is_there(&queue, message, is_first)], vec![remove(&queue, message)])
         };
         let (outdated, elsewhere) = (take(&two, false), vec![is_there(&Queue::JOBS, &one, false)]);
-        let mut update = take(&two, false);
+        let (early, mut update) = (take(&two, true), take(&two, false));
         update.rows = vec![postpone(&queue, &mut two, self.commits.now + MINUTES)];
         let mut next_version = two.clone();
         next_version.progress.version ^= 1;
         let batch = [
-            (&take(&two, true), Outcome::Unmet(0)),
+            (&early, Outcome::Unmet(0)),
             (&rows(&actor, elsewhere, Vec::new()), Outcome::Unmet(0)),
             (&update, Outcome::Stored),
             (&outdated, Outcome::Unmet(0)),
@@ -345,7 +345,12 @@ impl CheckQueues<'_> {
             "10,000 messages of one commit were changed"
         );
         self.change(&bob, vec![clear(&queue, None)]).await?;
-        self.holds(&bob, &queue, &[], "after a long queue was cleared").await
+        self.holds(&bob, &queue, &[], "after a long queue was cleared").await?;
+        let due = self.due(&bob, self.commits.now, ALL).await?;
+        ensure!(due == DueMessages::default(), "after a long queue was cleared, {due:?} was due");
+        self.change(&bob, vec![append(&bob, &queue, &messages[9_999])]).await?;
+        self.holds(&bob, &queue, &[&messages[9_999]], "after a long queue has begun again").await?;
+        self.change(&bob, vec![clear(&queue, None)]).await
     }
 
     async fn lists_have_each_queue_once(&self) -> Checked {

@@ -2,6 +2,12 @@
 function step.clear(key, actor, name, only)
   local q = open(key, actor, name)
   if not q.number then return end
+  -- A long queue is left to the sweep, because a script stops the server.
+  if not only and q.length + 0 > 1000 then
+    q.length = 0
+    advance(q)
+    return call('ZADD', q.index, '0', 'g:' .. q.number)
+  end
   local prefix = (only or '') == '' and 'm:' .. q.number or 's:' .. q.number .. only .. ' '
   local after = prefix
   repeat

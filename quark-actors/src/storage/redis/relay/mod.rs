@@ -22,7 +22,7 @@ use self::outbox::{Front, Outboxes};
 use super::claims::Claims;
 use super::connection::LazyConnection;
 use super::format;
-use super::listing::entries;
+use super::listing::{entries, first_of};
 use super::mail_format::{self, MAIL, MAIL_INDEX};
 use super::script::{Part, Script, Table};
 use crate::storage::commit::{Commit, RowChange};
@@ -123,13 +123,8 @@ impl Relay {
 
     /// Finds the outboxes that have messages. Leaves out partitions that cannot be read; their list fails too.
     async fn survey(&self, partitions: &[u16]) -> Routes {
-        // A script costs much more than this command.
-        let any = |partition: &u16| {
-            let index = format::partition_key(&self.cluster, *partition, MAIL_INDEX);
-            ["(o:", "(o;", "LIMIT", "0", "1"]
-                .iter()
-                .fold(RedisCommand::new("ZRANGEBYLEX").arg(index), RedisCommand::arg)
-        };
+        let any =
+            |partition: &u16| first_of(&format::partition_key(&self.cluster, *partition, MAIL_INDEX), 'o');
         let found = partitions.iter().zip(self.reads.send(partitions.iter().map(any).collect(), 0).await);
         let sources = found.filter(|(_, any)| any.as_ref().is_ok_and(|any| entries(any).next().is_some()));
         let sources: Vec<u16> = sources.map(|(source, _)| *source).collect();

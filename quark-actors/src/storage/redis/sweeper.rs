@@ -1,0 +1,69 @@
+//! Deletes keys that have ended and the messages of cleared queues, in small steps. Keys do not expire by themselves, because a
+//! full Redis may evict what does.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use quark_core::{RedisCommand, RedisValue, Result};
+
+use super::claims::Claims;
+use super::connection::LazyConnection;
+use super::format;
+use super::listing::{entries, first_of};
+use super::mail_format::{self, ANSWER_ENDS, MAIL_INDEX};
+use super::script::{Part, Script, Table, text};
+use crate::storage::{STORAGE, to_millis};
+
+/// The number of keys or messages that one step deletes.
+const SWEPT_AT_ONCE: usize = 256;
+
+pub(super) struct Sweeper {
+    cluster: String,
+    connection: Arc<LazyConnection>,
+    claims: Claims,
+}
+
+impl Sweeper {
+    pub(super) fn new(cluster: &str, connection: Arc<LazyConnection>) -> Self {
+        Self { cluster: cluster.to_owned(), connection, claims: Claims::default() }
+    }
+
+    /// Sweeps these partitions in the background.
+    pub(super) fn begin(self: &Arc<Self>, partitions: &[u16]) {
+        let (this, claim) = (self.clone(), self.claims.claim(partitions));
+        tokio::spawn(async move {
+            if let Err(error) = this.sweep(claim.partitions()).await {
+                tracing::debug!(target: STORAGE, %error, "a sweep is put off");
+            }
+        });
+    }
+
+    async fn sweep(&self, partitions: &[u16]) -> Result<()> {
+        let look = |partition: &u16| {
+            let key = |name| format::partition_key(&self.cluster, *partition, name);
+            let oldest =
+                RedisCommand::new("ZRANGE").arg(key(ANSWER_ENDS)).arg("0").arg("0").arg("WITHSCORES");
+            [oldest, first_of(&key(MAIL_INDEX), 'g')]
+        };
+        let found = self.connection.read(partitions.iter().flat_map(look).collect()).await?;
+        // This clock only spares scripts; the server's decides.
+        let now = to_millis(SystemTime::now());
+        for (partition, [oldest, cleared]) in partitions.iter().zip(found.as_chunks().0) {
+            let end = entries(oldest).nth(1).and_then(mail_format::parse::<f64>);
+            if end.is_some_and(|end| (end as i64) < now) {
+                self.repeat(Part::Sweep, *partition, Table::Answers).await?;
+            }
+            if entries(cleared).next().is_some() {
+                self.repeat(Part::Purge, *partition, Table::Mail).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn repeat(&self, step: Part, partition: u16, table: Table) -> Result<()> {
+        let step =
+            Script::on(&self.cluster, step, partition, table).arguments([text(SWEPT_AT_ONCE)]).command();
+        while self.connection.read(vec![step.clone()]).await? == [RedisValue::Integer(1)] {}
+        Ok(())
+    }
+}
