@@ -1,4 +1,4 @@
-"""The examples carts, chat, devices and redis_lock in real processes, some of which are killed."""
+"""The examples bank, carts, chat, devices and redis_lock in real processes, some of which are killed."""
 
 import asyncio
 import contextlib
@@ -200,6 +200,51 @@ async def test_the_fleet_survives_kills_and_notices_silent_devices(tmp_path: Pat
             assert "Traceback" not in await stopped.ends()
     alarms = re.findall(r"ALARM: no report from (\S+)", first.output + second.output + third.output + again.output)
     assert set(alarms) == set(names)
+
+
+async def test_the_bank_keeps_its_money_and_fails_no_call_while_its_processes_are_killed(tmp_path: Path) -> None:
+    variables = {"BANK_PORTS": " ".join(free_ports(3, socket.SOCK_DGRAM))}
+    async with contextlib.AsyncExitStack() as stack:
+
+        async def start(name: str, *arguments: str) -> Program:
+            command = (sys.executable, str(EXAMPLES / "bank" / name), *arguments)
+            return await stack.enter_async_context(Program(*command, folder=tmp_path, variables=variables))
+
+        silos = [await start("bank.py", number) for number in "12"]
+        for silo in silos:
+            await silo.shows("runs")
+        customers = await start("customers.py")
+        for kill in range(2):
+            await customers.shows("orders", times=customers.output.count("orders") + 1)
+            silos[kill].process.kill()
+            await silos[kill].process.wait()
+            silos.append(await start("bank.py", "31"[kill]))
+            await silos[-1].shows("runs")
+        await customers.shows("orders", times=customers.output.count("orders") + 1)
+        customers.process.send_signal(signal.SIGINT)
+        assert re.search(r"shop has [1-9]\d* for \d+ teas: 10000 of 10000", await customers.ends())
+        assert not any("set aside" in silo.output for silo in silos)
+
+
+async def test_the_bank_refunds_transfers_and_undoes_orders_that_are_refused(
+    quark_cluster: quark.testing.Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.syspath_prepend(str(EXAMPLES / "bank"))
+    from bank import Account, Order, Stock
+
+    async with quark_cluster.silo("bank-1", actors=[Account, Order, Stock]) as silo:
+        ann, eve, shop = (silo.actor(Account, name) for name in ("ann", "eve", "shop"))
+        await ann.deposit(25)
+        await eve.freeze()
+        await silo.actor(Stock, "tea").supply(4, 10)
+        assert await ann.transfer("eve", 20) == 5
+        for name, quantity in (("paid", 2), ("not paid", 1), ("out of stock", 3)):
+            await quark_cluster.settle()
+            await silo.actor(Order, name).place("ann", "tea", quantity)
+            await quark_cluster.settle()
+            assert await silo.actor(Order, name).status() == name
+        assert [await account.balance() for account in (ann, eve, shop)] == [5, 0, 20]
+        assert await silo.actor(Stock, "tea").left() == 2
 
 
 async def test_stock_moves_from_locks_to_actors_while_it_is_sold(tmp_path: Path) -> None:
