@@ -122,8 +122,15 @@ async def silo(request: Any, quark_cluster: Cluster, tmp_path: Path) -> AsyncIte
 on_both_stores = pytest.mark.parametrize("silo", ["memory", "sqlite"], indirect=True)
 
 
-def owned_by(silo: Any, actor_type: str = "Box") -> str:
-    return next(name for name in map(str, range(1000)) if silo.owner(actor_type, name) == silo.silo_id)
+def owned_by(silo: quark.Silo) -> str:
+    return next(name for name in map(str, range(1000)) if silo.owner("Box", name) == silo.silo_id)
+
+
+def moving_to_b() -> str:
+    ring = quark.HashRing()
+    ring.add("a")
+    ring.add("b")
+    return next(name for name in map(str, range(1000)) if ring.owner(f"Box:{name}") == "b")
 
 
 # ---- Messages ----
@@ -255,13 +262,11 @@ async def test_a_method_whose_actor_has_moved_enqueues_in_a_lent_turn(quark_clus
             box.enqueue(box._note)
             box.enqueue(box._box("b").put, "refused").on_error(box._explain)
 
-    ring = quark.HashRing()
-    ring.add("a"), ring.add("b")
-    box = silo.actor(Box, next(name for name in map(str, range(99)) if ring.owner(f"Box:{name}") == "b"))
+    box = silo.actor(Box, moving_to_b())
     running = asyncio.ensure_future(act(box, beside, "peek"))
     await until("it runs", gate("begun").is_set)
     async with quark_cluster.silo("b", actors=[Box]) as other:
-        await other.actor(Box, cast(Any, box)._id).put("moved")
+        await other.actor(Box, moving_to_b()).put("moved")
         gate("open").set()
         await running
         await quark_cluster.settle()
@@ -453,6 +458,19 @@ async def test_a_job_begins_again_after_a_failure_but_not_after_its_last_turn(qu
     assert (await a.texts())[-3:] == ["fails afterwards done", "refused begun", "closed since 8"]
 
 
+async def test_a_job_is_cancelled_by_a_move_and_begins_again_at_the_new_owner(quark_cluster: Cluster, silo: quark.Silo) -> None:
+    box = silo.actor(Box, moving_to_b())
+    await quark.enqueue(box.work, "slow")
+    while not await box.texts():
+        await asyncio.sleep(0.001)
+    async with quark_cluster.silo("b", actors=[Box]):
+        await until("the first run is cancelled", gate("slow cancelled").is_set)
+        gate("open").set()
+        await quark_cluster.settle()
+        assert await box.texts() == ["slow begun", "slow done"]
+    assert [(run[1], run[3]) for run in runs] == [(1, "a"), (1, "b")]
+
+
 @pytest.mark.parametrize("end", ["kill", "stop"])
 async def test_a_job_is_cancelled_with_its_silo_and_begins_again_on_another(quark_cluster: Cluster, silo: quark.Silo, end: str) -> None:
     async with quark_cluster.silo("b", actors=[Box]) as doomed:
@@ -554,6 +572,23 @@ def test_def_actors_send_messages_and_run_jobs(quark_cluster: Cluster, tmp_path:
         quark.enqueue(mill.order, "refused")
         quark_cluster.settle()
         assert mill.texts() == ["rye", "refused"]
+
+
+async def test_a_def_job_beside_an_event_loop_is_told_of_its_cancellation(quark_cluster: Cluster) -> None:
+    class Mixed(Box):
+        @quark.job
+        def grind(self) -> None:
+            with self.turn():
+                self.enqueue(self._box("b").put, "from a thread")
+            while not request().is_abandoned:
+                time.sleep(0.001)
+            gate("ended").set()
+
+    async with quark_cluster.silo("a", actors=[Mixed]) as silo:
+        await quark.enqueue(silo.actor(Mixed, "a").grind)
+        await until("its message runs", lambda: len(runs) == 1)
+        await act(silo.actor(Mixed, "a"), Mixed.cancel_jobs)
+        await until("it ends", gate("ended").is_set)
 
 
 @pytest.mark.parametrize("end", ["cancel_jobs", "kill"])

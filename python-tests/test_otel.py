@@ -62,6 +62,27 @@ async def test_calls_and_requests_are_spans_of_one_trace(spans: InMemorySpanExpo
     assert found[chain[0]].attributes == {"rpc.system.name": "quark", "rpc.method": "Cart/add"}
 
 
+async def test_a_trace_continues_through_messages_and_jobs(spans: InMemorySpanExporter, quark_cluster: quark.testing.Cluster) -> None:
+    class Order(quark.Actor):
+        def place(self) -> None:
+            self.enqueue(self._fulfil)
+
+        @quark.job
+        async def _fulfil(self) -> None:
+            await self.silo.call("Stock", "apple", "take")
+
+    async with quark_cluster.silo("a", actors=[Order], handlers={"Stock": take}) as a:
+        await quark.enqueue(a.actor(Order, "7").place)
+        await quark_cluster.settle()
+    found = named(spans)
+    chain = [f"{kind} Order/{name}" for name in ("place", "_fulfil") for kind in ("PRODUCER", "CONSUMER")]
+    chain += ["CLIENT Stock/take", "SERVER Stock/take"]
+    assert sorted(found) == sorted(chain)
+    for outer, inner in zip(chain, chain[1:]):
+        parent, child = found[outer].context, found[inner].parent
+        assert parent is not None and child is not None and child.span_id == parent.span_id, (outer, inner)
+
+
 async def test_arguments_may_have_names(spans: InMemorySpanExporter) -> None:
     async with silo() as a:
         assert await a.call(actor_type="Stock", actor_id="pear", method="take", payload=b"") == b"pear"

@@ -115,6 +115,39 @@ class Number(quark.Actor[int]):
         return self.state
 
 
+class Order(quark.Actor[str]):
+    """Sends messages, and has a job."""
+
+    keep_keys = 3600
+    max_jobs = 5
+
+    async def place(self, item: str) -> None:
+        cart, shelf = self.silo.actor(Cart, self.id), self.silo.actor(Shelf, "1")
+        self.enqueue(cart.add, item, quantity=2).on_error(self._undo, item)
+        self.enqueue(shelf.take, 3, colour="blue")
+        self.enqueue(self._fulfil, item)
+        self.enqueue(self.silo.actor("Cart", "ann").anything, 1, two=2)
+        self.enqueue(cart.add, 3)  # type: ignore[arg-type]
+        self.enqueue(cart.add)  # type: ignore[call-arg]
+        self.enqueue(shelf.take, 3, size=4)  # type: ignore[call-arg]
+        self.enqueue(self._fulfil, 3)  # type: ignore[arg-type]
+        self.enqueue(cart.add, item).on_error(self._undo, 3)  # type: ignore[arg-type]
+        self.enqueue(cart.add, item).on_error(self._undo)  # type: ignore[call-arg]
+        self.enqueue("add", item)  # type: ignore[arg-type]
+
+    def _undo(self, item: str) -> None:
+        request = quark.current_request()
+        if request is not None and request.attempt == 1 and isinstance(request.cause, OutOfStock):
+            assert_type(request.cause.left, int)
+        self.cancel_jobs()
+
+    @quark.job
+    async def _fulfil(self, item: str) -> None:
+        assert_type(await self.silo.actor(Cart, self.id, idempotency_key=quark.operation_id()).add(item), int)
+        async with self.turn(last=True):
+            self.state = item
+
+
 def count(silo: quark.Silo) -> int:
     return len(silo.silos())
 
@@ -142,6 +175,10 @@ async def main() -> None:
         await quark.call(shelf.take, 3, size=4)  # type: ignore[arg-type, call-arg]
         await quark.call(cart.add, 3)  # type: ignore[call-overload]
 
+        await quark.enqueue(silo.actor(Cart, "ann", idempotency_key="17").add, "apple", quantity=3)
+        await quark.enqueue(cart.add, 3)  # type: ignore[arg-type]
+        assert_type(await silo.actor(Cart, "ann", retry=True).add("apple"), int)
+
         assert_type(await silo.actor("Cart", "ann").add("apple"), Any)
         assert_type(await silo.actor("Cart", "ann", encoding="msgpack").add("apple"), Any)
     async with quark.Client(membership="memory://typing") as client:
@@ -160,6 +197,7 @@ def without_a_loop() -> None:
         assert_type(silo.actor(Shelf, "1").take(3), List[str])
         silo.actor(Shelf, "1").take("three")  # type: ignore[arg-type]
         silo.actor(Shelf, "1", one_way=True).clear()
+        quark.enqueue(silo.actor(Shelf, "1").take, 3)
     with blocking.Client(membership="memory://typing") as client:
         assert_type(client.actor(Shelf, "1").take(3), List[str])
         assert_type(client.actor("Shelf", "1").take(3), Any)

@@ -299,12 +299,15 @@ class Enqueued(Done):
         self._receipt = _enqueue_in_turn()(self._actor, method, values, names, self._receipt)
 
 
-@functools.lru_cache(maxsize=None)
-def _enqueue_in_turn() -> Callable[..., Any]:
-    """Imports on first use what needs this module itself. Cached, because an import statement would slow each message down."""
+def _import_enqueue() -> Callable[..., Any]:
+    """Imports on first use what needs this module itself."""
     from ._messages import enqueue_in_turn
 
     return enqueue_in_turn
+
+
+#: Cached, because an import statement would slow each message down.
+_enqueue_in_turn: Callable[[], Callable[..., Any]] = functools.lru_cache(maxsize=None)(_import_enqueue)
 
 
 @overload
