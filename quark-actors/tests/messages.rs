@@ -67,6 +67,9 @@ impl Board {
     async fn note(&self, notes: &mut Turn<Notes>, text: String) -> Result<usize> {
         notes.push(text.clone());
         self.0.run(&text, notes.operation())?;
+        if text == "delete" {
+            notes.delete();
+        }
         if text == "save" {
             notes.save().await?;
         }
@@ -133,6 +136,10 @@ impl Board {
 
     #[job]
     async fn work(&self, notes: Beside<Notes>, text: String) -> Result<()> {
+        if text == "deleting job" {
+            notes.in_turn(Turn::delete).await?;
+            return self.0.run(&text, notes.operation());
+        }
         let (first, last) = (format!("{text} began"), format!("{text} ended"));
         if !notes.contains(&first) {
             notes.in_turn(move |notes| notes.push(first)).await?;
@@ -309,6 +316,17 @@ async fn a_deletion_drops_only_the_messages_of_the_actor_itself() {
     world.stage.set_broken(&[]);
     world.pass(&silo, MINUTE).await.unwrap();
     assert_eq!(read(&silo, "bob").await, ["other"]);
+}
+
+#[tokio::test]
+async fn nothing_of_its_own_runs_after_a_message_or_a_job_has_deleted_the_actor() {
+    let world = World::new();
+    let silo = world.silo("a").await;
+    send(&silo, "bob", "bob", &["delete", "too late"], "").await.unwrap();
+    send(&silo, "ann", "cat", &["deleting job"], "").await.unwrap();
+    world.stage.wait_for_runs("deleting job", 1).await;
+    world.settle(&silo).await.unwrap();
+    assert_eq!(["too late", "deleting job"].map(|text| world.stage.runs_of(text).len()), [0, 1]);
 }
 
 #[tokio::test]

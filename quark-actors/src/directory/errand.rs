@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use crate::actor::{Answer, Cancel, Failure};
 use crate::delivery::messages::Attempt;
 use crate::operation::Operation;
-use crate::turn_changes::TurnChanges;
+use crate::turn_changes::{Then, TurnChanges};
 
 const MARK: &str = ";errand=";
 
@@ -80,7 +80,8 @@ impl Errand {
 
     /// Makes the commit of a job's turn depend on this run's claim. Returns the answer to use in place of `answer`.
     pub(super) fn guard(self: Arc<Self>, changes: &mut TurnChanges, answer: Answer) -> Answer {
-        let ends_job = changes.ends_job();
+        // After a deletion it gets no further turn, and must not begin again.
+        let ends_job = changes.ends_job() || changes.then() == Some(Then::Delete);
         changes.rows().append(if ends_job { self.attempt.done() } else { self.attempt.held() });
         Box::new(move |stored| {
             match &stored {
@@ -188,5 +189,5 @@ pub(super) fn is_errand(request: &Request) -> bool {
 
 /// The error for the call of an errand whose actor is not, or no longer, on the silo that has read it.
 pub(super) fn elsewhere() -> Error {
-    Error::new(ErrorKind::NotOwner, "the actor has moved since its message was read")
+    Error::new(ErrorKind::NotOwner, "the actor has moved or was deleted since its message was read")
 }

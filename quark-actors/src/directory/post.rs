@@ -93,6 +93,15 @@ impl Post {
         jobs.iter().for_each(|job| job.cancel());
     }
 
+    /// Has the actor's queues read again before its next message.
+    pub(super) fn outdate(&self, id: &str) {
+        self.rounds(Kind::Messages).outdate(id);
+    }
+
+    fn is_outdated(&self, id: &str) -> bool {
+        self.rounds(Kind::Messages).is_outdated(id)
+    }
+
     pub(super) fn wake<H: Host>(&self, directory: &Arc<Directory<H>>, kind: Kind, id: Text) {
         self.rounds(kind).wake(id, self.alarm.now());
         self.begin_rounds(directory, kind);
@@ -193,6 +202,9 @@ impl<H: Host> Round<'_, H> {
         let queues =
             page.queues.into_iter().map(|(queue, messages)| self.handle_queue(queue, messages, woken));
         let endings = join_all(queues).await;
+        if self.directory.post.is_outdated(&self.actor.actor_id) {
+            return Ok(Next::Again);
+        }
         if endings.contains(&Ending::Interrupted) {
             return Ok(self.soon());
         }
@@ -210,6 +222,9 @@ impl<H: Host> Round<'_, H> {
         mut woken: Option<SystemTime>,
     ) -> Ending {
         for message in messages {
+            if self.directory.post.is_outdated(&self.actor.actor_id) {
+                return Ending::Changed;
+            }
             let attempt = Attempt::new(self.actor.clone(), queue.clone(), message);
             let ending = match self.directory.operations.is_job(attempt.method()) {
                 true => self.store(attempt.moved(Queue::JOBS), Ending::Gone).await,

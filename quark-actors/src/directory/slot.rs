@@ -333,7 +333,8 @@ impl<H: Host> Slot<H> {
 
     async fn commit(self: Arc<Self>, draft: Draft) {
         let Some(caller) = self.directory.caller() else { return };
-        let (wake, cancels_job) = (messages::waker(draft.rows()), draft.cancels_job());
+        let (wake, deletes) = (messages::waker(draft.rows()), draft.deletes());
+        let cancels_job = deletes || draft.rows().cancels_jobs();
         let sent = match self.directory.link() {
             Some(link) => link.commit(self.key(), caller.id().as_str().into(), draft).await,
             None => Err(silo_ended()),
@@ -348,8 +349,17 @@ impl<H: Host> Slot<H> {
         let cancelled = if cancels_job && may_be_stored { post.job_of(self.id()) } else { None };
         // A test clock must not see a gap between the answer and the messages.
         let _work = post.alarm().work();
+        if deletes && may_be_stored {
+            // Its messages to itself are gone, and must not start it again.
+            post.outdate(self.id());
+            self.tell(|actor, cx| {
+                let read = actor
+                    .withdraw(|entry| matches!(entry, Entry::Request(request) if errand::is_errand(request)));
+                cx.give_back(read);
+            });
+        }
         self.tell(|actor, cx| actor.commit_ended(cx, outcome));
-        cancelled.inspect(|job| job.cancel());
+        cancelled.filter(|job| !job.is_over()).inspect(|job| job.cancel());
         if may_be_stored {
             wake(caller, || post.alarm().work());
         }

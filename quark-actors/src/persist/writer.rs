@@ -115,9 +115,8 @@ impl Draft {
         &self.rows
     }
 
-    /// Returns true if the commit ends the actor's running job.
-    pub(crate) fn cancels_job(&self) -> bool {
-        self.state == StateChange::Delete || self.rows.cancels_jobs()
+    pub(crate) fn deletes(&self) -> bool {
+        self.state == StateChange::Delete
     }
 }
 

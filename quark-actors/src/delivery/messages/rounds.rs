@@ -18,7 +18,7 @@ pub(crate) enum Next {
 
 enum Stage {
     Ready,
-    Running { is_woken: bool },
+    Running { is_woken: bool, is_outdated: bool },
     Later(Instant),
 }
 
@@ -40,7 +40,7 @@ impl Rounds {
         let is_full = self.actors.len() >= MAX_ACTORS;
         match self.actors.get_mut(&id) {
             Some(Stage::Ready) => {}
-            Some(Stage::Running { is_woken }) => *is_woken = true,
+            Some(Stage::Running { is_woken, .. }) => *is_woken = true,
             Some(Stage::Later(time)) => {
                 self.later.remove(&(*time, id.clone()));
                 self.make_ready(id, Some(now));
@@ -71,14 +71,25 @@ impl Rounds {
         let free = self.free.checked_sub(1)?;
         let (id, woken) = self.ready.pop_front()?;
         self.free = free;
-        self.actors.insert(id.clone(), Stage::Running { is_woken: false });
+        self.actors.insert(id.clone(), Stage::Running { is_woken: false, is_outdated: false });
         Some((id, woken))
+    }
+
+    /// Records that messages which the actor's running round has read may be gone.
+    pub(crate) fn outdate(&mut self, id: &str) {
+        if let Some(Stage::Running { is_outdated, .. }) = self.actors.get_mut(id) {
+            *is_outdated = true;
+        }
+    }
+
+    pub(crate) fn is_outdated(&self, id: &str) -> bool {
+        matches!(self.actors.get(id), Some(Stage::Running { is_outdated: true, .. }))
     }
 
     pub(crate) fn ended(&mut self, id: Text, next: Next) {
         self.free += 1;
         match (self.actors.remove(&id), next) {
-            (Some(Stage::Running { is_woken: true }), _) | (_, Next::Again) => self.make_ready(id, None),
+            (Some(Stage::Running { is_woken: true, .. }), _) | (_, Next::Again) => self.make_ready(id, None),
             (_, Next::At(time)) => {
                 self.actors.insert(id.clone(), Stage::Later(time));
                 self.later.insert((time, id));
