@@ -71,3 +71,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.db_system_name }} takes {{ $value | humanizeDuration }}"
+      - alert: QuarkMessagesWait
+        expr: max by (quark_actor_type) (quark_messages_age_seconds{job="quark"}) >= 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A message for {{ $labels.quark_actor_type }} has waited for {{ $value | humanizeDuration }};
+            `quark status` and `quark messages list` tell why"
+      - alert: QuarkMessagesSetAside
+        expr: sum by (quark_actor_type) (quark_messages_set_aside{job="quark"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} messages for {{ $labels.quark_actor_type }} are set aside; `quark messages list --aside` tells why"

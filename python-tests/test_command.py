@@ -40,7 +40,7 @@ def test_the_printed_protocol_version_is_that_of_a_silo(host: Silo):
     assert f"protocol {info['protocol_version']}," in printed("version")
 
 
-@pytest.mark.parametrize("command", ["", "silo", "call", "actors", "state", "ring", "version"])
+@pytest.mark.parametrize("command", ["", "silo", "call", "actors", "state", "messages", "ring", "version"])
 def test_each_command_has_help(command: str):
     assert printed(*filter(None, [command]), "--help").startswith(f"usage: quark {command}".strip())
 
@@ -48,7 +48,7 @@ def test_each_command_has_help(command: str):
 @pytest.mark.parametrize(
     "arguments, says",
     [
-        ("", r"a command is missing: silo, call, actors, status, top, web, state, ring, certs, version \(hint: quark --help\)"),
+        ("", r"a command is missing: silo, call, actors, status, top, web, state, messages, ring, certs, version \(hint: quark --help\)"),
         ("bogus", r"argument COMMAND: invalid choice: 'bogus'.* \(hint: quark --help\)"),
         ("version --bogus", r"unrecognized arguments: --bogus \(hint: quark version --help\)"),
         ("call T 1", r"the following arguments are required: METHOD \(hint: quark call --help\)"),

@@ -37,9 +37,16 @@ class Cart(quark.Actor):
 
 
 def known_metrics() -> str:
-    """Returns the metrics text of a silo with a store and a peer, after successful and failed calls."""
+    """Returns the metrics text of a silo with a store, waiting messages and a peer, after successful and failed calls."""
     options: Any = {"membership": "memory://deploy", "storage": "memory://deploy", "actors": [Cart]}
+    with quark.blocking.Silo("a", **options) as a:
+        for number in range(40):  # Each silo reads a part of them, first when it starts.
+            quark.enqueue(a.actor("Absent", str(number)).add, "apple")
     with quark.blocking.Silo("a", **options) as a, quark.blocking.Silo("b", **options):
+        end = time.monotonic() + LIMIT
+        while "quark_messages" not in a.metrics_text():
+            assert time.monotonic() < end
+            time.sleep(0.01)
         for number in range(20):
             a.actor(Cart, str(number)).add("apple")
         with pytest.raises(quark.HandlerFailedError):

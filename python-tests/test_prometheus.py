@@ -157,6 +157,31 @@ def test_promtool_accepts_the_alerts() -> None:
     assert checked.returncode == 0, checked.stdout + checked.stderr
 
 
+def test_old_messages_and_those_set_aside_raise_one_alert_for_each_type(tmp_path: Path) -> None:
+    def series(name: str, instance: str, actor_type: str, values: str) -> Dict[str, str]:
+        labels = f'job="quark", instance="{instance}", quark_actor_type="{actor_type}"'
+        return {"series": f"quark_messages_{name}{{{labels}}}", "values": values}
+
+    def firing(minute: int, *alerts: Tuple[str, str]) -> Dict[str, Any]:
+        samples = [{"labels": f'{{alertname="{name}", quark_actor_type="{kind}"}}', "value": 1} for name, kind in alerts]
+        query = 'sum by (alertname, quark_actor_type) (ALERTS{alertname=~"QuarkMessages.*", alertstate="firing"})'
+        return {"expr": query, "eval_time": f"{minute}m", "exp_samples": samples}
+
+    inputs = [
+        series("age_seconds", "a", "Cart", "0+60x10"),
+        series("age_seconds", "b", "Cart", "0+60x10"),
+        series("age_seconds", "a", "Room", "2+0x10"),
+        series("set_aside", "a", "Cart", "0+0x10"),
+        series("set_aside", "b", "Room", "0 0 0 1+0x7"),
+    ]
+    old, aside = ("QuarkMessagesWait", "Cart"), ("QuarkMessagesSetAside", "Room")
+    test = {"interval": "1m", "input_series": inputs, "promql_expr_test": [firing(2), firing(4, aside), firing(7, old, aside)]}
+    file = tmp_path / "test.yaml"
+    file.write_text(yaml.safe_dump({"rule_files": [str(DEPLOY / "alerts.yaml")], "tests": [test]}))
+    checked = subprocess.run(["promtool", "test", "rules", str(file)], capture_output=True, text=True)
+    assert checked.returncode == 0, checked.stdout + checked.stderr
+
+
 def test_each_panel_has_series(prometheus: Prometheus) -> None:
     for query in panels().values():
         prometheus.wait_for(query, bool)

@@ -23,11 +23,14 @@
 //!
 //! The methods are those of traits, so that they hide no method of a state or an actor unless these are imported.
 
+mod stored;
+
 use std::time::Duration;
 
 use quark_core::host::CallKey;
 use quark_core::{BoxFuture, Caller, Error, ErrorKind, Result, Text};
 
+pub use self::stored::{ListedMessage, Listing, Retried, Selection, StoredMessages};
 use crate::clock::Clock;
 use crate::delivery::messages::{Attempt, intake};
 pub use crate::letter::Letter;

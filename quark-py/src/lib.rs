@@ -26,6 +26,7 @@ mod inherited_context;
 mod interpreter_state;
 mod log;
 mod membership;
+mod messages_command;
 mod metrics;
 mod operations;
 mod ownership;
@@ -54,6 +55,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<inherited_context::Scope>()?;
     module.add_class::<envelope::Envelope>()?;
     module.add_class::<membership::Membership>()?;
+    module.add_class::<messages_command::Messages>()?;
     module.add_class::<silo_or_client::SiloOrClient>()?;
     module.add_class::<operations::Receipt>()?;
     module.add_class::<request::Request>()?;

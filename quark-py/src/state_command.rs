@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
+use quark_actors::messages::StoredMessages;
 use quark_actors::storage::{
     self, ActorKey, Record, Reminder, ReminderChange, ReminderStore, StoreOptions, Tag,
 };
@@ -62,7 +63,11 @@ fn reminders(store: &dyn storage::Store) -> Result<&dyn ReminderStore> {
 pub(crate) struct Store(Arc<dyn storage::Store>);
 
 impl Store {
-    fn run<T: Send + 'static>(
+    pub(crate) fn messages(&self) -> StoredMessages {
+        StoredMessages::of(&self.0)
+    }
+
+    pub(crate) fn run<T: Send + 'static>(
         py: Python<'_>,
         work: impl Future<Output = Result<T>> + Send + 'static,
     ) -> PyResult<T> {

@@ -8,4 +8,5 @@ mod reminders;
 mod saves;
 mod store_clock;
 mod stored;
+mod stored_messages;
 mod timers;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::silo_report::{MethodReport, SiloReport};
-use crate::metrics::BOUNDS;
+use crate::metrics::{BOUNDS, Backlog};
 use crate::silo_info::{SiloInfo, SiloStatus};
 
 /// Equal events from several silos within this many seconds are merged.
@@ -27,6 +27,8 @@ pub(super) struct ClusterReport {
     pub(super) events: Vec<EventSummary>,
     /// The most recent changes of the ring.
     pub(super) moves: Vec<RingMove>,
+    /// The stored messages, by actor type.
+    pub(super) messages: BTreeMap<String, Backlog>,
 }
 
 /// A problem that needs an operator's attention.

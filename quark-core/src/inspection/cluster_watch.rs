@@ -13,6 +13,7 @@ use super::cluster_report::{
     ActorSummary, ClusterReport, EventSummary, MAX_ROWS, MethodSummary, RequestStats, RingMove, SiloSummary,
     merge_events,
 };
+use super::message_problems;
 use super::problems::{self, COMPARISON_WINDOW, StatsByMethod};
 use super::request_handler::{STATUS_METHOD, TYPE, to_json};
 use super::silo_report::{SiloReport, unix_seconds};
@@ -109,6 +110,9 @@ impl ClusterWatch {
                     row = row.with_report(&answer, all.rate());
                     views.insert(row.id.clone(), answer.view);
                     add_actors_and_events(&mut report, &row.id, &answer);
+                    for (actor_type, backlog) in &answer.messages {
+                        report.messages.entry(actor_type.clone()).or_default().add(backlog);
+                    }
                     last.silos.insert(silo.silo_id.clone(), (now, answer));
                 }
             }
@@ -122,6 +126,9 @@ impl ClusterWatch {
             &long_intervals,
             &report.actors,
         );
+        for (actor_type, backlog) in &report.messages {
+            report.problems.extend(message_problems::find(actor_type, backlog, view.has_actors(actor_type)));
+        }
         report.methods = method_summaries(intervals);
         report.actors.sort_by(|one, other| {
             (other.waiting, other.busy)

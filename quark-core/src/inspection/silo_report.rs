@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use crate::caller::Caller;
 use crate::membership::View;
+use crate::metrics::Backlog;
 use crate::routing::exported_metrics::{HandlerState, handler_states, ring_shares};
 use crate::types::error::ErrorKind;
 use crate::types::health::Health;
@@ -41,6 +42,8 @@ pub(super) struct SiloReport {
     pub(super) methods: Vec<MethodReport>,
     pub(super) busy_actors: Vec<BusyActor>,
     pub(super) events: Vec<EventReport>,
+    /// The stored messages in the partitions that the silo reads, by actor type.
+    pub(super) messages: BTreeMap<String, Backlog>,
 }
 
 /// The requests of an actor type.
@@ -148,6 +151,8 @@ impl SiloReport {
             text: event.text,
             count: event.count,
         });
+        let handlers = router.inbox().handlers();
+        let handlers = handlers.iter().flat_map(|handlers| handlers.named());
         Self {
             started: unix_seconds(started),
             uptime: started.elapsed().unwrap_or_default().as_secs_f64(),
@@ -166,6 +171,7 @@ impl SiloReport {
             methods: methods.into_values().collect(),
             busy_actors: busy_actors.collect(),
             events: events.collect(),
+            messages: handlers.flat_map(|(_, entry)| entry.handler.backlogs()).collect(),
         }
     }
 }

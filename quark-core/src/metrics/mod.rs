@@ -3,10 +3,13 @@
 //! Names, units and attributes follow OpenTelemetry. [`Caller::metrics`](crate::Caller::metrics) returns a snapshot.
 //! Counters and histograms are cumulative: a snapshot does not reset them.
 
+mod backlog;
 mod durations;
 mod histogram;
 mod prometheus;
 
+#[doc(hidden)]
+pub use self::backlog::Backlog;
 pub use self::durations::Durations;
 pub(crate) use self::durations::{HistogramSlot, OperationName, Stopwatch};
 pub use self::histogram::{BOUNDS, Histogram};

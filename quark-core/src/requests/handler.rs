@@ -1,11 +1,12 @@
 //! The [`Handler`] trait.
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
 
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use crate::metrics::MetricSet;
+use crate::metrics::{Backlog, MetricSet};
 use crate::requests::request::Request;
 use crate::types::envelope::Text;
 
@@ -26,6 +27,12 @@ pub trait Handler: Send + Sync + 'static {
 
     /// Adds the handler's actor metrics to a snapshot of the silo's metrics.
     fn collect_metrics(&self, _metrics: &mut MetricSet) {}
+
+    /// Returns the stored messages that the handler counts, by actor type. Not a stable interface.
+    #[doc(hidden)]
+    fn backlogs(&self) -> BTreeMap<String, Backlog> {
+        BTreeMap::new()
+    }
 
     /// Describes an actor and its requests for inspection, as a JSON object; `None` if it is not live.
     fn describe_actor(&self, _actor_id: &str) -> Option<String> {

@@ -15,6 +15,7 @@ __all__ = [
     "CancelHandle",
     "Envelope",
     "Membership",
+    "Messages",
     "Network",
     "SiloOrClient",
     "Store",
@@ -436,6 +437,17 @@ class Membership:
 
 _Record = Tuple[str, str, int, str, int, float, str, bytes]
 _Reminder = Tuple[str, str, str, int, Optional[int], str, str, bytes, str]
+
+_ListedMessage = Tuple[str, str, str, str, Optional[str], str, float, int, str, str, bytes]
+
+@final
+class Messages:
+    def __new__(cls, store: Store, words: List[str], only_aside: bool, first: Tuple[Optional[int], Optional[int]]) -> Messages: ...
+    def next_page(self) -> Optional[List[_ListedMessage]]: ...
+    def left_out(self) -> int: ...
+    def retry(self, force: bool) -> Tuple[int, int]: ...
+    def delete(self) -> int: ...
+    def wake(self, caller: Caller) -> None: ...
 
 @final
 class Store:

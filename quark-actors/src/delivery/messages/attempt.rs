@@ -1,6 +1,6 @@
 //! One attempt at the first message of a queue: the rows for each way in which it can end. No I/O or clocks.
 //!
-//! All rows require that the message is still the first, and has the version that was read. An attempt that may end its silo
+//! All rows of an attempt require that the message is still the first, and has the version that was read. An attempt that may end its silo
 //! *claims* the message before it runs, with a new version. The next one counts a crash if it finds that claim, and its silo gone.
 
 use std::time::{Duration, SystemTime};
@@ -95,6 +95,10 @@ impl Attempt {
         &self.actor
     }
 
+    pub(crate) fn queue(&self) -> &Queue {
+        &self.queue
+    }
+
     pub(crate) fn id(&self) -> MessageId {
         self.message.id
     }
@@ -113,6 +117,19 @@ impl Attempt {
 
     pub(crate) fn due(&self) -> SystemTime {
         self.message.progress.due
+    }
+
+    pub(crate) fn attempts(&self) -> u32 {
+        self.note.attempts
+    }
+
+    pub(crate) fn is_claimed(&self) -> bool {
+        self.note.claim.is_some()
+    }
+
+    /// Returns true for a job whose first run may have made keys that are gone.
+    pub(crate) fn has_outlived_keys(&self, now: SystemTime) -> bool {
+        self.note.keys_until.is_some_and(|until| from_millis(until) < now)
     }
 
     pub(crate) fn crashes(&self) -> u32 {
@@ -147,13 +164,13 @@ impl Attempt {
 
     /// Returns the reason why the message must not run again.
     pub(crate) fn obstacle(&self, now: SystemTime) -> Option<Error> {
-        let problem = match self.note.keys_until {
-            _ if self.body.is_none() => "the stored message cannot be read".to_owned(),
-            _ if self.note.crashes >= MAX_CRASHES => format!("its silo ended during {MAX_CRASHES} runs in a row"),
-            Some(until) if from_millis(until) < now => {
+        let problem = match () {
+            () if self.body.is_none() => "the stored message cannot be read".to_owned(),
+            () if self.note.crashes >= MAX_CRASHES => format!("its silo ended during {MAX_CRASHES} runs in a row"),
+            () if self.has_outlived_keys(now) => {
                 "the job began more than keep_keys ago, so the calls that it would repeat could take effect again".to_owned()
             }
-            _ => return None,
+            () => return None,
         };
         Some(Error::new(ErrorKind::HandlerFailed, problem))
     }
@@ -236,6 +253,29 @@ impl Attempt {
         }
     }
 
+    // ---- An operator's changes, at any place in a queue ----------------------------------------------------------
+
+    /// Returns the rows that make the message due, as if it had not failed yet; `None` if it has not failed, or is claimed.
+    pub(crate) fn retried(&self, now: SystemTime) -> Option<Rows> {
+        if self.queue != Queue::ASIDE && (self.note.attempts == 0 || self.is_claimed()) {
+            return None;
+        }
+        let keys_until = self.note.keys_until.filter(|_| !self.has_outlived_keys(now));
+        let note = Note { crashes: 0, first_failure: None, keys_until, ..self.note.clone() };
+        let progress = progress(&note, SystemTime::UNIX_EPOCH);
+        let changes = match self.queue == Queue::ASIDE {
+            true => self.moves(self.message.sender.clone(), progress),
+            false => vec![RowChange::Update { queue: self.queue.clone(), id: self.id(), progress }],
+        };
+        Some(self.rows_at(false, changes))
+    }
+
+    pub(crate) fn dropped(&self) -> Rows {
+        self.rows_at(false, vec![self.removal()])
+    }
+
+    // ---- Rows ----------------------------------------------------------------------------------------------------
+
     fn note_of(&self, error: &Error) -> Note {
         let (attempts, problem) =
             (self.note.attempts.saturating_add(1), error.message().chars().take(MAX_PROBLEM).collect());
@@ -247,8 +287,12 @@ impl Attempt {
     }
 
     fn moved_with(&self, queue: Queue, progress: Progress) -> Rows {
+        self.rows(self.moves(queue, progress))
+    }
+
+    fn moves(&self, queue: Queue, progress: Progress) -> Vec<RowChange> {
         let message = StoredMessage { progress, ..self.message.clone() };
-        self.rows(vec![self.removal(), RowChange::Append { to: self.actor.clone(), queue, message }])
+        vec![self.removal(), RowChange::Append { to: self.actor.clone(), queue, message }]
     }
 
     fn removal(&self) -> RowChange {
@@ -256,8 +300,12 @@ impl Attempt {
     }
 
     fn rows(&self, changes: Vec<RowChange>) -> Rows {
+        self.rows_at(true, changes)
+    }
+
+    fn rows_at(&self, is_first: bool, changes: Vec<RowChange>) -> Rows {
         let (queue, version) = (self.queue.clone(), self.message.progress.version);
-        Rows::new(vec![Condition::Message { queue, id: self.id(), version, is_first: true }], changes)
+        Rows::new(vec![Condition::Message { queue, id: self.id(), version, is_first }], changes)
     }
 }
 

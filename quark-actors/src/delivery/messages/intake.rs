@@ -46,9 +46,7 @@ pub(crate) async fn hand_in(
                 let receiver = (to.actor_type.clone(), to.actor_id.clone());
                 match caller.call(receiver, ENQUEUE, handed.clone()).timeout(left).await {
                     // The silo is of an earlier version. The message waits for its update.
-                    Err(error)
-                        if error.kind() == ErrorKind::InvalidArgument
-                            && error.message().contains(ENQUEUE) => {}
+                    Err(error) if super::is_unknown(ENQUEUE, &error) => {}
                     result => return result,
                 }
             }

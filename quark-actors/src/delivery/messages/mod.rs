@@ -13,7 +13,7 @@ mod rounds;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_core::{Call, Caller};
+use quark_core::{Call, Caller, Error, ErrorKind};
 
 pub(crate) use self::attempt::{Attempt, Runner};
 pub(crate) use self::rounds::{Next, Rounds};
@@ -29,10 +29,15 @@ pub(crate) const JOBS: &[u8] = b"jobs";
 const WAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the call that wakes an actor for a queue; `None` if no silo runs its type.
-fn wake_call(caller: &Caller, actor: ActorKey, queue: &Queue) -> Option<Call> {
+pub(crate) fn wake_call(caller: &Caller, actor: ActorKey, queue: &Queue) -> Option<Call> {
     let payload = if *queue == Queue::JOBS { Bytes::from_static(JOBS) } else { Bytes::new() };
     let is_run = caller.view().has_actors(&actor.actor_type);
     is_run.then(|| caller.call((actor.actor_type, actor.actor_id), WAKE, payload).timeout(WAKE_TIMEOUT))
+}
+
+/// Returns true for the answer of a silo of an earlier version to one of the methods for messages.
+fn is_unknown(method: &str, error: &Error) -> bool {
+    error.kind() == ErrorKind::InvalidArgument && error.message().contains(method)
 }
 
 /// Wakes an actor for a queue. `work` lasts until its silo has taken over.

@@ -3,16 +3,17 @@
 //!
 //! The partitions have a ring of their own, because silos of earlier versions read reminders, but no messages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use quark_core::metrics::{Instrument, InstrumentKind, MetricSet};
-use quark_core::{Caller, Handler, Request, Result, SiloBuilder, Text};
+use quark_core::metrics::{Backlog, Instrument, InstrumentKind, MetricSet};
+use quark_core::{Caller, Handler, Request, Result, SiloBuilder};
 use tokio::runtime::Handle;
 
+use super::WAKE;
 use super::intake::{self, ENQUEUE};
 use crate::clock::{Alarm, Clock, ReminderPoller};
 use crate::operation::OperationOptions;
@@ -76,24 +77,22 @@ pub(crate) fn add_to(silo: SiloBuilder, link: &StoreLink, clock: &Clock) -> Silo
     })
 }
 
-/// The messages of one actor type.
-#[derive(Clone, Copy, Default)]
-struct Backlog {
-    waiting: u64,
-    set_aside: u64,
-    age: Duration,
-}
-
-impl Backlog {
-    fn add(&mut self, queue: &QueueSummary, now: SystemTime) {
-        *(if queue.queue == Queue::ASIDE { &mut self.set_aside } else { &mut self.waiting }) += queue.length;
-        if queue.queue.is_for_turns() {
-            self.age = self.age.max(now.duration_since(queue.sent).unwrap_or_default());
-        }
+/// `is_outdated` is true if the actor's silo knows no messages.
+fn backlog_of(queue: &QueueSummary, now: SystemTime, is_outdated: bool) -> Backlog {
+    if queue.queue == Queue::ASIDE {
+        return Backlog { set_aside: queue.length, ..Backlog::default() };
+    }
+    let age = now.duration_since(queue.sent).ok().filter(|_| queue.queue.is_for_turns());
+    Backlog {
+        waiting: queue.length,
+        waiting_for_update: if is_outdated { queue.length } else { 0 },
+        set_aside: 0,
+        age: age.unwrap_or_default().as_secs_f64(),
     }
 }
 
-type Backlogs = BTreeMap<Text, Backlog>;
+/// By actor type.
+type Backlogs = BTreeMap<String, Backlog>;
 
 struct Reader {
     link: StoreLink,
@@ -170,18 +169,22 @@ impl Reader {
             let page = self.link.list_queues(partitions.clone(), after, PAGE).await?;
             let Some(last) = page.last() else { return Ok(backlogs) };
             let now = self.link.now().await?.shown;
-            page.iter().for_each(|queue| {
-                backlogs.entry(queue.actor.actor_type.clone()).or_default().add(queue, now)
-            });
             let is_wanted = |queue: &&QueueSummary| {
                 queue.queue != Queue::ASIDE && (!is_routine || queue.due <= now + INTERVAL)
             };
             let mut due: Vec<_> = page.iter().filter(is_wanted).collect();
             due.dedup_by_key(|queue| (&queue.actor, queue.queue == Queue::JOBS));
-            let calls = due
-                .into_iter()
-                .filter_map(|queue| super::wake_call(caller, queue.actor.clone(), &queue.queue));
-            join_all(calls.map(IntoFuture::into_future)).await;
+            let calls = due.into_iter().filter_map(|queue| {
+                let call = super::wake_call(caller, queue.actor.clone(), &queue.queue)?;
+                Some(async {
+                    call.await.is_err_and(|error| super::is_unknown(WAKE, &error)).then_some(&queue.actor)
+                })
+            });
+            let outdated: BTreeSet<_> = join_all(calls).await.into_iter().flatten().collect();
+            for queue in &page {
+                let backlog = backlog_of(queue, now, outdated.contains(&queue.actor));
+                backlogs.entry(queue.actor.actor_type.to_string()).or_default().add(&backlog);
+            }
             if page.len() < PAGE {
                 return Ok(backlogs);
             }
@@ -216,18 +219,19 @@ impl Handler for ReaderHandler {
         let _ = self.0.runtime.set(runtime.clone());
     }
 
-    fn collect_metrics(&self, metrics: &mut MetricSet) {
+    fn backlogs(&self) -> Backlogs {
         let mut all = Backlogs::new();
         for (actor_type, backlog) in self.0.backlogs().values().flatten() {
-            let sum = all.entry(actor_type.clone()).or_default();
-            (sum.waiting, sum.set_aside) = (sum.waiting + backlog.waiting, sum.set_aside + backlog.set_aside);
-            sum.age = sum.age.max(backlog.age);
+            all.entry(actor_type.clone()).or_default().add(backlog);
         }
-        for (actor_type, Backlog { waiting, set_aside, age }) in all {
-            for (instrument, number) in
-                [(WAITING, waiting as f64), (SET_ASIDE, set_aside as f64), (AGE, age.as_secs_f64())]
+        all
+    }
+
+    fn collect_metrics(&self, metrics: &mut MetricSet) {
+        for (actor_type, Backlog { waiting, set_aside, age, .. }) in self.backlogs() {
+            for (instrument, number) in [(WAITING, waiting as f64), (SET_ASIDE, set_aside as f64), (AGE, age)]
             {
-                metrics.number(instrument, vec![("quark.actor.type", actor_type.to_string())], number);
+                metrics.number(instrument, vec![("quark.actor.type", actor_type.clone())], number);
             }
         }
     }

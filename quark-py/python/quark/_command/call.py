@@ -19,7 +19,10 @@ does not end with one; a pipe or a file gets only the bytes. An answer in parts 
 
 For the types that `quark actors` lists, each PAYLOAD is one argument of the method, or NAME=VALUE for an argument by
 name. What is not JSON is text: apple is the same as '"apple"', but 3 is a number, true a boolean, and '"3"' the text.
-The reply is a line of JSON, or nothing if it is null."""
+The reply is a line of JSON, or nothing if it is null.
+
+With --key, the call takes effect once, however often the command is run. With --enqueue, it is stored as a message, and the
+command does not wait for the method. Both take arguments, also for a type that no silo runs at the moment."""
 
 
 def add_options(sub: argparse.ArgumentParser) -> None:
@@ -37,6 +40,8 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     )
     add_cluster(sub)
     sub.add_argument("--timeout", metavar="S", type=seconds, help="the timeout of a call, in seconds (default: 30)")
+    sub.add_argument("--key", metavar="KEY", dest="idempotency_key", help="an idempotency key, as in order-17")
+    sub.add_argument("--enqueue", action="store_true", help="store a message or a job, instead of calling")
     sub.add_argument(
         "--repeat",
         metavar="N",
@@ -49,6 +54,8 @@ def add_options(sub: argparse.ArgumentParser) -> None:
 def run(options: Options) -> int:
     """Makes the calls and prints the last reply."""
     url = options.url()
+    if options.enqueue or options.idempotency_key is not None:
+        return _run_once(options)
     client = options.client(Client)
     trips: List[float] = []
     reply = b""
@@ -76,6 +83,22 @@ def run(options: Options) -> int:
         client.stop(0.0)  # No calls are in progress.
     _print_reply(reply, takes_arguments)
     print(round_trips(trips), file=sys.stderr)
+    return 0
+
+
+def _run_once(options: Options) -> int:
+    """Enqueues a message, or makes a call with a key. Only actors take these."""
+    if options.repeat:
+        raise options.refused(f"--repeat does not go with {'--enqueue' if options.enqueue else '--key'}")
+    options.check_discovery()
+    call, key = (options.actor_type, options.actor_id, options.method, arguments(options)), options.idempotency_key
+    with options.client(Client) as client:
+        if options.enqueue:
+            client._native.enqueue(None, (*call, None, None, None, "json"), options.timeout, None, key)
+            if not any(options.actor_type in silo.actors for silo in client.silos()):
+                output.warn(f"the message is stored, and waits until a silo runs the type {options.actor_type}")
+        else:
+            _print_reply(client.call(*call, timeout=options.timeout, encoding="json", idempotency_key=key), True)
     return 0
 
 

@@ -46,6 +46,8 @@ class Options(argparse.Namespace):
     payload: List[str]
     timeout: Optional[float]
     repeat: Optional[int]
+    enqueue: bool
+    idempotency_key: Optional[str]
 
     only_type: Optional[str]
     silos: List[List[str]]
@@ -62,6 +64,8 @@ class Options(argparse.Namespace):
     action: str
     storage: Optional[str]
     replace: bool
+    aside: bool
+    force: bool
 
     words: List[str]
     tls_authority: Optional[str]
@@ -127,7 +131,7 @@ Exit codes: 0 success, 1 failure, 2 invalid usage, 130 interrupted."""
 
 
 #: Each is a module of this package.
-COMMANDS = ("silo", "call", "actors", "status", "top", "web", "state", "ring", "certs", "version")
+COMMANDS = ("silo", "call", "actors", "status", "top", "web", "state", "messages", "ring", "certs", "version")
 
 
 def _command(name: str) -> Any:

@@ -56,6 +56,11 @@ def printable(text: str) -> str:
     return "".join(c if c.isprintable() else c.encode("unicode_escape").decode("ascii") for c in text)
 
 
+def warn(text: str) -> None:
+    """Prints a warning to stderr."""
+    print(f"quark: warning: {printable(text)}", file=sys.stderr)
+
+
 def columns() -> int:
     """Returns the width of the terminal, at least 40; 80 if there is no terminal."""
     return max(shutil.get_terminal_size((80, 24)).columns, 40)

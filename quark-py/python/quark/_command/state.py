@@ -2,13 +2,12 @@
 
 import argparse
 import base64
-import os
 import sys
 import time
 from typing import Tuple
 
 from .. import _quark
-from . import output
+from . import output, stores
 from .options import Options
 from .state_transfer import Record, Reminder, export_lines, import_lines, records, reminders
 
@@ -25,7 +24,7 @@ Reads and changes the states that silos with storage= keep, also while they run.
   quark state retry TYPE ID NAME calls a reminder that was set aside again
 
 A silo that runs the actor at the time of an import or a deletion notices it when it stores a change. That call fails with
-CONFLICT, and the next one begins with what is stored."""
+CONFLICT, and the next one begins with what is stored. Export, import and delete leave out messages and the keys of calls."""
 
 ACTIONS = ("list", "show", "export", "import", "delete", "reminders", "retry")
 
@@ -40,17 +39,19 @@ _WORDS = {
     "retry": (3, 3),
 }
 
+#: The warnings of the actions that pass over messages.
+_WITHOUT_MESSAGES = {
+    "export": "the store has messages, and the export has neither them nor the keys of calls; a restore from it loses both",
+    "import": "the store has messages; they and the keys of calls stay, and apply to the imported states",
+    "delete": "the actor has messages; they and its keys stay, and a message starts it anew",
+}
+
 
 def add_options(sub: argparse.ArgumentParser) -> None:
     """Adds the arguments of the command."""
     sub.add_argument("action", metavar="ACTION", choices=ACTIONS, help=", ".join(ACTIONS))
     sub.add_argument("words", metavar="TYPE ID", nargs="*", default=[], help="an actor, as in Cart ann")
-    sub.add_argument(
-        "--storage",
-        metavar="URL",
-        default=_quark.variable("QUARK_STORAGE"),
-        help="sqlite:PATH or redis://HOST, as the silos have it (default: QUARK_STORAGE)",
-    )
+    stores.add_option(sub)
     sub.add_argument(
         "--cluster",
         metavar="NAME",
@@ -66,14 +67,9 @@ def run(options: Options) -> int:
     if not least <= len(options.words) <= most:
         wanted = "TYPE ID" + " NAME" * (least == 3) if least else "at most TYPE" if most else "nothing"
         raise options.refused(f"{options.action} takes {wanted} after it")
-    if options.storage is None:
-        raise options.refused("--storage URL is missing, and QUARK_STORAGE is not set")
-    if options.storage.startswith("memory:"):
-        raise options.refused("memory:// is within one process")
-    scheme, _, path = options.storage.partition(":")
-    if scheme == "sqlite" and options.action != "import" and path and not os.path.exists(path):
-        raise options.refused(output.printable(f"there is no file {path}"))
-    store = _quark.Store(options.storage, options.cluster)
+    store = stores.opened(options, may_be_new=options.action == "import")
+    if options.action in _WITHOUT_MESSAGES and _has_messages(options, store):
+        output.warn(f"{_WITHOUT_MESSAGES[options.action]} (hint: {' '.join(['quark messages list', *options.words])})")
     if options.action == "import":
         try:
             print(import_lines(store, sys.stdin.buffer, options.replace))
@@ -101,16 +97,19 @@ def run(options: Options) -> int:
 
 def _export(options: Options, store: _quark.Store) -> None:
     is_empty = True
-    for line in export_lines(store, _warn, *options.words):
+    for line in export_lines(store, output.warn, *options.words):
         sys.stdout.buffer.write(line + b"\n")  # UTF-8, whatever the locale says.
         is_empty = False
     if is_empty:
         what = f"no state of the type {options.words[0]}" if options.words else "no state"
-        _warn(f"the cluster {options.cluster} has {what} in this store (hint: --cluster NAME chooses another one)")
+        output.warn(f"the cluster {options.cluster} has {what} in this store (hint: --cluster NAME chooses another one)")
 
 
-def _warn(text: str) -> None:
-    print(f"quark: warning: {output.printable(text)}", file=sys.stderr)
+def _has_messages(options: Options, store: _quark.Store) -> bool:
+    messages = _quark.Messages(store, options.words, False, (0, 0))
+    while not messages.left_out() and messages.next_page() is not None:
+        pass
+    return messages.left_out() > 0
 
 
 def _time(seconds: float) -> str:

@@ -1,0 +1,347 @@
+//! Lists, retries and drops the messages in a store, also while silos run.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use quark_core::{Caller, Result, Text};
+
+use crate::delivery::messages::{Attempt, wake_call};
+use crate::rows::Rows;
+use crate::storage::commit::{Commit, Outcome};
+use crate::storage::queues::{MessageId, Queue, QueueSummary};
+use crate::storage::{ActorKey, Committer, PARTITIONS, Store};
+
+/// The number of queues, and of messages, that are read at a time.
+const PAGE: usize = 500;
+
+/// The messages and jobs in a store. Listing them neither creates nor changes it.
+///
+/// ```
+/// # async fn example() -> quark_actors::Result<()> {
+/// use quark_actors::messages::{Selection, StoredMessages};
+///
+/// let stored = StoredMessages::of(&quark_actors::storage::open(&"sqlite:bank.db".parse()?, "quark")?);
+/// let mut listing = stored.list(Selection::all().of_type("Account").set_aside());
+/// while let Some(page) = listing.next_page().await? {
+///     stored.retry(&page, false).await?;
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct StoredMessages(Committer);
+
+/// What [`StoredMessages::retry`] has done.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Retried {
+    /// The number of messages that are due again.
+    pub retried: usize,
+    /// The number of jobs that were left alone, because they are older than their keys.
+    pub too_old: usize,
+}
+
+impl StoredMessages {
+    /// Uses a store. If it keeps no messages, each operation says so.
+    #[must_use]
+    pub fn of(store: &Arc<dyn Store>) -> Self {
+        Self(Committer::new(store, Arc::default(), Arc::default()))
+    }
+
+    /// Lists messages queue by queue, each in its order. It is no snapshot.
+    #[must_use]
+    pub fn list(&self, selection: Selection) -> Listing {
+        let (queues, store) = (VecDeque::new(), self.0.clone());
+        Listing { store, selection, queues, last: None, has_more_queues: true, cursor: None, left_out: 0 }
+    }
+
+    /// Makes messages due that have failed, with a new `give_up_after`. One that was set aside goes to the end of its sender's
+    /// queue. Leaves alone those that have not failed, are known to run, or have changed since they were listed.
+    ///
+    /// A job that is older than its keys needs `force`, because the calls that it repeats can take effect again.
+    ///
+    /// # Errors
+    /// Those of the store. Some of the messages may have been retried.
+    pub async fn retry(&self, messages: &[ListedMessage], force: bool) -> Result<Retried> {
+        let (now, mut too_old) = (self.0.now().await?, 0);
+        let changes = messages.iter().filter_map(|ListedMessage { attempt, .. }| {
+            let rows = attempt.retried(now)?;
+            let is_too_old = !force && attempt.has_outlived_keys(now);
+            too_old += usize::from(is_too_old);
+            (!is_too_old).then_some((attempt.actor(), rows))
+        });
+        let changes = changes.collect();
+        Ok(Retried { retried: self.commit(changes, now).await?, too_old })
+    }
+
+    /// Deletes messages, without sending their `on_error`. Returns their number, without those that have changed since they were
+    /// listed. A turn that one of them has begun is not stored.
+    ///
+    /// # Errors
+    /// Those of the store. Some of the messages may have been deleted.
+    pub async fn delete(&self, messages: &[ListedMessage]) -> Result<usize> {
+        let changes = messages.iter().map(|listed| (listed.actor(), listed.attempt.dropped())).collect();
+        self.commit(changes, self.0.now().await?).await
+    }
+
+    /// Has the receivers of these messages read their queues now. Otherwise they notice a change within 10 s.
+    pub async fn wake(caller: &Caller, messages: &[ListedMessage]) {
+        let mut receivers: Vec<_> =
+            messages.iter().map(|listed| (listed.actor(), listed.attempt.queue())).collect();
+        receivers.dedup();
+        let calls =
+            receivers.into_iter().filter_map(|(actor, queue)| wake_call(caller, actor.clone(), queue));
+        join_all(calls.map(IntoFuture::into_future).collect::<Vec<_>>()).await;
+    }
+
+    /// Stores the changes in order, and returns the number of those whose conditions held.
+    async fn commit(&self, changes: Vec<(&ActorKey, Rows)>, now: SystemTime) -> Result<usize> {
+        let mut stored = 0;
+        for of_actor in changes.chunk_by(|one, other| one.0 == other.0) {
+            let (actor, mut all) = (of_actor[0].0, Rows::default());
+            for (_, rows) in of_actor {
+                all.append(rows.clone());
+            }
+            if self.commit_rows(actor, all, now).await? {
+                stored += of_actor.len();
+                continue;
+            }
+            for (_, rows) in of_actor {
+                stored += usize::from(self.commit_rows(actor, rows.clone(), now).await?);
+            }
+        }
+        Ok(stored)
+    }
+
+    async fn commit_rows(&self, actor: &ActorKey, rows: Rows, now: SystemTime) -> Result<bool> {
+        let (conditions, rows) = rows.into_commit(now);
+        Ok(self.0.commit(Commit { actor: actor.clone(), record: None, conditions, rows }).await?
+            == Outcome::Stored)
+    }
+}
+
+/// The messages that a [`Listing`] has.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Selection {
+    actor_type: Option<Text>,
+    actor_id: Option<Text>,
+    id: Option<MessageId>,
+    only_aside: bool,
+    most_waiting: u64,
+    most_aside: u64,
+}
+
+impl Selection {
+    /// Selects all messages and jobs.
+    pub fn all() -> Self {
+        Self {
+            actor_type: None,
+            actor_id: None,
+            id: None,
+            only_aside: false,
+            most_waiting: u64::MAX,
+            most_aside: u64::MAX,
+        }
+    }
+
+    /// Only those for actors of this type.
+    pub fn of_type(self, actor_type: impl Into<Text>) -> Self {
+        Self { actor_type: Some(actor_type.into()), ..self }
+    }
+
+    /// Only those for this actor.
+    pub fn of_actor(self, actor: ActorKey) -> Self {
+        Self { actor_type: Some(actor.actor_type), actor_id: Some(actor.actor_id), ..self }
+    }
+
+    /// Only the one with this id.
+    pub fn with_id(self, id: MessageId) -> Self {
+        Self { id: Some(id), ..self }
+    }
+
+    /// Only those that were set aside.
+    pub fn set_aside(self) -> Self {
+        Self { only_aside: true, ..self }
+    }
+
+    /// Only the first ones: `waiting` of each queue, and `aside` of those that an actor has set aside.
+    pub fn first(self, waiting: u64, aside: u64) -> Self {
+        Self { most_waiting: waiting, most_aside: aside, ..self }
+    }
+
+    fn partitions(&self) -> Vec<u16> {
+        match self.actor_type.clone().zip(self.actor_id.clone()) {
+            Some((actor_type, actor_id)) => vec![ActorKey { actor_type, actor_id }.partition()],
+            None => (0..PARTITIONS).collect(),
+        }
+    }
+
+    fn has(&self, QueueSummary { actor, queue, .. }: &QueueSummary) -> bool {
+        self.actor_type.as_ref().is_none_or(|wanted| *wanted == actor.actor_type)
+            && self.actor_id.as_ref().is_none_or(|wanted| *wanted == actor.actor_id)
+            && (!self.only_aside || *queue == Queue::ASIDE)
+    }
+}
+
+/// Reads selected messages in pages. Its memory does not depend on their number.
+pub struct Listing {
+    store: Committer,
+    selection: Selection,
+    /// The selected queues that were found, and are yet to be read.
+    queues: VecDeque<QueueSummary>,
+    last: Option<(ActorKey, Queue)>,
+    has_more_queues: bool,
+    cursor: Option<Cursor>,
+    left_out: u64,
+}
+
+/// A place in a queue.
+struct Cursor {
+    actor: ActorKey,
+    queue: Queue,
+    after: Option<u64>,
+    /// At most the length that the queue had. Otherwise a message that is retried, and set aside again, would come for ever.
+    left: u64,
+}
+
+impl Listing {
+    /// Returns the next messages; `None` at the end. A page may be empty, so that no call takes long.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn next_page(&mut self) -> Result<Option<Vec<ListedMessage>>> {
+        while self.cursor.is_none() {
+            let Some(QueueSummary { actor, queue, length, .. }) = self.queues.pop_front() else {
+                return Ok(self.find_queues().await?.then(Vec::new));
+            };
+            let Selection { most_waiting, most_aside, .. } = self.selection;
+            let left = length.min(if queue == Queue::ASIDE { most_aside } else { most_waiting });
+            self.left_out += length - left;
+            self.cursor = (left > 0).then_some(Cursor { actor, queue, after: None, left });
+        }
+        self.read().await.map(Some)
+    }
+
+    /// Returns the number of messages that [`Selection::first`] has left out so far.
+    #[must_use]
+    pub fn left_out(&self) -> u64 {
+        self.left_out
+    }
+
+    /// Returns false if there are no further queues.
+    async fn find_queues(&mut self) -> Result<bool> {
+        if !self.has_more_queues {
+            return Ok(false);
+        }
+        let (partitions, after) = (self.selection.partitions(), self.last.clone());
+        let page =
+            self.store.read_rows("list_queues", |store| store.list_queues(partitions, after, PAGE)).await?;
+        self.has_more_queues = page.len() == PAGE;
+        self.last = page.last().map(|last| (last.actor.clone(), last.queue.clone()));
+        self.queues.extend(page.into_iter().filter(|queue| self.selection.has(queue)));
+        Ok(true)
+    }
+
+    async fn read(&mut self) -> Result<Vec<ListedMessage>> {
+        let Some(cursor) = &mut self.cursor else { return Ok(Vec::new()) };
+        let (actor, queue, after) = (cursor.actor.clone(), cursor.queue.clone(), cursor.after);
+        let most = usize::try_from(cursor.left).map_or(PAGE, |left| left.min(PAGE));
+        let page = self
+            .store
+            .read_rows("next_messages", |store| store.read_queue(actor, queue, after, most))
+            .await?;
+        cursor.after = page.last().map(|(position, _)| *position);
+        cursor.left = if page.is_empty() { 0 } else { cursor.left.saturating_sub(page.len() as u64) };
+        let wanted =
+            page.into_iter().filter(|(_, message)| self.selection.id.is_none_or(|id| id == message.id));
+        let listed: Vec<_> = wanted
+            .map(|(_, message)| ListedMessage {
+                sender: message.sender.sender(),
+                sent: message.sent,
+                attempt: Attempt::new(cursor.actor.clone(), cursor.queue.clone(), message),
+            })
+            .collect();
+        if cursor.left == 0 {
+            self.cursor = None;
+        }
+        if self.selection.id.is_some() && !listed.is_empty() {
+            (self.cursor, self.has_more_queues) = (None, false);
+            self.queues.clear();
+        }
+        Ok(listed)
+    }
+}
+
+/// A message or a job, as it was when it was listed.
+#[derive(Clone)]
+pub struct ListedMessage {
+    attempt: Attempt,
+    sender: Option<ActorKey>,
+    sent: SystemTime,
+}
+
+impl ListedMessage {
+    /// Returns its id, which is also its operation id.
+    #[must_use]
+    pub fn id(&self) -> MessageId {
+        self.attempt.id()
+    }
+
+    /// Returns its receiver.
+    #[must_use]
+    pub fn actor(&self) -> &ActorKey {
+        self.attempt.actor()
+    }
+
+    /// Returns the method of the receiver.
+    #[must_use]
+    pub fn method(&self) -> &str {
+        self.attempt.method()
+    }
+
+    /// Returns the encoding and the bytes of its arguments; `None` if it cannot be read.
+    #[must_use]
+    pub fn arguments(&self) -> Option<(&str, &Bytes)> {
+        self.attempt.body().map(|body| (body.encoding.as_str(), &body.arguments))
+    }
+
+    /// Returns its sender; `None` if it came from outside of actors, or is an `on_error`.
+    #[must_use]
+    pub fn sender(&self) -> Option<&ActorKey> {
+        self.sender.as_ref()
+    }
+
+    /// Returns the time at which it was sent, on the store's clock.
+    #[must_use]
+    pub fn sent(&self) -> SystemTime {
+        self.sent
+    }
+
+    /// Returns true if it was set aside.
+    #[must_use]
+    pub fn is_set_aside(&self) -> bool {
+        *self.attempt.queue() == Queue::ASIDE
+    }
+
+    /// Returns true if a silo has noted that it runs it. Jobs always do so, messages only after a crash or a delay.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.attempt.is_claimed()
+    }
+
+    /// Returns the number of its attempts that have failed or crashed.
+    #[must_use]
+    pub fn attempts(&self) -> u32 {
+        self.attempt.attempts()
+    }
+
+    /// Returns its last error; empty if there was none.
+    #[must_use]
+    pub fn error(&self) -> &str {
+        self.attempt.problem()
+    }
+}

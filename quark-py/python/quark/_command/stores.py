@@ -1,0 +1,30 @@
+"""The option ``--storage`` of the commands that work on a store."""
+
+import argparse
+import os
+
+from .. import _quark
+from . import output
+from .options import Options
+
+
+def add_option(sub: argparse.ArgumentParser) -> None:
+    """Adds the option."""
+    sub.add_argument(
+        "--storage",
+        metavar="URL",
+        default=_quark.variable("QUARK_STORAGE"),
+        help="sqlite:PATH or redis://HOST, as the silos have it (default: QUARK_STORAGE)",
+    )
+
+
+def opened(options: Options, may_be_new: bool = False) -> _quark.Store:
+    """Opens the store, which is required."""
+    if options.storage is None:
+        raise options.refused("--storage URL is missing, and QUARK_STORAGE is not set")
+    if options.storage.startswith("memory:"):
+        raise options.refused("memory:// is within one process")
+    scheme, _, path = options.storage.partition(":")
+    if scheme == "sqlite" and not may_be_new and path and not os.path.exists(path):
+        raise options.refused(output.printable(f"there is no file {path}"))
+    return _quark.Store(options.storage, options.cluster)
