@@ -135,6 +135,26 @@ async def test_each_plain_or_retried_call_has_an_id_of_its_own(silo: quark.Silo)
         quark.operation_id()
 
 
+async def test_a_reminder_keeps_its_id_when_it_is_repeated_and_hooks_and_handlers_have_one(quark_cluster: Cluster) -> None:
+    class Reminded(Till):
+        async def on_activate(self) -> None:
+            self.hook_ids = {quark.operation_id(), quark.operation_id()}
+
+        async def later(self) -> List[str]:
+            self.remind("_fail_once", after=10, every=100)
+            return list(self.hook_ids)
+
+        async def _fail_once(self) -> None:
+            runs.append(quark.operation_id())
+            assert len(runs) > 1
+
+    async with quark_cluster.silo("a", actors=[Reminded], handler=lambda request: quark.operation_id().encode()) as silo:
+        [of_hook] = await silo.actor(Reminded, "1").later()
+        await quark_cluster.advance(120)
+        of_handler = (await silo.call("Echo", "1", "id")).decode()
+    assert runs[0] == runs[1] and len({*runs, of_hook, of_handler}) == 4
+
+
 async def test_a_key_is_refused_where_it_cannot_hold(quark_cluster: Cluster, silo: quark.Silo) -> None:
     keyed = silo.actor(Till, "1", idempotency_key="a")
     with pytest.raises(quark.InvalidArgumentError, match="save") as error:

@@ -131,3 +131,19 @@ def test_a_program_ends_well_while_its_store_is_at_work():
         silo.actor(Note, "ann", one_way=True).read()
         began.wait()
     """)
+
+
+def test_a_store_that_cannot_keep_messages_refuses_them_and_keys():
+    class Sender(Note):
+        def send(self) -> None:
+            self.enqueue(self.add, "sent")
+
+    with blocking.Silo("a", **{**options(DictStore()), "actors": [Sender]}) as silo:
+        sender = silo.actor(Sender, "1")
+        with pytest.raises(quark.HandlerFailedError, match="InvalidArgumentError.*store"):
+            sender.send()
+        with pytest.raises(quark.InvalidArgumentError, match="store"):
+            quark.enqueue(sender.add, "enqueued")
+        with pytest.raises(quark.InvalidArgumentError, match="store"):
+            silo.actor(Sender, "1", retry=True).add("keyed")
+        assert sender.add("plain") == "plain"
