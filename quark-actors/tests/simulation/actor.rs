@@ -365,6 +365,8 @@ impl RunningTurn<'_> {
             Action::Deactivate => {
                 self.run.count(Feature::Deactivation);
                 self.state.deactivate();
+                // Also after a loan, whose last hook is told of a failure instead.
+                self.run.report(Event::Timed { turn: self.id, is_set: false });
             }
             Action::Delete => {
                 self.run.count(Feature::Deletion);

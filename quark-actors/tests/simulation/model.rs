@@ -60,6 +60,8 @@ pub(crate) struct Actor {
     pub(crate) tokens: BTreeSet<u64>,
     /// Only the weaker promises hold: the store was set back, or took a write that only a mark could have kept out.
     pub(crate) is_weakened: bool,
+    /// A write that its silo had settled as not stored has landed in a store that was set back.
+    pub(crate) has_revived_write: bool,
     /// A successful turn has set the timer, and only failures have ended the actor since.
     has_timer: bool,
 }
@@ -440,6 +442,7 @@ impl Model {
         let is_guarded = self.is_guarded(write);
         let actor = &mut self.actors[write.actor];
         actor.is_weakened = !is_guarded;
+        actor.has_revived_write |= write.is_late && !actor.lost.is_empty();
         actor.writers.insert(write.silo);
         actor.ever_stored.extend(write.after.changes());
         match (std::mem::replace(&mut actor.stored, write.after.clone()).state, &write.after.state) {
