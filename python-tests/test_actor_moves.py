@@ -2,6 +2,8 @@
 
 import asyncio
 import collections
+import os
+import signal
 from typing import Counter, List
 
 import pytest
@@ -113,3 +115,20 @@ async def test_an_actor_that_moves_ends_first_and_brings_its_state(has_store: bo
             assert sorted(ends) == sorted(f"{number} moved at a" for number in there)
             ends.clear()
         assert sorted(ends) == sorted(f"{number} stopped at b" for number in there)
+
+
+async def test_a_silo_that_was_suspended_reads_the_states_again(redis_url, cluster_name, tmp_path):
+    storage = f"sqlite:{tmp_path / 'carts.db'}"
+    async with Process("a", redis_url, cluster_name, storage) as suspended:
+        async with quark.Silo("b", membership=redis_url, cluster=cluster_name, actors=[Cart], storage=storage) as silo:
+            await until("both silos are seen", lambda: len(silo.silos()) == 2)
+            name = next(name for name in map(str, range(100)) if silo.owner("Cart", name) == "a")
+            await silo.actor(Cart, name).add("apple")
+            os.kill(suspended.pid, signal.SIGSTOP)
+            # Stands for a silo that takes over, and of which the suspended one never hears.
+            async with quark.Silo("c", membership="memory://c", cluster=cluster_name, actors=[Cart], storage=storage) as other:
+                await other.actor(Cart, name).add("apple")
+            await asyncio.sleep(3.1)  # The lease under which a silo serves.
+            os.kill(suspended.pid, signal.SIGCONT)
+            await until("the object ends", lambda: f"{name} failed" in suspended.ends)
+            assert await silo.actor(Cart, name, retry=True).items() == {"apple": 2}

@@ -18,7 +18,7 @@ pub enum EndReason {
     Moved,
     /// The actor's silo is stopping.
     Stopped,
-    /// A save failed, or a turn failed after changing the state or under a failure policy that deactivates the actor.
+    /// A save failed, the silo was absent, or a turn failed after changing the state or under a failure policy that deactivates the actor.
     Failed,
     /// The actor deleted itself and its state.
     Deleted,

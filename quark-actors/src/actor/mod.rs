@@ -975,6 +975,11 @@ impl<O: Clone, T> Actor<O, T> {
         has_something
     }
 
+    /// Ends the object after its turn, because the store may have a newer state. The actor stays on this silo.
+    pub(crate) fn distrust_object(&mut self) {
+        self.lifecycle.end(EndReason::Failed);
+    }
+
     /// Ends the wait for the right to start the actor. Without the right, it belongs elsewhere.
     pub(crate) fn resume(&mut self, cx: &mut Context<'_, O, T>, has_right: bool) {
         self.awaits_right = false;

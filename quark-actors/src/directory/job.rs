@@ -580,7 +580,7 @@ impl<H: Host> Job<H> {
         let (error, aftermath) = self.slot.apply(|actor, cx| actor.failed(cx, self.number, failure));
         match role {
             Role::Unawaited(ref method) => {
-                self.slot.directory().report_unawaited(self.slot.id(), method, &error)
+                self.slot.directory().report_unawaited(self.slot.id(), method, &error);
             }
             Role::OneCommit(turn) => turn.fail(error.clone()),
             _ => {}

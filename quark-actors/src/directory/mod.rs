@@ -180,7 +180,21 @@ impl<H: Host> Directory<H> {
         tokio::spawn(wake_actors(self.this.clone()));
         tokio::spawn(watch_steps(self.this.clone()));
         tokio::spawn(begin_rounds(self.this.clone()));
+        if self.policy.has_store {
+            let this = self.this.clone();
+            tokio::spawn(host::on_each_absence(caller, move || {
+                drop(this.upgrade().inspect(|this| this.distrust_objects()))
+            }));
+        }
         self.handover.start(caller);
+    }
+
+    /// Has the live actors read their states again after an absence of this silo. Another one may have run them meanwhile, and
+    /// this one learns of its eviction only if the membership has not forgotten it.
+    fn distrust_objects(&self) {
+        if self.handover.has_peers() {
+            self.table.all(|_| true).iter().for_each(|slot| slot.tell(|actor, _| actor.distrust_object()));
+        }
     }
 
     // ---- Requests ------------------------------------------------------------------------------------------------

@@ -62,6 +62,20 @@ pub fn silo_data<T: Default + Send + Sync + 'static>(caller: &crate::Caller) -> 
     caller.0.host_data()
 }
 
+/// Calls `then` each time that the silo stops serving because it was suspended, cut off or evicted. Ends with the silo.
+pub fn on_each_absence<F: FnMut()>(caller: &crate::Caller, mut then: F) -> impl Future<Output = ()> + use<F> {
+    let mut lease = caller.0.membership().watch_lease();
+    let mut seen = lease.borrow().losses();
+    async move {
+        while lease.changed().await.is_ok() {
+            let losses = lease.borrow_and_update().losses();
+            if std::mem::replace(&mut seen, losses) != losses {
+                then();
+            }
+        }
+    }
+}
+
 /// Checks the names of a call.
 ///
 /// # Errors

@@ -33,6 +33,12 @@ pub(crate) struct LeaseState {
     losses: u64,
 }
 
+impl LeaseState {
+    pub(crate) fn losses(self) -> u64 {
+        self.losses
+    }
+}
+
 impl Default for Lease {
     /// Valid without limit until it is granted or renewed for the first time.
     fn default() -> Self {
