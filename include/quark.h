@@ -704,6 +704,28 @@ typedef struct {
 } quark_message_t;
 
 /**
+ * A message that is yet to be enqueued. Everything it points to is copied before the function returns.
+ */
+typedef struct {
+    /**
+     * The receiver's type.
+     */
+    const char *actor_type;
+    /**
+     * The receiver's id. It need not exist yet.
+     */
+    const char *actor_id;
+    /**
+     * A method that takes a turn, or a job. Only the receiver itself may name one that begins with `_`.
+     */
+    const char *method_name;
+    /**
+     * The arguments.
+     */
+    quark_bytes_view_t arguments;
+} quark_letter_t;
+
+/**
  * Success.
  */
 #define QUARK_OK 0
@@ -1292,11 +1314,13 @@ quark_status_t quark_config_set_actor_threads(quark_config_t *config,
                                               uint32_t threads);
 
 /**
- * Sets the store for the states and reminders of actors: `sqlite:PATH`, `redis://HOST` (or any other Redis
- * URL that `quark_config_set_membership` accepts), or `memory://NAME` for tests. Without a store, states
- * live in memory and move with their actors. All silos of a cluster need the same store. See docs/STATE.md.
+ * Sets the store for the states, reminders, messages and keys of actors:
+ * `sqlite:PATH`, `redis://HOST` (or any other Redis URL that `quark_config_set_membership` accepts), or
+ * `memory://NAME` for tests. Without a store, states live in memory and move with their actors. All silos of a
+ * cluster need the same store. See docs/STATE.md.
  */
-quark_status_t quark_config_set_storage(quark_config_t *config, const char *url);
+quark_status_t quark_config_set_storage(quark_config_t *config,
+                                        const char *url);
 
 /**
  * Sets the maximum size of an actor's state, in bytes. Default 1 MiB.
@@ -1376,6 +1400,51 @@ quark_status_t quark_config_set_callback_threads(quark_config_t *config, uint32_
  */
 quark_status_t quark_config_set_loop(quark_config_t *config,
                                      const quark_loop_t *event_loop);
+
+/**
+ * Describes a method like `quark_config_set_actor_method`, and makes it a job: long work that is started with
+ * `quark_turn_enqueue` and begins again after a crash, a move or a failure. The request function gets it like an
+ * interleaved method, on a thread that turns do not need. It ends with `quark_turn_reply`, or with
+ * `quark_turn_finish_job` in its last turn. A silo with jobs does not start without a store.
+ */
+quark_status_t quark_config_set_actor_job(quark_config_t *config,
+                                          const char *actor_type,
+                                          const char *method_name,
+                                          const char *signature);
+
+/**
+ * Sets how many jobs of the type a silo runs at once: 1 to 1,024, default 100.
+ */
+quark_status_t quark_config_set_actor_max_jobs(quark_config_t *config,
+                                               const char *actor_type,
+                                               uint32_t max_jobs);
+
+/**
+ * Sets how long the answer to a call with a key is remembered, in milliseconds. Default 72 hours.
+ */
+quark_status_t quark_config_set_actor_keep_keys_ms(quark_config_t *config,
+                                                   const char *actor_type,
+                                                   uint64_t time_ms);
+
+/**
+ * Sets how long after its first failure a message or job that still fails is set aside, in milliseconds. Default 24
+ * hours.
+ */
+quark_status_t quark_config_set_actor_give_up_after_ms(quark_config_t *config,
+                                                       const char *actor_type,
+                                                       uint64_t time_ms);
+
+/**
+ * Describes the next parameter of a method whose arguments are JSON. A repeated call with a key may then spell the
+ * same arguments in another way: by `name`, without those that equal their `default_value` (JSON), and with lists
+ * in another order if the parameter `has_sets`. `name` and `default_value` may be NULL.
+ */
+quark_status_t quark_config_set_actor_parameter(quark_config_t *config,
+                                                const char *actor_type,
+                                                const char *method_name,
+                                                const char *name,
+                                                const char *default_value,
+                                                bool has_sets);
 
 /**
  * Sets the callback for the ranges of an actor type's ring that the silo gains and loses. Once per actor
@@ -1577,8 +1646,8 @@ const char *quark_turn_actor_id(const quark_turn_t *turn);
 const quark_silo_t *quark_turn_silo(const quark_turn_t *turn);
 
 /**
- * Returns the method that a request, timer or reminder calls; an empty string for other turns;
- * NULL for NULL. Only timers and reminders call methods whose names begin with `_`.
+ * Returns the method that a request, message, timer or reminder calls; an empty string for other turns;
+ * NULL for NULL. Only the actor's own timers, reminders and messages call methods whose names begin with `_`.
  */
 const char *quark_turn_method_name(const quark_turn_t *turn);
 
@@ -1647,13 +1716,13 @@ bool quark_turn_is_loan(const quark_turn_t *turn);
 quark_status_t quark_turn_set_state(quark_turn_t *turn, quark_bytes_view_t state, quark_error_t **error);
 
 /**
- * Immediately stores the state and the reminders that the turn has set. The turn continues; if it fails
+ * Immediately stores the state, reminders and messages that the turn has set. The turn continues; if it fails
  * later, the actor returns to this state. If the state cannot be stored, the turn continues with the
  * previous state. Blocks.
  *
  * Errors: `QUARK_CONFLICT`, `QUARK_STORAGE_UNAVAILABLE`, `QUARK_PAYLOAD_TOO_LARGE`, `QUARK_HANDLER_FAILED`
- * (the turn was abandoned), and `QUARK_INVALID_ARGUMENT` in an activation, a deactivation or an interleaved
- * method.
+ * (the turn was abandoned), and `QUARK_INVALID_ARGUMENT` in an activation, a deactivation, an interleaved
+ * method, a message or a call with a key. The last two then fail, unless they set their state again.
  */
 quark_status_t quark_turn_save(quark_turn_t *turn, quark_error_t **error);
 
@@ -1731,16 +1800,20 @@ quark_status_t quark_turn_reply(quark_turn_t *turn,
 /**
  * Ends a turn with a refusal, not a failure: nothing that it set is stored, and the actor keeps its data,
  * which the turn must have left unchanged. The caller gets `QUARK_HANDLER_FAILED` with this message and the
- * machine-readable `data`. Both are copied. Any thread; never blocks.
+ * machine-readable `data`. Both are copied. A call with a key remembers the refusal; a message or a job is set
+ * aside, or its `on_error` is sent. Any thread; never blocks.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, in which case the turn fails.
  */
-quark_status_t quark_turn_refuse(quark_turn_t *turn, const char *message, quark_bytes_view_t data);
+quark_status_t quark_turn_refuse(quark_turn_t *turn,
+                                 const char *message,
+                                 quark_bytes_view_t data);
 
 /**
  * Ends a turn with a refusal, because a call that it made has failed with `cause`, which stays yours. The caller
  * gets `QUARK_HANDLER_FAILED` with the same message. It can read the code with `quark_error_inner`; the data of a
- * refusal reaches it unchanged. Any thread; never blocks.
+ * refusal reaches it unchanged. In a message, a job or a call with a key, this is a failure like
+ * `quark_turn_fail_unchanged`, because the next attempt may succeed. Any thread; never blocks.
  *
  * Errors: as `quark_turn_refuse`.
  */
@@ -1777,6 +1850,48 @@ quark_status_t quark_turn_fail_unchanged(quark_turn_t *turn, const char *message
  * Frees a turn without ending it, which counts as a failure. NULL is allowed.
  */
 void quark_turn_free(quark_turn_t *turn);
+
+/**
+ * Returns an id that is unique in the cluster, and the same in each run of one message, job, call with a key or due
+ * reminder. Make the keys of nested calls from it. Every other turn has a new one. NULL for NULL.
+ */
+const char *quark_turn_operation_id(const quark_turn_t *turn);
+
+/**
+ * Returns 1, plus the earlier failures and counted crashes of a message or a job; 0 for NULL.
+ */
+uint32_t quark_turn_attempt(const quark_turn_t *turn);
+
+/**
+ * In a message that was the `on_error` of another, returns the error of that one, which you own. NULL otherwise.
+ */
+quark_error_t *quark_turn_cause(const quark_turn_t *turn);
+
+/**
+ * Returns true in a message, a job and a call with a key. There a refusal is final: it is remembered, or the message
+ * is set aside. So use `quark_turn_refuse` only if another attempt would not help. False for NULL.
+ */
+bool quark_turn_needs_explicit_refusal(const quark_turn_t *turn);
+
+/**
+ * Returns whether this run of a job was cancelled, by `quark_turn_cancel_jobs`, a move or a stop. It gets no more
+ * turns and should end soon, in any way. False for other turns and for NULL.
+ */
+bool quark_turn_is_cancelled(const quark_turn_t *turn);
+
+/**
+ * Makes a turn from `quark_turn_ask` the last one of its job. If it is stored, the job never begins again.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT` in any other turn.
+ */
+quark_status_t quark_turn_finish_job(quark_turn_t *turn, quark_error_t **error);
+
+/**
+ * Cancels the actor's running job and drops those that wait, if this turn succeeds.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT` in an interleaved method or a job.
+ */
+quark_status_t quark_turn_cancel_jobs(quark_turn_t *turn, quark_error_t **error);
 
 /**
  * Captures the context of the callback that runs on this thread; NULL outside of callbacks and in a batch
@@ -1940,6 +2055,19 @@ quark_status_t quark_silo_wait_for(const quark_silo_t *silo,
                                    const char *silo_id,
                                    uint64_t timeout_ms,
                                    quark_error_t **error);
+
+/**
+ * For tests: waits until no message or job in the silo's store is due or running, for at most `timeout_ms` (0: 30 s).
+ * Those that have failed wait for the clock; see `quark_test_network_advance`. Call it on a thread that does not run
+ * `quark_loop_run`.
+ *
+ * Errors: `QUARK_HANDLER_FAILED` if one was set aside; `QUARK_NO_SILO` if no silo runs the type of one;
+ * `QUARK_TIMEOUT`, `QUARK_STORAGE_UNAVAILABLE`, `QUARK_NOT_RUNNING`; `QUARK_INVALID_ARGUMENT` if the silo has no
+ * actors with a store.
+ */
+quark_status_t quark_silo_settle(const quark_silo_t *silo,
+                                 uint64_t timeout_ms,
+                                 quark_error_t **error);
 
 /**
  * Returns whether the silo was started and not stopped. False for NULL.
@@ -2197,6 +2325,132 @@ quark_status_t quark_client_health(const quark_client_t *client,
                                    int32_t *health,
                                    int64_t *since_ms,
                                    char **reason);
+
+/**
+ * Calls an actor like `quark_silo_call`, so that the call takes effect once. Quark repeats it after crashes and
+ * outages of the store, until `timeout_ms` has passed. The actor remembers its reply or refusal, and gives it to
+ * later calls of the method with the same `idempotency_key`: 1 to 1,024 bytes without control characters. With
+ * NULL, Quark makes a key that lasts for this call. See docs/MESSAGES.md.
+ *
+ * Errors: any status code. `QUARK_INVALID_ARGUMENT` for a handler, for an actor without a store, and for a key that
+ * was used with other arguments.
+ */
+quark_status_t quark_silo_call_with_key(const quark_silo_t *silo,
+                                        const char *idempotency_key,
+                                        const char *actor_type,
+                                        const char *actor_id,
+                                        const char *method_name,
+                                        quark_bytes_view_t payload,
+                                        uint64_t timeout_ms,
+                                        quark_bytes_t **reply,
+                                        quark_error_t **error);
+
+/**
+ * The same as `quark_silo_call_with_key`, without waiting. `quark_silo_call_async` describes `callback`, `call` and
+ * the errors.
+ */
+quark_status_t quark_silo_call_with_key_async(const quark_silo_t *silo,
+                                              const char *idempotency_key,
+                                              const char *actor_type,
+                                              const char *actor_id,
+                                              const char *method_name,
+                                              quark_bytes_view_t payload,
+                                              uint64_t timeout_ms,
+                                              quark_reply_fn callback,
+                                              void *user_data,
+                                              quark_call_t **call);
+
+/**
+ * The same as `quark_silo_call_with_key`, for clients.
+ */
+quark_status_t quark_client_call_with_key(const quark_client_t *client,
+                                          const char *idempotency_key,
+                                          const char *actor_type,
+                                          const char *actor_id,
+                                          const char *method_name,
+                                          quark_bytes_view_t payload,
+                                          uint64_t timeout_ms,
+                                          quark_bytes_t **reply,
+                                          quark_error_t **error);
+
+/**
+ * The same as `quark_silo_call_with_key_async`, for clients.
+ */
+quark_status_t quark_client_call_with_key_async(const quark_client_t *client,
+                                                const char *idempotency_key,
+                                                const char *actor_type,
+                                                const char *actor_id,
+                                                const char *method_name,
+                                                quark_bytes_view_t payload,
+                                                uint64_t timeout_ms,
+                                                quark_reply_fn callback,
+                                                void *user_data,
+                                                quark_call_t **call);
+
+/**
+ * Sends a message or starts a job, as a part of this turn, activation or deactivation: it is stored with it, or not
+ * at all, and then takes effect once. Messages to one actor are handled in the order of their sending. Never blocks.
+ * See docs/MESSAGES.md.
+ *
+ * `on_error` may be NULL. It is sent if the message is refused or given up, instead of setting that aside. Its method
+ * gets the error from `quark_turn_cause`.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT` in an interleaved method or a job (see `quark_turn_ask`), without a store that
+ * keeps messages, and for a letter that could never be handled; `QUARK_PAYLOAD_TOO_LARGE` beyond 10,000 messages or
+ * 8 MiB in one turn. The turn goes on without the message, so end it with `quark_turn_fail`.
+ */
+quark_status_t quark_turn_enqueue(quark_turn_t *turn,
+                                  const quark_letter_t *letter,
+                                  const quark_letter_t *on_error,
+                                  quark_error_t **error);
+
+/**
+ * Sends a message or starts a job from outside of actors. Blocks until it is stored, once, for at most `timeout_ms`
+ * (0: the default timeout). `idempotency_key` may be NULL. Otherwise nothing is stored if a message for this actor
+ * and method has had that key. `quark_turn_enqueue` describes `on_error`.
+ *
+ * Errors: any status code. `QUARK_INVALID_ARGUMENT` within a turn (see `quark_turn_enqueue`), without a store that
+ * keeps messages, and for a letter that could never be handled.
+ */
+quark_status_t quark_silo_enqueue(const quark_silo_t *silo,
+                                  const quark_letter_t *letter,
+                                  const quark_letter_t *on_error,
+                                  const char *idempotency_key,
+                                  uint64_t timeout_ms,
+                                  quark_error_t **error);
+
+/**
+ * The same as `quark_silo_enqueue`, without waiting. `callback` is called exactly once, with an empty reply or the
+ * error. `quark_silo_call_async` describes it, and the errors of this function.
+ */
+quark_status_t quark_silo_enqueue_async(const quark_silo_t *silo,
+                                        const quark_letter_t *letter,
+                                        const quark_letter_t *on_error,
+                                        const char *idempotency_key,
+                                        uint64_t timeout_ms,
+                                        quark_reply_fn callback,
+                                        void *user_data);
+
+/**
+ * The same as `quark_silo_enqueue`, for clients.
+ */
+quark_status_t quark_client_enqueue(const quark_client_t *client,
+                                    const quark_letter_t *letter,
+                                    const quark_letter_t *on_error,
+                                    const char *idempotency_key,
+                                    uint64_t timeout_ms,
+                                    quark_error_t **error);
+
+/**
+ * The same as `quark_silo_enqueue_async`, for clients.
+ */
+quark_status_t quark_client_enqueue_async(const quark_client_t *client,
+                                          const quark_letter_t *letter,
+                                          const quark_letter_t *on_error,
+                                          const char *idempotency_key,
+                                          uint64_t timeout_ms,
+                                          quark_reply_fn callback,
+                                          void *user_data);
 
 /**
  * Gets the silos that would own an actor if its owners left one after another: at most `most`, in ring order

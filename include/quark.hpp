@@ -160,6 +160,14 @@ public:
     Error(quark_status_t code, std::string message, std::string data = {})
         : code_(code), message_(std::move(message)), data_(std::move(data)) {}
 
+    /// Creates an error with which an actor declines on purpose. In messages, jobs and calls with a key, only such an error
+    /// is a refusal, and final; all others are failures. quark_json.hpp has refusal(), for reasons with fields.
+    static Error refusal(std::string message, std::string data = {}) {
+        Error error(QUARK_HANDLER_FAILED, std::move(message), std::move(data));
+        error.is_own_refusal_ = true;
+        return error;
+    }
+
     /// The status code, a QUARK_... constant.
     quark_status_t code() const noexcept { return code_; }
     /// The name of the code, for example "TIMEOUT".
@@ -176,13 +184,15 @@ public:
     const char *what() const noexcept override { return message_.c_str(); }
     /// The error of the call that made an actor's method fail, also through further actors.
     std::optional<Error> inner() const;
+    /// True if the program has created this error with refusal(); false for the error of a call.
+    bool is_own_refusal() const noexcept { return is_own_refusal_; }
     /// The C error; nullptr if the program has created this one.
     const quark_error_t *get() const noexcept { return source_.get(); }
 
 private:
     quark_status_t code_;
     std::int32_t delivered_ = 0;
-    bool retryable_ = false;
+    bool retryable_ = false, is_own_refusal_ = false;
     std::uint64_t view_version_ = 0;
     std::string message_, data_;
     std::shared_ptr<quark_error_t> source_;
@@ -1464,22 +1474,13 @@ public:
     /// Calls an actor, wherever it lives, and waits for the reply.
     Result<Bytes> try_call(std::string_view actor_type, std::string_view actor_id, std::string_view method,
                            BytesView payload = {}, Timeout timeout = {}) const {
-        const Message message(actor_type, actor_id, method, timeout);
-        if (message.problem()) return *message.problem();
-        const auto call = [&] {
-            return detail::made<quark_bytes_t>(
-                [&](auto **reply, auto **error) {
-                    return C::call(get(), message.actor_type.c_str(), message.actor_id.c_str(), message.method.c_str(),
-                                   payload.get(), message.timeout_ms, reply, error);
-                },
-                [](quark_bytes_t *reply) { return Bytes(reply); });
-        };
-        detail::OpenSpan span({false, actor_type, method, {}, {}});
-        if (!span) return call();
-        std::optional<Result<Bytes>> result;
-        span.pass_on([&] { result.emplace(call()); });
-        span.end_with(*result);
-        return *std::move(result);
+        return call_now(Message(actor_type, actor_id, method, timeout), payload);
+    }
+
+    /// Calls an actor so that the call takes effect once; see quark_silo_call_with_key. With std::nullopt, Quark makes a key.
+    Result<Bytes> try_call_with_key(std::optional<std::string_view> key, std::string_view actor_type, std::string_view actor_id,
+                                    std::string_view method, BytesView payload = {}, Timeout timeout = {}) const {
+        return call_now(Message(actor_type, actor_id, method, timeout).with_key(key), payload);
     }
 
     /// Calls an actor and passes the outcome to a callable `void(Result<Bytes>)`, exactly once: on a callback thread,
@@ -1488,20 +1489,14 @@ public:
     template <class F>
     Call call_then(std::string_view actor_type, std::string_view actor_id, std::string_view method, BytesView payload,
                    Timeout timeout, F function) const {
-        const Message message(actor_type, actor_id, method, timeout);
-        if (message.problem()) return function(Result<Bytes>(*message.problem())), Call();
-        detail::OpenSpan span({false, actor_type, method, {}, {}});
-        if (!span) return send_then(message, payload, std::move(function));
-        // Shared with the callback, because the call may end before pass_on() returns.
-        auto open = std::make_shared<detail::OpenSpan>(std::move(span));
-        Call made;
-        open->pass_on([&] {
-            made = send_then(message, payload, [open, function = std::move(function)](Result<Bytes> result) mutable {
-                open->end_with(result);
-                function(std::move(result));
-            });
-        });
-        return made;
+        return call_later(Message(actor_type, actor_id, method, timeout), payload, std::move(function));
+    }
+
+    /// Like call_then(), with the key of try_call_with_key().
+    template <class F>
+    Call call_with_key_then(std::optional<std::string_view> key, std::string_view actor_type, std::string_view actor_id,
+                            std::string_view method, BytesView payload, Timeout timeout, F function) const {
+        return call_later(Message(actor_type, actor_id, method, timeout).with_key(key), payload, std::move(function));
     }
 
     /// Calls an actor whose handler answers in parts. The timeout applies to the first part. Errors that occur
@@ -1716,6 +1711,11 @@ public:
         return try_call_batched(actor_type, actor_id, method, payload, timeout, user_data).value();
     }
 
+    Bytes call_with_key(std::optional<std::string_view> key, std::string_view actor_type, std::string_view actor_id,
+                        std::string_view method, BytesView payload = {}, Timeout timeout = {}) const {
+        return try_call_with_key(key, actor_type, actor_id, method, payload, timeout).value();
+    }
+
     void call_many(const std::vector<Outgoing> &calls, Timeout timeout = {}) const { try_call_many(calls, timeout).value(); }
 
     void notify(std::string_view actor_type, std::string_view actor_id, std::string_view method, BytesView payload = {},
@@ -1777,9 +1777,58 @@ private:
               method(text("method_name", name)),
               timeout_ms(ms("timeout", timeout)) {}
 
+        const Message &with_key(std::optional<std::string_view> given) {
+            has_key = true;
+            if (given) key = text("idempotency_key", *given);
+            return *this;
+        }
+        const char *key_or_null() const noexcept { return key ? key->c_str() : nullptr; }
+
         std::string actor_type, actor_id, method;
         std::uint64_t timeout_ms;
+        bool has_key = false;
+        std::optional<std::string> key;
     };
+
+    /// Calls a C function that begins with the arguments of a message, or its twin for keys.
+    template <class Plain, class Keyed, class... Rest>
+    quark_status_t pass(Plain plain, Keyed keyed, const Message &message, BytesView payload, Rest... rest) const {
+        const char *const type = message.actor_type.c_str(), *const id = message.actor_id.c_str(), *const method = message.method.c_str();
+        return message.has_key ? keyed(get(), message.key_or_null(), type, id, method, payload.get(), message.timeout_ms, rest...)
+                               : plain(get(), type, id, method, payload.get(), message.timeout_ms, rest...);
+    }
+
+    Result<Bytes> call_now(const Message &message, BytesView payload) const {
+        if (message.problem()) return *message.problem();
+        const auto call = [&] {
+            return detail::made<quark_bytes_t>(
+                [&](auto **reply, auto **error) { return pass(C::call, C::call_with_key, message, payload, reply, error); },
+                [](quark_bytes_t *reply) { return Bytes(reply); });
+        };
+        detail::OpenSpan span({false, message.actor_type, message.method, {}, {}});
+        if (!span) return call();
+        std::optional<Result<Bytes>> result;
+        span.pass_on([&] { result.emplace(call()); });
+        span.end_with(*result);
+        return *std::move(result);
+    }
+
+    template <class F>
+    Call call_later(const Message &message, BytesView payload, F function) const {
+        if (message.problem()) return function(Result<Bytes>(*message.problem())), Call();
+        detail::OpenSpan span({false, message.actor_type, message.method, {}, {}});
+        if (!span) return send_then(message, payload, std::move(function));
+        // Shared with the callback, because the call may end before pass_on() returns.
+        auto open = std::make_shared<detail::OpenSpan>(std::move(span));
+        Call made;
+        open->pass_on([&] {
+            made = send_then(message, payload, [open, function = std::move(function)](Result<Bytes> result) mutable {
+                open->end_with(result);
+                function(std::move(result));
+            });
+        });
+        return made;
+    }
 
     /// Converts the status of calls whose outcomes go to Config::on_endings(). Returns no value on success.
     std::optional<Error> unbatched(quark_status_t status) const {
@@ -1812,9 +1861,7 @@ private:
     Call send_then(const Message &message, BytesView payload, F function) const {
         auto kept = std::make_unique<F>(std::move(function));
         quark_call_t *call = nullptr;
-        const quark_status_t status =
-            C::call_async(get(), message.actor_type.c_str(), message.actor_id.c_str(), message.method.c_str(),
-                          payload.get(), message.timeout_ms, end<F>, kept.get(), &call);
+        const quark_status_t status = pass(C::call_async, C::call_with_key_async, message, payload, &end<F>, kept.get(), &call);
         if (status != QUARK_OK) {
             (*kept)(Result<Bytes>(Error(status)));
         } else {
@@ -1841,6 +1888,10 @@ struct SiloFunctions {
     static constexpr auto call = quark_silo_call;
     static constexpr auto call_async = quark_silo_call_async;
     static constexpr auto call_many = quark_silo_call_many;
+    static constexpr auto call_with_key = quark_silo_call_with_key;
+    static constexpr auto call_with_key_async = quark_silo_call_with_key_async;
+    static constexpr auto enqueue = quark_silo_enqueue;
+    static constexpr auto enqueue_async = quark_silo_enqueue_async;
     static constexpr auto notify = quark_silo_notify;
     static constexpr auto send = quark_silo_send;
     static constexpr auto owner = quark_silo_owner;
@@ -1867,6 +1918,10 @@ struct ClientFunctions {
     static constexpr auto call = quark_client_call;
     static constexpr auto call_async = quark_client_call_async;
     static constexpr auto call_many = quark_client_call_many;
+    static constexpr auto call_with_key = quark_client_call_with_key;
+    static constexpr auto call_with_key_async = quark_client_call_with_key_async;
+    static constexpr auto enqueue = quark_client_enqueue;
+    static constexpr auto enqueue_async = quark_client_enqueue_async;
     static constexpr auto notify = quark_client_notify;
     static constexpr auto send = quark_client_send;
     static constexpr auto owner = quark_client_owner;

@@ -12,7 +12,7 @@
 /// A method returns its result, a Result that wraps it, or nothing. It refuses by returning or throwing an Error: the
 /// caller gets QUARK_HANDLER_FAILED with its message and data, and state() is rolled back; other members are not
 /// restored. Other exceptions are failures: if the state has changed, the object is destroyed, and the next call creates
-/// a new object from the stored state.
+/// a new object from the stored state. In messages, jobs and calls with a key, only Error::refusal() and refusal() refuse.
 ///
 /// A method that answers later takes a Reply<T> as its first parameter and returns nothing or, in C++20,
 /// is a coroutine that returns Task<T>. The actor's next call waits for the answer.
@@ -42,7 +42,33 @@ struct ActorOptions {
     /// The type and id of the actor that is notified of failures. The id defaults to the failed actor's.
     std::string supervisor_type, supervisor_id;
     Timeout silence_timeout = std::nullopt;
+    Timeout keep_keys = std::nullopt, give_up_after = std::nullopt;
+    std::optional<std::uint32_t> max_jobs = std::nullopt;
 };
+
+namespace detail {
+
+template <class T, class = void>
+struct IsSet : std::false_type {};
+template <class T>
+struct IsSet<T, std::void_t<typename T::key_type>> : std::is_same<typename T::key_type, typename T::value_type> {};
+
+/// Describes the parameters of a method, so that a key knows its arguments in every spelling.
+template <class M, class... P>
+void describe_parameters(quark_config_t *config, const char *type, const M &method, const std::tuple<P...> *) {
+    struct Parameter {
+        bool is_optional, is_set;
+    };
+    const std::array<Parameter, sizeof...(P)> parameters{{Parameter{AllOptional<std::tuple<P>>::value, IsSet<P>::value}...}};
+    std::size_t at = 0;
+    for (const Parameter &parameter : parameters) {
+        const std::string name(at < method.parameters.size() ? method.parameters[at++] : std::string_view());
+        const char *const default_value = parameter.is_optional ? "null" : nullptr;
+        quark_config_set_actor_parameter(config, type, std::string(method.name).c_str(), name.c_str(), default_value, parameter.is_set);
+    }
+}
+
+}  // namespace detail
 
 /// Adds an actor class to the config of a silo. `create` returns the object for an id, and is called for each activation.
 template <class A, class F, class = std::enable_if_t<std::is_invocable_r_v<std::unique_ptr<A>, F &, std::string_view>>>
@@ -65,6 +91,9 @@ Config &add_actor(Config &config, F create, const ActorOptions &options = {}) {
     set_time(quark_config_set_actor_turn_timeout_ms, "turn_timeout", options.turn_timeout);
     set_time(quark_config_set_actor_silence_timeout_ms, "silence_timeout", options.silence_timeout);
     set_time(quark_config_set_actor_save_every_ms, "save_every", options.save_every);
+    set_time(quark_config_set_actor_keep_keys_ms, "keep_keys", options.keep_keys);
+    set_time(quark_config_set_actor_give_up_after_ms, "give_up_after", options.give_up_after);
+    if (options.max_jobs) quark_config_set_actor_max_jobs(to, type, *options.max_jobs);
     if (options.mailbox) quark_config_set_actor_mailbox(to, type, *options.mailbox);
     if (options.threads) quark_config_set_actor_threads(to, type, *options.threads);
     quark_config_set_actor_on_failure(to, type, static_cast<std::int32_t>(options.on_failure));
@@ -81,7 +110,12 @@ Config &add_actor(Config &config, F create, const ActorOptions &options = {}) {
         known.push_back(method.name);
         std::string signature = "(";
         for (std::string_view name : method.parameters) signature.append(signature.size() > 1 ? ", " : "").append(name);
-        quark_config_set_actor_method(to, type, std::string(method.name).c_str(), (signature + ")").c_str(), method.is_interleaved);
+        const std::string name(method.name);
+        signature += ')';
+        method.is_job ? quark_config_set_actor_job(to, type, name.c_str(), signature.c_str())
+                      : quark_config_set_actor_method(to, type, name.c_str(), signature.c_str(), method.is_interleaved);
+        using Parameters = typename detail::SignatureOf<decltype(method.function)>::Parameters;
+        detail::describe_parameters(to, type, method, static_cast<const Parameters *>(nullptr));
     };
     std::apply([&](const auto &...methods) { (describe(methods), ...); }, A::methods());
     return config;

@@ -534,7 +534,7 @@ Error refusal(const T &reason) {
     std::string text;
     for (const auto &field : fields.items()) text += (text.empty() ? "" : ", ") + field.key() + '=' + field.value().dump();
     const Json::Value data = {{"type", name}, {"class", name}, {"text", text}, {"fields", fields}};
-    return Error(QUARK_HANDLER_FAILED, text.empty() ? name : name + ": " + text, data.dump());
+    return Error::refusal(text.empty() ? name : name + ": " + text, data.dump());
 }
 
 /// Returns the refusal of type T in the error of a call; no value if that has another reason.

@@ -53,9 +53,15 @@ struct ActorKind {
     bool (*has_method)(std::string_view name);
 };
 
-/// Ends a turn with a refusal. The error of a call keeps its code for Error::inner().
+/// Ends a turn that has changed nothing with the error of its method. That of a call keeps its code for Error::inner().
 inline void refuse_turn(quark_turn_t *turn, const Error &error) {
-    error.get() != nullptr ? quark_turn_pass_on(turn, error.get()) : quark_turn_refuse(turn, error.message().c_str(), error.data().get());
+    if (error.get() != nullptr) {
+        quark_turn_pass_on(turn, error.get());
+    } else if (quark_turn_needs_explicit_refusal(turn) && !error.is_own_refusal()) {
+        quark_turn_fail_unchanged(turn, error.message().c_str());
+    } else {
+        quark_turn_refuse(turn, error.message().c_str(), error.data().get());
+    }
 }
 
 /// Calls a user function that returns a Result. An exception becomes an error.
@@ -186,6 +192,7 @@ private:
     friend struct ActorFunctions;
     template <class State, class Encoding>
     friend class quark::Actor;
+    friend struct RunningTurn;
 
     bool check_scheduled_method(std::string_view method) {
         if (actor_kind_ == nullptr || actor_kind_->has_method(method)) return true;
@@ -203,6 +210,11 @@ private:
     std::atomic<quark_turn_t *> turn_{nullptr};
     std::optional<Error> problem_;
     OpenSpan span_;
+};
+
+/// Lets functions reach an actor's turn. As members, their names could clash with those of the program's classes.
+struct RunningTurn {
+    static quark_turn_t *of(const ActorBase &actor) noexcept { return actor.turn_; }
 };
 
 /// Begins the span of the request that a turn handles. Timers have none.
@@ -268,7 +280,8 @@ protected:
         remind_encoded(*listed, after, every, name, detail::encode_call<Encoding, F A::*>(std::forward<Given>(arguments)...));
     }
 
-    /// Stores the state now; a later failure of the method rolls back to this point. Blocks.
+    /// Stores the state now; a later failure of the method rolls back to this point. Blocks. An error in a message and in a call
+    /// with a key.
     Result<void> try_save() {
         if (Result<void> set = store(turn()); !set) return set;
         return detail::checked([&](auto **error) { return quark_turn_save(turn(), error); });

@@ -18,6 +18,19 @@ public:
     ActorRef(const Caller<C> &caller, std::string_view id, Timeout timeout = {})
         : id_(id), timeout_(timeout), caller_(&caller), call_(call_now<C>), parts_(call_parts<C>), send_(send<C>), notify_(notify<C>) {}
 
+    /// Returns a copy whose calls take effect once, however often they are made with this key; see quark_silo_call_with_key.
+    ActorRef idempotency_key(std::string_view key) const {
+        ActorRef copy = retry();
+        copy.key_.text = key;
+        return copy;
+    }
+    /// The same with a new key for each call, so that Quark can repeat it after a crash. A given key stays.
+    ActorRef retry() const {
+        ActorRef copy = *this;
+        copy.key_.is_wanted = true;
+        return copy;
+    }
+
     /// Calls a method and waits for its result. In the program's event loop, use then().
     template <class M, class... Given>
     auto try_call(M method, Given &&...arguments) const -> Result<typename detail::SignatureOf<M>::Value> {
@@ -25,7 +38,7 @@ public:
         if (!name) return name.error();
         Result<std::string> encoded = detail::encode_call<typename A::EncodingType, M>(std::forward<Given>(arguments)...);
         if (!encoded) return encoded.error();
-        return decode<typename detail::SignatureOf<M>::Value>(call_(caller_, id_, *name, *encoded, timeout_));
+        return decode<typename detail::SignatureOf<M>::Value>(call_(caller_, key_, id_, *name, *encoded, timeout_));
     }
 
     /// Calls a method and passes its result to a callable `void(Result<T>)`, which must not throw. Never blocks. The callable
@@ -40,7 +53,7 @@ public:
         if (!encoded) return end(encoded.error());
         // std::function requires a copyable callable.
         auto shared = std::make_shared<decltype(end)>(std::move(end));
-        send_(caller_, id_, *name, *encoded, timeout_, [shared](Result<Bytes> reply) { (*shared)(std::move(reply)); });
+        send_(caller_, key_, id_, *name, *encoded, timeout_, [shared](Result<Bytes> reply) { (*shared)(std::move(reply)); });
     }
 
     /// Calls a method that answers in parts, and passes each to a callable `void(T)` or `bool(T)`, which returns false
@@ -49,6 +62,7 @@ public:
     Result<void> try_for_each(F function, M method, Given &&...arguments) const {
         using Part = typename detail::SignatureOf<M>::Part;
         static_assert(!std::is_void_v<Part>, "the method takes no quark::PartSender");
+        if (key_.is_wanted) return key_.unusable("an answer in parts");
         Result<std::string_view> name = detail::name_of<A>(method);
         if (!name) return name.error();
         Result<std::string> encoded = detail::encode_call<typename A::EncodingType, M>(std::forward<Given>(arguments)...);
@@ -73,6 +87,7 @@ public:
     /// reported. In the program's event loop, use then().
     template <class M, class... Given>
     Result<void> try_notify(M method, Given &&...arguments) const {
+        if (key_.is_wanted) return key_.unusable("a one-way call");
         Result<std::string_view> name = detail::name_of<A>(method);
         if (!name) return name.error();
         Result<std::string> encoded = detail::encode_call<typename A::EncodingType, M>(std::forward<Given>(arguments)...);
@@ -117,6 +132,17 @@ public:
 private:
     using End = std::function<void(Result<Bytes>)>;
 
+    struct Key {
+        bool is_wanted = false;
+        /// Without a value, Quark makes the key.
+        std::optional<std::string> text;
+
+        Error unusable(const std::string &kind) const {
+            const std::string why = kind + " cannot be repeated, because nothing is remembered of it";
+            return text ? detail::invalid("idempotency_key", '"' + *text + '"', why) : detail::invalid("retry", "true", why);
+        }
+    };
+
     template <class Value>
     static Result<Value> decode(const Result<Bytes> &reply) {
         if (!reply) return reply.error();
@@ -132,16 +158,20 @@ private:
     }
 
     template <class C>
-    static Result<Bytes> call_now(const void *caller, const std::string &id, std::string_view method, BytesView payload, Timeout timeout) {
-        return static_cast<const Caller<C> *>(caller)->try_call(A::type_name, id, method, payload, timeout);
+    static Result<Bytes> call_now(const void *caller, const Key &key, const std::string &id, std::string_view method, BytesView payload, Timeout timeout) {
+        const auto &own = *static_cast<const Caller<C> *>(caller);
+        return key.is_wanted ? own.try_call_with_key(key.text, A::type_name, id, method, payload, timeout)
+                             : own.try_call(A::type_name, id, method, payload, timeout);
     }
     template <class C>
     static Result<Parts> call_parts(const void *caller, const std::string &id, std::string_view method, BytesView payload, Timeout timeout) {
         return static_cast<const Caller<C> *>(caller)->try_call_parts(A::type_name, id, method, payload, timeout);
     }
     template <class C>
-    static void send(const void *caller, const std::string &id, std::string_view method, BytesView payload, Timeout timeout, End end) {
-        static_cast<const Caller<C> *>(caller)->call_then(A::type_name, id, method, payload, timeout, std::move(end));
+    static void send(const void *caller, const Key &key, const std::string &id, std::string_view method, BytesView payload, Timeout timeout, End end) {
+        const auto &own = *static_cast<const Caller<C> *>(caller);
+        key.is_wanted ? own.call_with_key_then(key.text, A::type_name, id, method, payload, timeout, std::move(end))
+                      : own.call_then(A::type_name, id, method, payload, timeout, std::move(end));
     }
     template <class C>
     static Result<void> notify(const void *caller, const std::string &id, std::string_view method, BytesView payload, Timeout timeout) {
@@ -150,10 +180,11 @@ private:
 
     std::string id_;
     Timeout timeout_;
+    Key key_;
     const void *caller_;
-    Result<Bytes> (*call_)(const void *, const std::string &, std::string_view, BytesView, Timeout);
+    Result<Bytes> (*call_)(const void *, const Key &, const std::string &, std::string_view, BytesView, Timeout);
     Result<Parts> (*parts_)(const void *, const std::string &, std::string_view, BytesView, Timeout);
-    void (*send_)(const void *, const std::string &, std::string_view, BytesView, Timeout, End);
+    void (*send_)(const void *, const Key &, const std::string &, std::string_view, BytesView, Timeout, End);
     Result<void> (*notify_)(const void *, const std::string &, std::string_view, BytesView, Timeout);
 };
 

@@ -69,11 +69,12 @@ struct Method {
     F function;
     std::array<std::string_view, Names> parameters;
     bool is_interleaved;
+    bool is_job = false;
 };
 
 /// Describes a method: `quark::method("add", &Cart::add)`. If the parameter names are listed, callers in other
-/// languages can pass arguments by name: `quark::method("add", &Cart::add, "item", "quantity")`. Only timers and
-/// reminders call a method whose name begins with `_`.
+/// languages can pass arguments by name: `quark::method("add", &Cart::add, "item", "quantity")`. Only the actor's own
+/// timers, reminders and messages call a method whose name begins with `_`.
 template <class F, class... Names>
 constexpr Method<F, sizeof...(Names)> method(std::string_view name, F function, Names... parameters) {
     static_assert(!detail::TakesBeside<F>::value, "a method that takes a quark::Beside is listed with quark::interleaved()");
@@ -87,6 +88,14 @@ constexpr Method<F, sizeof...(Names)> interleaved(std::string_view name, F funct
     static_assert(!std::is_member_function_pointer_v<F>,
                   "an interleaved method must be static, and take a `const State &` or a quark::Beside first");
     return {name, function, {std::string_view(parameters)...}, true};
+}
+
+/// Describes a job: a static method that takes a `quark::Beside<Cart>` first. It is started with enqueue(), and begins again
+/// after a crash, a move or a failure; see quark_config_set_actor_job.
+template <class F, class... Names>
+constexpr Method<F, sizeof...(Names)> job(std::string_view name, F function, Names... parameters) {
+    static_assert(detail::TakesBeside<F>::value, "a job must be static, and take a quark::Beside first");
+    return {name, function, {std::string_view(parameters)...}, true, true};
 }
 
 /// The list of methods that a class returns from its static function `methods()`.

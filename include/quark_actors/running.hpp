@@ -5,12 +5,13 @@
 
 #include <functional>
 
+#include "messages.hpp"
 #include "reply.hpp"
 
 namespace quark {
 
-/// The first parameter of an interleaved method of class A: the actor's id, its state, and a way to take turns. Valid until
-/// the method returns.
+/// The first parameter of an interleaved method or a job of class A: the actor's id, its state, and a way to take turns. Valid
+/// until the method returns.
 template <class A>
 class Beside {
 public:
@@ -21,18 +22,33 @@ public:
     /// The silo that runs the method.
     const OwnSilo &own_silo() const noexcept { return *silo_; }
 
+    /// The job or the call with a key for which the method runs.
+    Operation operation() const { return Operation(turn_); }
+    /// True if this run of a job was cancelled. It gets no more turns, and should return soon.
+    bool is_cancelled() const noexcept { return quark_turn_is_cancelled(turn_); }
+
     /// Waits for a turn, wherever the actor is now, and runs a member function in it, or a callable that takes an `A &`:
     /// `beside.in_turn(&Cart::add, "ribbon", 1)`. Returns its result when the state is stored. It refuses and fails as methods
     /// do, and may run on another thread. See quark_turn_ask.
     template <class F, class... Given>
     auto try_in_turn(F &&function, Given &&...arguments) const {
         const auto call = [&](A &actor) { return std::invoke(function, actor, std::forward<Given>(arguments)...); };
-        return detail::ActorFunctions<A>::ask(*actor_, turn_, call);
+        return detail::ActorFunctions<A>::ask(*actor_, turn_, call, false);
+    }
+    /// The same for the last turn of a job. Once that is stored, the job never begins again.
+    template <class F, class... Given>
+    auto try_in_last_turn(F &&function, Given &&...arguments) const {
+        const auto call = [&](A &actor) { return std::invoke(function, actor, std::forward<Given>(arguments)...); };
+        return detail::ActorFunctions<A>::ask(*actor_, turn_, call, true);
     }
 #if QUARK_HPP_EXCEPTIONS
     template <class F, class... Given>
     auto in_turn(F &&function, Given &&...arguments) const {
         return try_in_turn(std::forward<F>(function), std::forward<Given>(arguments)...).value();
+    }
+    template <class F, class... Given>
+    auto in_last_turn(F &&function, Given &&...arguments) const {
+        return try_in_last_turn(std::forward<F>(function), std::forward<Given>(arguments)...).value();
     }
 #endif
 
@@ -125,24 +141,31 @@ struct ActorFunctions {
 
     /// Runs `call` in a turn for the interleaved method that has `beside`.
     template <class F>
-    static auto ask(A &actor, quark_turn_t *beside, const F &call) {
+    static auto ask(A &actor, quark_turn_t *beside, const F &call, bool is_last) {
         using Returned = std::invoke_result_t<const F &, A &>;
         using Value = typename Plain<Returned>::type;
         static_assert(!IsTask<Returned>::value, "a coroutine cannot run in in_turn()");
         std::optional<Result<Value>> result;
         auto granted = [&](quark_turn_t *turn) {
             run_granted(actor, turn, [&]() -> Result<void> {
-                if constexpr (std::is_void_v<Returned>) {
-                    call(actor), result.emplace();
-                } else {
-                    result.emplace(call(actor));
+                if (is_last) {
+                    if (Result<void> last = checked([&](auto **error) { return quark_turn_finish_job(turn, error); }); !last) return last;
                 }
+                result.emplace(result_or_thrown<Value>([&]() -> Result<Value> {
+                    if constexpr (std::is_void_v<Returned>) {
+                        return call(actor), Result<void>();
+                    } else {
+                        return call(actor);
+                    }
+                }));
                 return *result ? Result<void>() : result->error();
             });
         };
         const quark_turn_fn enter = [](void *user_data, quark_turn_t *turn) { callable<decltype(granted)>(user_data)(turn); };
         const Result<void> stored = checked([&](auto **error) { return quark_turn_ask(beside, enter, &granted, error); });
-        return stored ? *std::move(result) : Result<Value>(stored.error());
+        // The refusal of a job's turn stays the program's own, so that it can end the job.
+        const bool is_refused = result && !*result && result->error().is_own_refusal() && quark_turn_needs_explicit_refusal(beside);
+        return stored || is_refused ? *std::move(result) : Result<Value>(stored.error());
     }
 
 private:
@@ -272,7 +295,7 @@ private:
             Actor<State, Encoding> &base = actor;
             if (Result<void> read = base.read(turn, stored, rest); !read) {
                 span.end_with(read);
-                return static_cast<void>(quark_turn_refuse(owned.release(), read.error().message().c_str(), {nullptr, 0}));
+                return refuse_turn(owned.release(), Error(QUARK_HANDLER_FAILED, read.error().message()));
             }
             const Beside<A> beside(actor, base.own_silo_, turn, &stored);
             const auto &seen = std::get<TakesBeside<F>::value ? 1 : 0>(std::tie(std::as_const(stored), beside));

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quark_actors::host::{Failure, Host, Job, Work};
+use quark_actors::messages::{OperationKind, OperationOptions};
 use quark_core::{Error, host};
 
 use crate::actor_callback_types::quark_actor_functions_t;
@@ -27,6 +28,9 @@ pub(crate) struct ActorHost {
     pub(crate) schema: u32,
     callbacks: Arc<CallbackHost>,
     executor: CallbackExecutor,
+    /// For jobs, which may block for hours and must leave threads to the turns.
+    job_executor: Option<CallbackExecutor>,
+    operations: OperationOptions,
     silence_timeout: Duration,
     silo: OwnSilo,
 }
@@ -40,6 +44,9 @@ impl ActorHost {
             schema: settings.options.schema,
             callbacks: callbacks.clone(),
             executor: callbacks.request_executor(settings.threads),
+            job_executor: (!settings.operations.jobs.is_empty())
+                .then(|| callbacks.request_executor(settings.operations.max_jobs)),
+            operations: settings.operations.clone(),
             silence_timeout: settings.silence_timeout,
             silo,
         }
@@ -72,11 +79,11 @@ impl Host for ActorHost {
 
     fn run(&self, mut job: Job<Self>) {
         // A loop, because a mailbox may be full of such calls.
-        while job.due_call().is_none()
-            && job.request().is_some_and(|request| request.method_name().starts_with('_'))
+        while job.request().is_some_and(|request| request.method_name().starts_with('_'))
+            && !job.operation().is_some_and(|operation| operation.is_own)
         {
             let Some(Work::Turn(request) | Work::Interleaved(request)) = job.take_work() else { return };
-            let problem = "is private: only timers and reminders can call it";
+            let problem = "is private: only the actor's own timers, reminders and messages can call it";
             let failure = Failure::refusal(Error::invalid("method", request.method_name(), problem));
             let Some(next) = job.failed(|error| request.refuse(error), failure) else { return };
             job = next;
@@ -99,7 +106,12 @@ impl Host for ActorHost {
             let (functions, user_data) = (self.functions, self.user_data);
             turn.data_use = usage;
             turn.job.set_running(false);
-            self.executor.push(CallbackTask::Turn { functions, user_data, turn, token });
+            let is_job = |turn: &quark_turn_t| {
+                matches!(turn.kind, TurnKind::Request { .. })
+                    && turn.job.operation().is_some_and(|operation| operation.kind == OperationKind::Job)
+            };
+            let executor = self.job_executor.as_ref().filter(|_| is_job(&turn)).unwrap_or(&self.executor);
+            executor.push(CallbackTask::Turn { functions, user_data, turn, token });
         }
     }
 
@@ -109,6 +121,10 @@ impl Host for ActorHost {
 
     fn silence_timeout(&self) -> Duration {
         self.silence_timeout
+    }
+
+    fn operation_options(&self) -> OperationOptions {
+        self.operations.clone()
     }
 
     fn add_stuck(&self, change: isize) {

@@ -67,7 +67,7 @@ impl CallArguments {
 
     /// # Safety
     /// As [`to_message`](Self::to_message).
-    unsafe fn call(&self, caller: &Caller, timeout_ms: u64) -> Result<Call> {
+    pub(crate) unsafe fn call(&self, caller: &Caller, timeout_ms: u64) -> Result<Call> {
         // SAFETY: required of the caller.
         Ok(caller.call_message(unsafe { self.to_message(timeout(timeout_ms)) }?))
     }
@@ -75,7 +75,9 @@ impl CallArguments {
 
 /// Polls the future once on the calling thread, where placement callbacks must run, then blocks until it is
 /// done.
-fn poll_then_block<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
+pub(crate) fn poll_then_block<T: Send + 'static>(
+    work: impl Future<Output = Result<T>> + Send + 'static,
+) -> Result<T> {
     match host::poll_once(host::inheriting(work))? {
         host::Polled::Ready(ended) => ended,
         host::Polled::Pending(work) => host::run(work),
@@ -92,7 +94,14 @@ impl CallOperations {
         reply: *mut *mut quark_bytes_t,
     ) -> Result<()> {
         // SAFETY: required of the caller.
-        let (call, reply) = unsafe { (message.call(&self.caller, timeout_ms)?, Out::new(reply, "reply")?) };
+        unsafe { Self::wait_for_reply(message.call(&self.caller, timeout_ms)?, reply) }
+    }
+
+    /// # Safety
+    /// `reply` is NULL or valid for writing.
+    pub(crate) unsafe fn wait_for_reply(call: Call, reply: *mut *mut quark_bytes_t) -> Result<()> {
+        // SAFETY: required of the caller.
+        let reply = unsafe { Out::new(reply, "reply") }?;
         host::check_may_block()?;
         let (done, waiter) = host::result_channel::<Bytes>();
         let call = call.with(|ended| done.send(ended));
@@ -112,10 +121,24 @@ impl CallOperations {
         user_data: *mut c_void,
         call: *mut *mut quark_call_t,
     ) -> Result<()> {
+        // SAFETY: required of the caller.
+        unsafe { self.begin(|| message.call(&self.caller, timeout_ms), callback, user_data, call) }
+    }
+
+    /// Sends the call that `prepare` returns.
+    ///
+    /// # Safety
+    /// As quark.h requires of the last three arguments.
+    pub(crate) unsafe fn begin(
+        &self,
+        prepare: impl FnOnce() -> Result<Call>,
+        callback: quark_reply_fn,
+        user_data: *mut c_void,
+        call: *mut *mut quark_call_t,
+    ) -> Result<()> {
         host::check_fork()?;
         let completion = self.host.completion(callback, user_data)?;
-        // SAFETY: required of the caller.
-        let made = match unsafe { message.call(&self.caller, timeout_ms) } {
+        let made = match prepare() {
             Ok(call) => Some(call.with(move |result| completion.complete(result))),
             Err(error) => {
                 // Reported through the callback, like every other failure.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quark_actors::OnFailure;
 use quark_actors::host::{Options, SILENCE_TIMEOUT};
+use quark_actors::messages::OperationOptions;
 use quark_core::{Error, Result, Text};
 
 use crate::actor_callback_types::quark_actor_functions_t;
@@ -27,7 +28,7 @@ pub const QUARK_ON_FAILURE_RESTART: i32 = 1;
 pub const QUARK_ON_FAILURE_STOP: i32 = 2;
 
 /// The largest value accepted by `quark_config_set_actor_threads`.
-const MAX_THREADS: u32 = 1024;
+pub(crate) const MAX_THREADS: u32 = 1024;
 
 /// The settings of one actor type.
 #[derive(Clone)]
@@ -37,6 +38,17 @@ pub(crate) struct ActorSettings {
     pub(crate) options: Options,
     pub(crate) threads: usize,
     pub(crate) silence_timeout: Duration,
+    pub(crate) operations: OperationOptions,
+}
+
+impl ActorSettings {
+    /// Lists a method as one that takes a turn, whatever it was before.
+    pub(crate) fn describe(&mut self, name: &str, signature: &str) {
+        self.options.methods.retain(|(known, _)| known != name);
+        self.options.methods.push((name.to_owned(), signature.to_owned()));
+        self.options.interleaved.retain(|known| known != name);
+        self.operations.jobs.retain(|known| known != name);
+    }
 }
 
 /// Adds an actor type. Once per type. The silo owns its part of the type's actors, and other silos that have the
@@ -64,8 +76,14 @@ pub unsafe extern "C" fn quark_config_set_actor(
                 return Err(Error::invalid("actor_type", actor_type, "the type was given twice"));
             }
             let options = Options { encoding: "raw".into(), ..Options::default() };
-            let settings =
-                ActorSettings { functions, data, options, threads: 32, silence_timeout: SILENCE_TIMEOUT };
+            let settings = ActorSettings {
+                functions,
+                data,
+                options,
+                threads: 32,
+                silence_timeout: SILENCE_TIMEOUT,
+                operations: OperationOptions::default(),
+            };
             config.actors.insert(actor_type.to_owned(), settings);
             Ok(())
         })
@@ -76,7 +94,7 @@ pub unsafe extern "C" fn quark_config_set_actor(
 ///
 /// # Safety
 /// `config` is NULL or a live config that is not used by anything else meanwhile, `actor_type` NULL or a string.
-unsafe fn set(
+pub(crate) unsafe fn set(
     config: *mut quark_config_t,
     setting: &str,
     actor_type: *const c_char,
@@ -261,13 +279,9 @@ pub unsafe extern "C" fn quark_config_set_actor_method(
     unsafe {
         set(config, "actor_method", actor_type, |actors| {
             let name = pointer::text(method_name, "method_name")?;
-            let signature = pointer::text(signature, "signature")?;
-            let Options { methods, interleaved: interleaved_methods, .. } = &mut actors.options;
-            methods.retain(|(known, _)| known != name);
-            methods.push((name.to_owned(), signature.to_owned()));
-            interleaved_methods.retain(|known| known != name);
+            actors.describe(name, pointer::text(signature, "signature")?);
             if interleaved {
-                interleaved_methods.push(name.into());
+                actors.options.interleaved.push(name.into());
             }
             Ok(())
         })
@@ -316,9 +330,10 @@ pub unsafe extern "C" fn quark_config_set_actor_threads(
     }
 }
 
-/// Sets the store for the states and reminders of actors: `sqlite:PATH`, `redis://HOST` (or any other Redis
-/// URL that `quark_config_set_membership` accepts), or `memory://NAME` for tests. Without a store, states
-/// live in memory and move with their actors. All silos of a cluster need the same store. See docs/STATE.md.
+/// Sets the store for the states, reminders, messages and keys of actors:
+/// `sqlite:PATH`, `redis://HOST` (or any other Redis URL that `quark_config_set_membership` accepts), or
+/// `memory://NAME` for tests. Without a store, states live in memory and move with their actors. All silos of a
+/// cluster need the same store. See docs/STATE.md.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_storage(
     config: *mut quark_config_t,

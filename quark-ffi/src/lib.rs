@@ -33,6 +33,7 @@ pub mod redis_credentials;
 
 pub mod config_actors;
 pub mod config_callbacks;
+pub mod config_operations;
 pub mod ownership;
 pub mod placement;
 pub mod ranges;
@@ -41,6 +42,7 @@ pub mod turn;
 pub mod turn_asking;
 pub mod turn_changes;
 pub mod turn_endings;
+pub mod turn_operations;
 
 pub mod inherited_context;
 
@@ -51,6 +53,8 @@ pub mod call_many;
 pub mod calls_and_queries;
 pub mod client;
 pub mod health;
+pub mod keyed_calls;
+pub mod messages;
 pub mod next_owners;
 pub mod parts;
 pub mod weight_and_drain;

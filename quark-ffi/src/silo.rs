@@ -2,19 +2,20 @@
 
 use std::ffi::{CString, c_char, c_void};
 use std::ptr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use quark_actors::ActorType;
 use quark_actors::host::{SimulatedNetwork, open_store};
-use quark_core::{Caller, Error, ErrorKind, Silo, host};
+use quark_actors::storage::Store;
+use quark_actors::{ActorType, Clock, messages};
+use quark_core::{Caller, Error, ErrorKind, Silo, TransportConfig, host};
 
 use crate::actor_host::{ActorHost, OwnSilo};
 use crate::boundary;
 use crate::byte_buffers::{quark_bytes_t, quark_bytes_view_t};
 use crate::callback_types::quark_reply_fn;
 use crate::callbacks_and_finalizers::CallbackHost;
-use crate::calls_and_queries::{CallArguments, CallOperations, quark_call_t};
+use crate::calls_and_queries::{CallArguments, CallOperations, quark_call_t, timeout};
 use crate::config::quark_config_t;
 use crate::envelope::quark_envelope_t;
 use crate::membership;
@@ -35,6 +36,8 @@ pub struct quark_silo_t {
     id: CString,
     endpoint: CString,
     http_endpoint: Option<CString>,
+    /// Those of its actors. `None` in the silo of a turn.
+    store_and_clock: Option<(Weak<dyn Store>, Clock)>,
 }
 
 impl quark_silo_t {
@@ -45,6 +48,7 @@ impl quark_silo_t {
             id: c_string(silo.id().as_str()),
             endpoint: c_string(&silo.endpoint().to_string()),
             http_endpoint: silo.http_endpoint().map(|endpoint| c_string(&endpoint.to_string())),
+            store_and_clock: None,
         }
     }
 
@@ -95,12 +99,13 @@ fn start(config: &quark_config_t) -> quark_core::Result<(quark_silo_t, impl FnOn
     let open = |url| open_store(url, config.max_state, &mut settings);
     let store = host.close_on_error(config.storage.as_ref().map(open).transpose())?;
     let simulated = SimulatedNetwork::of(&mut settings);
+    let clock = simulated.as_ref().map(|simulated| simulated.clock.clone()).unwrap_or_default();
     let mut builder = Silo::from_config(settings);
     let own_silo = OwnSilo::default();
     for (actor_type, actors) in &config.actors {
         let mut options = actors.options.clone();
         (options.store, options.max_state) = (store.clone(), config.max_state);
-        options.clock = simulated.as_ref().map(|simulated| simulated.clock.clone()).unwrap_or_default();
+        options.clock = clock.clone();
         let actors =
             ActorType::new(actor_type.as_str(), options, ActorHost::new(&host, actors, own_silo.clone()));
         builder = actors.join(builder);
@@ -131,6 +136,7 @@ fn start(config: &quark_config_t) -> quark_core::Result<(quark_silo_t, impl FnOn
     }
     let (mut started, open) = (quark_silo_t::without_handle(&silo, &host), silo.opener());
     started.handle = Some(CoreHandle::new(silo, host));
+    started.store_and_clock = store.map(|store| (Arc::downgrade(&store), clock));
     Ok((started, open))
 }
 
@@ -344,6 +350,35 @@ pub unsafe extern "C" fn quark_silo_wait_for(
     unsafe {
         boundary::status_and_error(error, || {
             pointer::borrow(silo, "silo")?.calls.wait_for(silo_id, timeout_ms)
+        })
+    }
+}
+
+/// For tests: waits until no message or job in the silo's store is due or running, for at most `timeout_ms` (0: 30 s).
+/// Those that have failed wait for the clock; see `quark_test_network_advance`. Call it on a thread that does not run
+/// `quark_loop_run`.
+///
+/// Errors: `QUARK_HANDLER_FAILED` if one was set aside; `QUARK_NO_SILO` if no silo runs the type of one;
+/// `QUARK_TIMEOUT`, `QUARK_STORAGE_UNAVAILABLE`, `QUARK_NOT_RUNNING`; `QUARK_INVALID_ARGUMENT` if the silo has no
+/// actors with a store.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_silo_settle(
+    silo: *const quark_silo_t,
+    timeout_ms: u64,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe {
+        boundary::status_and_error(error, || {
+            let silo = pointer::borrow(silo, "silo")?;
+            silo.calls.check_running()?;
+            silo.handle()?;
+            let own = silo.store_and_clock.clone().and_then(|(store, clock)| Some((store.upgrade()?, clock)));
+            let (store, clock) = own
+                .ok_or_else(|| Error::new(ErrorKind::InvalidArgument, "silo: has no actors with a store"))?;
+            let limit = timeout(timeout_ms).unwrap_or(TransportConfig::default().default_timeout);
+            let caller = silo.caller().clone();
+            host::run(async move { messages::settle(&caller, &*store, &clock, limit).await })
         })
     }
 }

@@ -8,8 +8,8 @@ use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
 use quark_actors::host::{DueCall, Job, StoredState, TurnChanges, Work};
-use quark_core::Text;
 use quark_core::host::RequestScope;
+use quark_core::{Error, Text};
 
 use crate::actor_host::{ActorData, ActorHost, DataUse};
 use crate::boundary;
@@ -31,6 +31,7 @@ pub struct quark_turn_t {
     actor_id: LazyCString,
     method_name: LazyCString,
     reminder: LazyCString,
+    pub(crate) operation_id: LazyCString,
     /// The stored state, cached on first use.
     stored: OnceCell<Option<StoredState>>,
     /// The state set by the turn.
@@ -39,6 +40,8 @@ pub struct quark_turn_t {
     pub(crate) saved: Option<Bytes>,
     /// The outcome of the latest save, until `apply_save` takes it: empty while the save runs, true for success.
     pub(crate) saving: Option<Arc<OnceLock<bool>>>,
+    /// The error of a save that was not allowed. It has reset the state, but has left the messages in `changes`.
+    pub(crate) lost_state: Option<Error>,
     pub(crate) changes: TurnChanges,
     pub(crate) data_use: Option<DataUse>,
 }
@@ -77,10 +80,12 @@ impl quark_turn_t {
             actor_id: LazyCString::default(),
             method_name: LazyCString::default(),
             reminder: LazyCString::default(),
+            operation_id: LazyCString::default(),
             stored: OnceCell::new(),
             state: None,
             saved: None,
             saving: None,
+            lost_state: None,
             changes: TurnChanges::default(),
             data_use: None,
         }))
@@ -92,6 +97,15 @@ impl quark_turn_t {
             TurnKind::Request { request, .. } => Some(RequestScope::of(&request.request)),
             TurnKind::Granted(ticket) => self.job.take_scope().map(|own| own.inside(&ticket.scope)),
             _ => self.job.take_scope(),
+        }
+    }
+
+    /// Returns the context of the request for which the turn runs, if there is one.
+    pub(crate) fn request_scope(&self) -> Option<RequestScope> {
+        match &self.kind {
+            TurnKind::Request { request, .. } => Some(RequestScope::of(&request.request)),
+            TurnKind::Granted(ticket) => Some(ticket.scope.clone()),
+            _ => None,
         }
     }
 
@@ -116,7 +130,7 @@ impl quark_turn_t {
 ///
 /// # Safety
 /// `turn` is NULL or points to a live turn.
-unsafe fn read<T>(
+pub(crate) unsafe fn read<T>(
     turn: *const quark_turn_t,
     otherwise: T,
     field: impl FnOnce(&quark_turn_t) -> Option<T>,
@@ -143,8 +157,8 @@ pub unsafe extern "C" fn quark_turn_silo(turn: *const quark_turn_t) -> *const qu
     unsafe { read(turn, ptr::null(), |turn| turn.job.host().silo().map(ptr::from_ref)) }
 }
 
-/// Returns the method that a request, timer or reminder calls; an empty string for other turns;
-/// NULL for NULL. Only timers and reminders call methods whose names begin with `_`.
+/// Returns the method that a request, message, timer or reminder calls; an empty string for other turns;
+/// NULL for NULL. Only the actor's own timers, reminders and messages call methods whose names begin with `_`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_method_name(turn: *const quark_turn_t) -> *const c_char {
     // SAFETY: quark.h requires NULL or a live turn.

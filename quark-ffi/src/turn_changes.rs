@@ -26,7 +26,7 @@ impl quark_turn_t {
             TurnKind::Request { interleaved: false, .. } | TurnKind::Timer(_) | TurnKind::Granted(_) => {
                 return Ok(());
             }
-            TurnKind::Request { .. } => "is that of an interleaved method (see quark_turn_ask)",
+            TurnKind::Request { .. } => "is that of an interleaved method or a job (see quark_turn_ask)",
             TurnKind::Start => "is the start of an actor",
             TurnKind::End(_) => "is the end of an actor",
         };
@@ -40,7 +40,7 @@ impl quark_turn_t {
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` in an interleaved method, which can change nothing.
-    fn pending_changes(&mut self, function: &str) -> Result<&mut TurnChanges> {
+    pub(crate) fn pending_changes(&mut self, function: &str) -> Result<&mut TurnChanges> {
         if let TurnKind::Request { .. } = self.kind {
             self.check_changeable(function)?;
         }
@@ -56,9 +56,12 @@ impl quark_turn_t {
         }
     }
 
-    /// Stores the state and the reminders.
+    /// Stores the state, the reminders and the messages.
     fn save(&mut self, answer: impl FnOnce(Result<()>) + Send + 'static) {
         self.apply_save();
+        if self.state.is_some() {
+            self.lost_state = self.job.check_may_save().err();
+        }
         let default = || self.stored().is_none().then(|| self.job.default_state().clone());
         let state = self.state.clone().or_else(default);
         self.job.save_changes(state, &mut self.changes, answer);
@@ -69,7 +72,7 @@ impl quark_turn_t {
 ///
 /// # Safety
 /// `turn` is NULL or points to a live turn, `error` is NULL or valid for writing.
-unsafe fn change(
+pub(crate) unsafe fn change(
     turn: *mut quark_turn_t,
     error: *mut *mut quark_error_t,
     work: impl FnOnce(&mut quark_turn_t) -> Result<()>,
@@ -100,19 +103,19 @@ pub unsafe extern "C" fn quark_turn_set_state(
                 turn.check_changeable("quark_turn_set_state")?;
             }
             turn.apply_save();
-            turn.state = Some(state.copy("state")?);
+            (turn.state, turn.lost_state) = (Some(state.copy("state")?), None);
             Ok(())
         })
     }
 }
 
-/// Immediately stores the state and the reminders that the turn has set. The turn continues; if it fails
+/// Immediately stores the state, reminders and messages that the turn has set. The turn continues; if it fails
 /// later, the actor returns to this state. If the state cannot be stored, the turn continues with the
 /// previous state. Blocks.
 ///
 /// Errors: `QUARK_CONFLICT`, `QUARK_STORAGE_UNAVAILABLE`, `QUARK_PAYLOAD_TOO_LARGE`, `QUARK_HANDLER_FAILED`
-/// (the turn was abandoned), and `QUARK_INVALID_ARGUMENT` in an activation, a deactivation or an interleaved
-/// method.
+/// (the turn was abandoned), and `QUARK_INVALID_ARGUMENT` in an activation, a deactivation, an interleaved
+/// method, a message or a call with a key. The last two then fail, unless they set their state again.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_save(
     turn: *mut quark_turn_t,

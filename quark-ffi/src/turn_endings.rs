@@ -11,11 +11,14 @@ use crate::boundary;
 use crate::byte_buffers::quark_bytes_view_t;
 use crate::pointer;
 use crate::status::{quark_error_t, quark_status_t};
-use crate::turn::{TurnKind, quark_turn_t};
+use crate::turn::{TurnKind, quark_turn_t, read};
 
 impl quark_turn_t {
     /// Ends a successful turn.
     pub(crate) fn reply(mut self: Box<Self>, payload: Bytes) {
+        if let Some(error) = self.lost_state.take() {
+            return self.fail(Failure::new(error.uncaught(), true));
+        }
         self.apply_save();
         if self.job.is_loan() && self.saved.is_none() {
             // A state that comes back ends the present object, which is needless if it is the same.
@@ -148,7 +151,8 @@ pub unsafe extern "C" fn quark_turn_reply(
 
 /// Ends a turn with a refusal, not a failure: nothing that it set is stored, and the actor keeps its data,
 /// which the turn must have left unchanged. The caller gets `QUARK_HANDLER_FAILED` with this message and the
-/// machine-readable `data`. Both are copied. Any thread; never blocks.
+/// machine-readable `data`. Both are copied. A call with a key remembers the refusal; a message or a job is set
+/// aside, or its `on_error` is sent. Any thread; never blocks.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`, in which case the turn fails.
 #[unsafe(no_mangle)]
@@ -163,7 +167,8 @@ pub unsafe extern "C" fn quark_turn_refuse(
 
 /// Ends a turn with a refusal, because a call that it made has failed with `cause`, which stays yours. The caller
 /// gets `QUARK_HANDLER_FAILED` with the same message. It can read the code with `quark_error_inner`; the data of a
-/// refusal reaches it unchanged. Any thread; never blocks.
+/// refusal reaches it unchanged. In a message, a job or a call with a key, this is a failure like
+/// `quark_turn_fail_unchanged`, because the next attempt may succeed. Any thread; never blocks.
 ///
 /// Errors: as `quark_turn_refuse`.
 #[unsafe(no_mangle)]
@@ -173,10 +178,12 @@ pub unsafe extern "C" fn quark_turn_pass_on(
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live turn that is not used again, and NULL or a live error.
     unsafe {
+        let is_refusal = !read(turn, false, |turn| Some(turn.needs_explicit_refusal()));
         end_with(turn, c"".as_ptr(), |_| {
             let cause = pointer::borrow(cause, "cause")?.error();
             let data = cause.clone().uncaught().data().clone();
-            Ok(Failure::refusal(Error::new(ErrorKind::HandlerFailed, cause.message()).with_data(data)))
+            let error = Error::new(ErrorKind::HandlerFailed, cause.message()).with_data(data);
+            Ok(Failure { error, changed: false, is_refusal })
         })
     }
 }

@@ -19,12 +19,13 @@ const TEMPLATES: [(&str, &str); 5] = [
 ];
 
 /// Files that are installed unchanged, except for links in Markdown pages.
-const FILES: [(&str, &str); 30] = [
+const FILES: [(&str, &str); 31] = [
     ("include/quark.h", "include/quark.h"),
     ("include/quark.hpp", "include/quark.hpp"),
     ("include/quark_actors.hpp", "include/quark_actors.hpp"),
     ("include/quark_actors/actor.hpp", "include/quark_actors/actor.hpp"),
     ("include/quark_actors/actor_ref.hpp", "include/quark_actors/actor_ref.hpp"),
+    ("include/quark_actors/messages.hpp", "include/quark_actors/messages.hpp"),
     ("include/quark_actors/methods.hpp", "include/quark_actors/methods.hpp"),
     ("include/quark_actors/reply.hpp", "include/quark_actors/reply.hpp"),
     ("include/quark_actors/running.hpp", "include/quark_actors/running.hpp"),

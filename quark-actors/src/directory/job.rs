@@ -416,6 +416,14 @@ impl<H: Host> Job<H> {
         }
     }
 
+    /// Checks that the turn may [`save`](Self::save).
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` in a message and in a call with a key.
+    pub fn check_may_save(&self) -> Result<()> {
+        self.saver().check_may_save()
+    }
+
     /// Stores the state and reminder changes mid-turn. If the turn fails later, the actor rolls back to this state.
     /// `answer` runs when the result is known, on any thread.
     pub fn save(

@@ -47,6 +47,10 @@ impl Saver {
         self.target.clone().save(self.number, state, changes, answer);
     }
 
+    pub(crate) fn check_may_save(&self) -> Result<()> {
+        self.target.check_may_save()
+    }
+
     pub(crate) fn check_reminders(&self) -> Result<()> {
         self.target.place().check_reminders()
     }

@@ -208,6 +208,7 @@ static void on_turn(void *actor, quark_turn_t *turn) {
 
 static const quark_actor_functions_t actors = {activate, on_turn, NULL, NULL};
 static quark_bytes_view_t view;
+static const quark_letter_t letter = {"T", "1", "message", {NULL, 0}};
 
 static void on_endings(void *user_data, const quark_ending_t *endings, size_t n) {
     (void)user_data;
@@ -350,23 +351,61 @@ static quark_request_t *make_request(void) {
 }
 
 static quark_silo_t *actors_silo;
+static quark_client_t *client_with_store;
 
-static quark_turn_t *make_turn_of(const char *kind, const char *method) {
+static quark_turn_t *wait_for_turn(void) {
+    static int wanted;
+    wait_for(&turns, ++wanted);
+    return kept_turn;
+}
+
+static quark_silo_t *lend_silo_with_store(void) {
     if (actors_silo == NULL) {
         quark_error_t *error = NULL;
         quark_config_t *config = make_actors_config();
         CHECK(quark_config_set_membership(config, "memory://sweep-actors") == QUARK_OK);
         CHECK(quark_config_set_storage(config, "memory://sweep-actors") == QUARK_OK);
         CHECK(quark_config_set_actor_method(config, "T", "keep_beside", "()", true) == QUARK_OK);
+        CHECK(quark_config_set_actor_job(config, "T", "keep_job", "()") == QUARK_OK);
         OK(quark_silo_start(config, &actors_silo, &error));
         quark_config_free(config);
     }
-    static int wanted, number;
+    return actors_silo;
+}
+
+static quark_client_t *lend_client_with_store(void) {
+    if (client_with_store == NULL) {
+        lend_silo_with_store();
+        quark_config_t *config = config_of(NULL, "memory://sweep-actors");
+        CHECK(quark_client_start(config, &client_with_store, NULL) == QUARK_OK);
+        quark_config_free(config);
+    }
+    return client_with_store;
+}
+
+static quark_turn_t *make_turn_of(const char *kind, const char *method) {
+    static int number;
     char id[32];
     snprintf(id, sizeof id, "%s-%d", kind, ++number);
-    CHECK(quark_silo_notify(actors_silo, "T", id, method, QUARK_BYTES("x"), 60000, NULL) == QUARK_OK);
-    wait_for(&turns, ++wanted);
-    return kept_turn;
+    CHECK(quark_silo_notify(lend_silo_with_store(), "T", id, method, QUARK_BYTES("x"), 60000, NULL) == QUARK_OK);
+    return wait_for_turn();
+}
+
+static void keep_granted(void *job, quark_turn_t *turn) { (void)job, keep_turn(turn); }
+
+static void end_job(void *job, quark_bytes_t *reply, quark_error_t *error) {
+    on_saved(NULL, reply, error);
+    quark_turn_reply(job, QUARK_BYTES(""));
+}
+
+static quark_turn_t *make_turn_of_job(void) {
+    static int number;
+    char id[32];
+    snprintf(id, sizeof id, "job-%d", ++number);
+    CHECK(quark_silo_enqueue(lend_silo_with_store(), &(quark_letter_t){"T", id, "keep_job", {NULL, 0}}, NULL, NULL, 60000, NULL) == QUARK_OK);
+    quark_turn_t *job = wait_for_turn();
+    CHECK(quark_turn_ask_async(job, keep_granted, end_job, job) == QUARK_OK);
+    return wait_for_turn();
 }
 
 static quark_turn_t *make_turn(void) { return make_turn_of("turn", "keep"); }
@@ -571,6 +610,7 @@ int main(int given, char **arguments) {
     quark_parts_free(lent_parts);
     quark_silo_free(lent_silo);
     quark_turn_free(lent_turn);
+    quark_client_free(client_with_store);
     quark_silo_free(actors_silo);
     quark_context_free(lent_context);
     quark_context_free(kept_context);

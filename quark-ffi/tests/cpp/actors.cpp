@@ -262,7 +262,10 @@ static void values_come_back() {
     CHECK(Json::decode_state(stored, basket, rest) && fine(Json::encode_state(basket, rest)) == stored);
 }
 
+#include "messages.hpp"
+
 int main() {
+    work_between_actors_takes_effect_once();
     a_program_can_have_its_own_encoding();
     actors_are_gone_when_their_silo_is();
     unusable_settings_are_refused();

@@ -19,6 +19,10 @@ const OPTIONAL: &[(&str, &str)] = &[
     ("quark_ring_set_virtual_nodes", "found"),
     ("quark_silo_call_async", "call"),
     ("quark_client_call_async", "call"),
+    ("quark_silo_call_with_key_async", "call"),
+    ("quark_client_call_with_key_async", "call"),
+    ("quark_config_set_actor_parameter", "name"),
+    ("quark_config_set_actor_parameter", "default_value"),
     ("quark_silo_health", "since_ms"),
     ("quark_silo_health", "reason"),
     ("quark_client_health", "since_ms"),
@@ -175,18 +179,22 @@ fn is_object(parameter: &Parameter) -> bool {
 fn may_be_null(function: &Function, parameter: &Parameter) -> bool {
     OPTIONAL.contains(&(function.name.as_str(), parameter.name.as_str()))
         || ["error", "user_data", "finalizer"].contains(&parameter.name.as_str()) && !is_object(parameter)
+        || ["idempotency_key", "on_error"].contains(&parameter.name.as_str())
         || function.name.ends_with("_free")
 }
 
 fn is_async(function: &Function) -> bool {
-    function.name.ends_with("_call_async") || function.name.ends_with("_call_many")
+    ["_call_async", "_call_many", "_with_key_async", "_enqueue_async"]
+        .iter()
+        .any(|end| function.name.ends_with(end))
 }
 
 /// The invalid and extreme values of a parameter, with their expected results.
 fn variants(function: &Function, parameter: &Parameter) -> Vec<Variant> {
     let variant = |name, value: &str, wanted| Variant { name, value: value.to_owned(), wanted };
     // Asynchronous calls report an invalid message through the callback.
-    let of_message = ["actor_type", "actor_id", "method_name", "payload"].contains(&parameter.name.as_str());
+    let of_message = ["actor_type", "actor_id", "method_name", "payload", "idempotency_key", "letter"]
+        .contains(&parameter.name.as_str());
     let refused = if is_async(function) && of_message { "ENDS" } else { "REFUSED" };
     let any = if is_async(function) { "FINE" } else { "ANY" };
     let mut variants = Vec::new();
@@ -246,7 +254,7 @@ fn variants(function: &Function, parameter: &Parameter) -> Vec<Variant> {
 /// The expected result for extreme numbers.
 fn number(function: &Function, parameter: &Parameter, value: &str) -> &'static str {
     match (function.name.as_str(), parameter.name.as_str()) {
-        (_, "field" | "max_level" | "count" | "threads") => "REFUSED",
+        (_, "field" | "max_level" | "count" | "threads" | "max_jobs") => "REFUSED",
         (_, "on_failure") if value != "0" => "REFUSED",
         (_, "every_us") if value == "0" => "REFUSED",
         ("quark_config_set_virtual_nodes", _) => "ANY",
@@ -306,6 +314,14 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         }
         ("quark_turn_t *", _) if function.name == "quark_turn_activated" => "make_start()",
         ("quark_turn_t *", _) if function.name.starts_with("quark_turn_ask") => "make_interleaved()",
+        ("quark_turn_t *", _) if function.name == "quark_turn_finish_job" => "make_turn_of_job()",
+        ("const quark_letter_t *", _) => "&letter",
+        // Keys and messages need actors with a store.
+        (_, name @ ("silo" | "client"))
+            if ["_with_key", "_enqueue", "_settle"].iter().any(|part| function.name.contains(part)) =>
+        {
+            return Some(format!("lend_{name}_with_store()"));
+        }
         // Nothing runs the callbacks of an event loop here; event_loop.c tests those.
         ("const quark_loop_t *", "event_loop") if setter == "loop" => "NULL",
         ("const quark_message_t *", _) => {
@@ -347,6 +363,8 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         ("const char *", name) => match name {
             "actor_type" => "\"T\"",
             "actor_id" => "\"1\"",
+            // The silo's `echo` must stay a method that takes calls.
+            "method_name" if setter == "actor_job" => "\"work\"",
             "method_name" => "\"echo\"",
             // The shared transport must stay linked.
             "silo_id" if function.name.ends_with("_disconnect") => "\"another\"",
@@ -360,7 +378,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
             "transport" => "\"http2\"",
             "authority" | "certificate" => "\"certificate.pem\"",
             "name" | "zone" | "key" | "value" | "text" | "message" | "signature" | "encoding"
-            | "supervisor_type" | "supervisor_id" => "\"x\"",
+            | "supervisor_type" | "supervisor_id" | "default_value" | "idempotency_key" => "\"x\"",
             _ => return None,
         },
         ("quark_bytes_view_t", "bytes") => "quark_bytes_view(lend_bytes())",
@@ -378,7 +396,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         ("size_t", "at_most" | "most") => "10",
         ("int64_t", "value") => "1",
         ("uint32_t", "virtual_nodes" | "min_silos") => "10",
-        ("uint32_t", "threads") => "2",
+        ("uint32_t", "threads" | "max_jobs") => "2",
         ("uint32_t", "position") => "1",
         ("uint32_t", "requests") | ("size_t", "requests" | "calls") => "100",
         ("uint32_t", "streams") | ("size_t", "links" | "connections") => "10",
@@ -425,6 +443,11 @@ fn codes(function: &Function, functions: &[Function]) -> String {
     {
         return codes(other, functions);
     }
+    if function.name.ends_with("_with_key")
+        || function.name.ends_with("_enqueue") && !function.name.contains("_turn_")
+    {
+        return codes_of_calls(functions);
+    }
     let named = comment.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     named.filter_map(|word| word.strip_prefix("QUARK_")).collect::<Vec<_>>().join(" ")
 }
@@ -465,6 +488,9 @@ fn call(
                 // The start may fail with `tls` and `redis_credentials`, because the sweep has neither
                 // certificates nor Redis. The programs in python-tests/interop test certificates.
                 let is_any = argument != "nothing" || ["tls", "redis_credentials"].contains(&setting);
+                if setting == "actor_job" {
+                    after += "        quark_config_set_storage(made, \"memory://sweep\");\n";
+                }
                 let wanted = if wanted == "FINE" && is_any && name != "listen" { "ANY" } else { wanted };
                 writeln!(after, "        start_with(made, {wanted}, \"{setting}\");").expect("a string");
             }

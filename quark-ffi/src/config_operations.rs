@@ -1,0 +1,114 @@
+//! Settings of an actor type for keys, messages and jobs.
+
+use std::ffi::c_char;
+
+use quark_actors::messages::{OperationOptions, Parameter};
+use quark_core::Error;
+
+use crate::config::{duration, quark_config_t};
+use crate::config_actors::{MAX_THREADS, set};
+use crate::pointer;
+use crate::status::quark_status_t;
+
+/// Describes a method like `quark_config_set_actor_method`, and makes it a job: long work that is started with
+/// `quark_turn_enqueue` and begins again after a crash, a move or a failure. The request function gets it like an
+/// interleaved method, on a thread that turns do not need. It ends with `quark_turn_reply`, or with
+/// `quark_turn_finish_job` in its last turn. A silo with jobs does not start without a store.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_actor_job(
+    config: *mut quark_config_t,
+    actor_type: *const c_char,
+    method_name: *const c_char,
+    signature: *const c_char,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or strings.
+    unsafe {
+        set(config, "actor_job", actor_type, |actors| {
+            let name = pointer::text(method_name, "method_name")?;
+            actors.describe(name, pointer::text(signature, "signature")?);
+            actors.operations.jobs.push(name.into());
+            Ok(())
+        })
+    }
+}
+
+/// Sets how many jobs of the type a silo runs at once: 1 to 1,024, default 100.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_actor_max_jobs(
+    config: *mut quark_config_t,
+    actor_type: *const c_char,
+    max_jobs: u32,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or strings.
+    unsafe {
+        set(config, "actor_max_jobs", actor_type, |actors| {
+            if max_jobs == 0 || max_jobs > MAX_THREADS {
+                return Err(Error::invalid("max_jobs", max_jobs, "must be 1 to 1024"));
+            }
+            actors.operations.max_jobs = max_jobs as usize;
+            Ok(())
+        })
+    }
+}
+
+/// Sets how long the answer to a call with a key is remembered, in milliseconds. Default 72 hours.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_actor_keep_keys_ms(
+    config: *mut quark_config_t,
+    actor_type: *const c_char,
+    time_ms: u64,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or strings.
+    unsafe {
+        set(config, "actor_keep_keys", actor_type, |actors| {
+            actors.operations.keep_keys = duration(time_ms, OperationOptions::default().keep_keys);
+            Ok(())
+        })
+    }
+}
+
+/// Sets how long after its first failure a message or job that still fails is set aside, in milliseconds. Default 24
+/// hours.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_actor_give_up_after_ms(
+    config: *mut quark_config_t,
+    actor_type: *const c_char,
+    time_ms: u64,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or strings.
+    unsafe {
+        set(config, "actor_give_up_after", actor_type, |actors| {
+            actors.operations.give_up_after = duration(time_ms, OperationOptions::default().give_up_after);
+            Ok(())
+        })
+    }
+}
+
+/// Describes the next parameter of a method whose arguments are JSON. A repeated call with a key may then spell the
+/// same arguments in another way: by `name`, without those that equal their `default_value` (JSON), and with lists
+/// in another order if the parameter `has_sets`. `name` and `default_value` may be NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_actor_parameter(
+    config: *mut quark_config_t,
+    actor_type: *const c_char,
+    method_name: *const c_char,
+    name: *const c_char,
+    default_value: *const c_char,
+    has_sets: bool,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or strings.
+    unsafe {
+        set(config, "actor_parameter", actor_type, |actors| {
+            let method = pointer::text(method_name, "method_name")?;
+            let name = pointer::optional_text(name, "name")?.unwrap_or_default().into();
+            let default = pointer::optional_text(default_value, "default_value")?.map(String::from);
+            let (parameter, methods) =
+                (Parameter { name, default, has_sets }, &mut actors.operations.parameters);
+            match methods.iter_mut().find(|(known, _)| known == method) {
+                Some((_, parameters)) => parameters.push(parameter),
+                None => methods.push((method.into(), vec![parameter])),
+            }
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,133 @@
+//! Calls with a key, which take effect once.
+
+use std::ffi::{c_char, c_void};
+
+use quark_core::{Call, Result};
+
+use crate::byte_buffers::{quark_bytes_t, quark_bytes_view_t};
+use crate::callback_types::quark_reply_fn;
+use crate::calls_and_queries::{CallArguments, CallOperations, quark_call_t};
+use crate::client::quark_client_t;
+use crate::silo::quark_silo_t;
+use crate::status::{quark_error_t, quark_status_t};
+use crate::{boundary, pointer};
+
+/// # Safety
+/// As quark.h requires of the arguments.
+unsafe fn keyed(
+    calls: &CallOperations,
+    key: *const c_char,
+    message: &CallArguments,
+    timeout_ms: u64,
+) -> Result<Call> {
+    // SAFETY: required of the caller.
+    let (call, key) = unsafe {
+        (message.call(&calls.caller, timeout_ms)?, pointer::optional_text(key, "idempotency_key")?)
+    };
+    calls.check_running()?;
+    Ok(match key {
+        Some(key) => call.idempotency_key(key),
+        None => call.retry(),
+    })
+}
+
+/// Calls an actor like `quark_silo_call`, so that the call takes effect once. Quark repeats it after crashes and
+/// outages of the store, until `timeout_ms` has passed. The actor remembers its reply or refusal, and gives it to
+/// later calls of the method with the same `idempotency_key`: 1 to 1,024 bytes without control characters. With
+/// NULL, Quark makes a key that lasts for this call. See docs/MESSAGES.md.
+///
+/// Errors: any status code. `QUARK_INVALID_ARGUMENT` for a handler, for an actor without a store, and for a key that
+/// was used with other arguments.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_silo_call_with_key(
+    silo: *const quark_silo_t,
+    idempotency_key: *const c_char,
+    actor_type: *const c_char,
+    actor_id: *const c_char,
+    method_name: *const c_char,
+    payload: quark_bytes_view_t,
+    timeout_ms: u64,
+    reply: *mut *mut quark_bytes_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    let message = CallArguments { actor_type, actor_id, method_name, payload };
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe {
+        boundary::status_and_error(error, || {
+            let calls = pointer::borrow(silo, "silo")?.calls();
+            CallOperations::wait_for_reply(keyed(calls, idempotency_key, &message, timeout_ms)?, reply)
+        })
+    }
+}
+
+/// The same as `quark_silo_call_with_key`, without waiting. `quark_silo_call_async` describes `callback`, `call` and
+/// the errors.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_silo_call_with_key_async(
+    silo: *const quark_silo_t,
+    idempotency_key: *const c_char,
+    actor_type: *const c_char,
+    actor_id: *const c_char,
+    method_name: *const c_char,
+    payload: quark_bytes_view_t,
+    timeout_ms: u64,
+    callback: quark_reply_fn,
+    user_data: *mut c_void,
+    call: *mut *mut quark_call_t,
+) -> quark_status_t {
+    let message = CallArguments { actor_type, actor_id, method_name, payload };
+    boundary::status(|| {
+        // SAFETY: quark.h requires NULL or valid pointers, and a function that may be called with this data.
+        unsafe {
+            let calls = pointer::borrow(silo, "silo")?.calls();
+            calls.begin(|| keyed(calls, idempotency_key, &message, timeout_ms), callback, user_data, call)
+        }
+    })
+}
+
+/// The same as `quark_silo_call_with_key`, for clients.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_client_call_with_key(
+    client: *const quark_client_t,
+    idempotency_key: *const c_char,
+    actor_type: *const c_char,
+    actor_id: *const c_char,
+    method_name: *const c_char,
+    payload: quark_bytes_view_t,
+    timeout_ms: u64,
+    reply: *mut *mut quark_bytes_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    let message = CallArguments { actor_type, actor_id, method_name, payload };
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe {
+        boundary::status_and_error(error, || {
+            let calls = pointer::borrow(client, "client")?.calls();
+            CallOperations::wait_for_reply(keyed(calls, idempotency_key, &message, timeout_ms)?, reply)
+        })
+    }
+}
+
+/// The same as `quark_silo_call_with_key_async`, for clients.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_client_call_with_key_async(
+    client: *const quark_client_t,
+    idempotency_key: *const c_char,
+    actor_type: *const c_char,
+    actor_id: *const c_char,
+    method_name: *const c_char,
+    payload: quark_bytes_view_t,
+    timeout_ms: u64,
+    callback: quark_reply_fn,
+    user_data: *mut c_void,
+    call: *mut *mut quark_call_t,
+) -> quark_status_t {
+    let message = CallArguments { actor_type, actor_id, method_name, payload };
+    boundary::status(|| {
+        // SAFETY: quark.h requires NULL or valid pointers, and a function that may be called with this data.
+        unsafe {
+            let calls = pointer::borrow(client, "client")?.calls();
+            calls.begin(|| keyed(calls, idempotency_key, &message, timeout_ms), callback, user_data, call)
+        }
+    })
+}

@@ -1,0 +1,94 @@
+//! The message, job or call with a key for which a turn runs.
+
+use std::ffi::c_char;
+use std::ptr;
+
+use quark_actors::messages::Operation;
+
+use crate::status::{quark_error_t, quark_status_t};
+use crate::turn::{quark_turn_t, read};
+use crate::turn_changes::change;
+
+impl quark_turn_t {
+    pub(crate) fn needs_explicit_refusal(&self) -> bool {
+        self.job.operation().is_some_and(Operation::needs_explicit_refusal)
+    }
+}
+
+/// Returns an id that is unique in the cluster, and the same in each run of one message, job, call with a key or due
+/// reminder. Make the keys of nested calls from it. Every other turn has a new one. NULL for NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_operation_id(turn: *const quark_turn_t) -> *const c_char {
+    // SAFETY: quark.h requires NULL or a live turn.
+    unsafe {
+        read(turn, ptr::null(), |turn| {
+            let id = turn.job.operation().map_or_else(Operation::new_id, |operation| operation.id.clone());
+            Some(turn.operation_id.get_or_init(&id))
+        })
+    }
+}
+
+/// Returns 1, plus the earlier failures and counted crashes of a message or a job; 0 for NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_attempt(turn: *const quark_turn_t) -> u32 {
+    // SAFETY: quark.h requires NULL or a live turn.
+    unsafe { read(turn, 0, |turn| Some(turn.job.operation().map_or(1, |operation| operation.attempt))) }
+}
+
+/// In a message that was the `on_error` of another, returns the error of that one, which you own. NULL otherwise.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_cause(turn: *const quark_turn_t) -> *mut quark_error_t {
+    // SAFETY: quark.h requires NULL or a live turn.
+    unsafe { read(turn, ptr::null_mut(), |turn| turn.job.operation()?.cause.clone().map(quark_error_t::new)) }
+}
+
+/// Returns true in a message, a job and a call with a key. There a refusal is final: it is remembered, or the message
+/// is set aside. So use `quark_turn_refuse` only if another attempt would not help. False for NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_needs_explicit_refusal(turn: *const quark_turn_t) -> bool {
+    // SAFETY: quark.h requires NULL or a live turn.
+    unsafe { read(turn, false, |turn| Some(turn.needs_explicit_refusal())) }
+}
+
+/// Returns whether this run of a job was cancelled, by `quark_turn_cancel_jobs`, a move or a stop. It gets no more
+/// turns and should end soon, in any way. False for other turns and for NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_is_cancelled(turn: *const quark_turn_t) -> bool {
+    // SAFETY: quark.h requires NULL or a live turn.
+    unsafe { read(turn, false, |turn| Some(turn.job.is_cancelled())) }
+}
+
+/// Makes a turn from `quark_turn_ask` the last one of its job. If it is stored, the job never begins again.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT` in any other turn.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_finish_job(
+    turn: *mut quark_turn_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live turn, and NULL or a writable pointer.
+    unsafe {
+        change(turn, error, |turn| {
+            turn.pending_changes("quark_turn_finish_job")?;
+            turn.job.finish_job(&mut turn.changes)
+        })
+    }
+}
+
+/// Cancels the actor's running job and drops those that wait, if this turn succeeds.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT` in an interleaved method or a job.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_cancel_jobs(
+    turn: *mut quark_turn_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live turn, and NULL or a writable pointer.
+    unsafe {
+        change(turn, error, |turn| {
+            turn.pending_changes("quark_turn_cancel_jobs")?;
+            turn.job.cancel_jobs(&mut turn.changes);
+            Ok(())
+        })
+    }
+}
