@@ -3,6 +3,7 @@
 import asyncio
 import collections
 import contextlib
+import itertools
 import json
 import os
 import subprocess
@@ -94,11 +95,11 @@ class Stage:
         self.silos.remove(name)
         await self.host.tell("stop", name)
 
-    async def call(self, method, script, who):
-        return Seen(*await getattr(self.client.actor("Probe", who, timeout=LIMIT), method)(script))
+    async def call(self, method, script, who, key=None):
+        return Seen(*await getattr(self.client.actor("Probe", who, timeout=LIMIT, idempotency_key=key), method)(script))
 
-    async def run(self, script="", who="ann"):
-        return await self.call("run", script, who)
+    async def run(self, script="", who="ann", key=None):
+        return await self.call("run", script, who, key)
 
     async def beside(self, script="", who="ann"):
         return await self.call("beside", script, who)
@@ -119,6 +120,10 @@ class Stage:
 
     async def until_stored(self, least, who="ann"):
         await until(f"the count of {who} is {least}", lambda: (self.stored(who) or {"count": 0})["count"] >= least)
+
+    async def reaches(self, count, who="ann"):
+        await self.until_stored(count, who)
+        assert self.stored(who)["count"] == count
 
 
 def scenario(**settings):
@@ -340,6 +345,124 @@ async def a_refusal_passes_through_other_actors(stage):
     with pytest.raises(Declined) as refused:
         await stage.run("add run:bob add add refuse")
     assert (refused.value.count, (await stage.run()).count) == (2, 0)
+
+
+@scenario()
+@scenario(save_every=3_600_000)
+async def a_key_remembers_a_reply_or_a_refusal_but_no_failure(stage):
+    first = await stage.run("add", key="a")
+    assert stage.stored()["count"] == 1
+    for _ in range(2):
+        with pytest.raises(Declined) as refused:
+            await stage.run("add refuse", key="b")
+        assert refused.value.count == 2
+        await stage.run("add deactivate")
+    assert await stage.run("add", key="a") == first
+    with pytest.raises(quark.InvalidArgumentError, match="other arguments"):
+        await stage.run("add add", key="a")
+    with pytest.raises(quark.HandlerFailedError, match="broken"):
+        await stage.run("add run:bob fail", key="c")
+    assert (await stage.run("add", key="c")).count == 4
+
+
+@scenario()
+async def a_call_with_a_key_has_one_commit(stage):
+    with pytest.raises(quark.QuarkError, match="stored once"):
+        await stage.run("add save", key="a")
+    with pytest.raises(quark.QuarkError, match="can take no turn"):
+        await stage.call("beside", "turn add", "ann", key="b")
+    assert (await stage.call("beside", "", "ann", key="c")).count == (await stage.run()).count == 0
+
+
+@scenario()
+async def a_refusal_that_is_passed_on_is_final_only_in_python_and_rust(stage):
+    with pytest.raises(Declined):
+        await stage.run("run:bob refuse", key="a")
+    is_remembered = pytest.raises(quark.InvalidArgumentError, match="other arguments")
+    with contextlib.nullcontext() if stage.host.name in ("c", "cpp") else is_remembered:
+        await stage.run("add", key="a")
+
+
+@scenario()
+async def a_message_is_stored_with_its_turn_or_not_at_all(stage):
+    await stage.fails("post fail")
+    with pytest.raises(Declined):
+        await stage.run("post refuse")
+    await stage.run("post delete")
+    await stage.run("send:bob refuse")
+    await stage.reaches(100)
+
+
+@scenario()
+@scenario(on_failure="stop")
+async def a_message_that_fails_is_repeated_with_its_id_before_later_ones(stage):
+    await stage.run("send:bob charge add first run:eve fail")
+    await stage.run("send:bob add add refuse")
+    # The refusal has seen the first message's change, once.
+    await stage.reaches(300)
+    assert (stage.stored("bob")["count"], stage.stored("card")["count"]) == (1, 1)
+
+
+@scenario()
+async def a_message_from_outside_is_stored_once_for_its_key(stage):
+    for key, script in (("a", "add"), ("a", "add"), ("b", "add send:bob add")):
+        await quark.enqueue(stage.client.actor("Probe", "ann", idempotency_key=key).run, script)
+    await stage.reaches(1, "bob")
+    await stage.reaches(2)
+
+
+@scenario()
+async def a_job_begins_again_after_a_failure_but_not_after_its_last_turn(stage):
+    await stage.run("job:ann charge first run:eve fail")
+    await stage.run("job:ann last add")
+    await stage.run("job:ann turn add refuse")
+    await stage.reaches(201)
+    assert stage.stored("card")["count"] == 1 and (await stage.run(who="boss")).count >= 1
+
+
+@scenario()
+async def cancelled_jobs_take_no_more_turns(stage):
+    await stage.run(f"job:ann {stage.gate} turn add")
+    await stage.gate.reached()
+    await stage.run("job:ann turn add")
+    await stage.run("cancel job:ann turn add add add refuse")
+    stage.gate.open()
+    await stage.reaches(300)
+
+
+@scenario()
+async def a_job_begins_again_after_a_move(stage):
+    first = await stage.run(f"job:ann {stage.gate} last add")
+    await stage.gate.reached()
+    await stage.start("b")
+    stopping = asyncio.ensure_future(stage.stop("a"))
+    while (await stage.run()).object == first.object:
+        await asyncio.sleep(0.01)
+    stage.gate.open()
+    await stopping
+    await stage.run("job:ann turn refuse")
+    await stage.reaches(101)
+
+
+async def test_messages_jobs_and_refusals_pass_between_all_languages(hosts, redis_url, cluster_name, tmp_path):
+    stages = [Stage(host, redis_url, cluster_name, tmp_path) for host in hosts]
+    async with contextlib.AsyncExitStack() as stack:
+        for stage in stages:
+            await stage.start(stage.host.name)
+            stack.push_async_callback(stage.stop, stage.host.name)
+        client = await stack.enter_async_context(stage.client)
+        await until("the client sees all silos", lambda: len(client.silos()) == len(hosts))
+        ids = map(str, itertools.count())
+
+        async def pass_between(*languages):
+            sender, receiver = (next(who for who in ids if client.owner("Probe", who) == name) for name in languages)
+            for script in (f"send:{receiver} add", f"send:{receiver} add", f"job:{receiver} turn add refuse"):
+                await stage.run(script, sender, key=script)
+            await stage.reaches(200, sender)
+            await stage.run(f"send:{receiver} add add refuse", sender)
+            await stage.reaches(500, sender)
+
+        await asyncio.gather(*(pass_between(one.name, other.name) for one, other in itertools.permutations(hosts, 2)))
 
 
 @pytest.mark.parametrize(("play", "settings"), SCENARIOS)

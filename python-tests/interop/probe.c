@@ -24,7 +24,7 @@ typedef struct probe {
 typedef struct script {
     probe_t *probe;
     char *rest;
-    bool is_interleaved;
+    bool is_interleaved, is_last;
 } script_t;
 
 static atomic_long numbers;
@@ -89,6 +89,29 @@ static void wait_for(script_t *script, quark_turn_t *turn, char *word, quark_err
     quark_bytes_free(reply);
 }
 
+/* Enqueues the rest of the script. */
+static void send(script_t *script, quark_turn_t *turn, const char *method, const char *other, quark_error_t **error) {
+    char text[TEXT];
+    snprintf(text, TEXT, "[\"%s\"]", script->rest);
+    *script->rest = '\0';
+    const quark_letter_t undo = {"Probe", quark_turn_actor_id(turn), "_undo", QUARK_BYTES("[]")};
+    quark_turn_enqueue(turn, &(quark_letter_t){"Probe", other, method, view_of(text)}, &undo, error);
+}
+
+static void undo(probe_t *probe, quark_turn_t *turn) {
+    char text[TEXT];
+    quark_error_t *cause = quark_turn_cause(turn);
+    copy(text, quark_error_data(cause));
+    quark_error_free(cause);
+    add(probe, turn, 100 * atol(strstr(text, "\"count\":") + strlen("\"count\":")));
+}
+
+static void charge(quark_turn_t *turn, quark_error_t **error) {
+    quark_bytes_t *reply = NULL;
+    quark_silo_call_with_key(quark_turn_silo(turn), quark_turn_operation_id(turn), "Probe", "card", "run", view_of("[\"add\"]"), 0, &reply, error);
+    quark_bytes_free(reply);
+}
+
 /* Carries out a script, and ends the turn. */
 static void follow(void *user_data, quark_turn_t *turn) {
     script_t *script = user_data;
@@ -97,6 +120,7 @@ static void follow(void *user_data, quark_turn_t *turn) {
     tally_t before = script->is_interleaved ? stored(probe, turn) : probe->tally;
     quark_error_t *error = NULL;
     char text[TEXT], *word;
+    if (script->is_last) quark_turn_finish_job(turn, &error);
     while (error == NULL && (word = strtok_r(script->rest, " ", &script->rest)) != NULL) {
         if (is(word, "refuse")) {
             snprintf(text, TEXT, "{\"type\":\"Declined\",\"text\":\"\",\"fields\":{\"count\":%ld}}", probe->tally.count);
@@ -106,19 +130,36 @@ static void follow(void *user_data, quark_turn_t *turn) {
         } else if (is(word, "fail")) {
             (probe->tally.count == before.count ? quark_turn_fail_unchanged : quark_turn_fail)(turn, "broken");
             return;
-        } else if (is(word, "turn")) {
-            quark_turn_ask(turn, follow, &(script_t){probe, script->rest, false}, &error);
+        } else if (is(word, "turn") || is(word, "last")) {
+            quark_turn_ask(turn, follow, &(script_t){probe, script->rest, false, is(word, "last")}, &error);
             *script->rest = '\0';
+            if (error != NULL && quark_turn_needs_explicit_refusal(turn) && is(quark_error_message(error), "Declined")) {
+                quark_turn_refuse(turn, "Declined", quark_error_data(error));
+                quark_error_free(error);
+                return;
+            }
+            if (error == NULL && is(word, "last")) {
+                quark_turn_fail(turn, "broken");
+                return;
+            }
+        } else if (is(word, "first")) {
+            if (quark_turn_attempt(turn) > 1) break;
         } else if (is(word, "part")) {
             snprintf(text, TEXT, "%ld", before.count);
             quark_request_send_part(quark_turn_request(turn), view_of(text), &error);
-        } else if (is(word, "save")) quark_turn_save(turn, &error), before = probe->tally;
+        } else if (is(word, "save")) before = quark_turn_save(turn, &error) == QUARK_OK ? probe->tally : before;
         else if (is(word, "add")) add(probe, turn, 1);
         else if (is(word, "timer")) quark_turn_set_timer(turn, "_tick", 20000, false, &error);
         else if (is(word, "bad_timer")) quark_turn_set_timer(turn, "_fail", 20000, false, &error);
         else if (is(word, "remind")) remind(turn);
         else if (is(word, "deactivate")) quark_turn_deactivate(turn);
         else if (is(word, "delete")) quark_turn_delete(turn);
+        else if (is(word, "cancel")) quark_turn_cancel_jobs(turn, &error);
+        else if (is(word, "post")) send(&(script_t){.rest = strcpy(text, "add")}, turn, "run", "bob", &error);
+        else if (is(word, "charge")) charge(turn, &error);
+        else if (is(word, "undo")) undo(probe, turn);
+        else if (strncmp(word, "send:", 5) == 0) send(script, turn, "run", word + 5, &error);
+        else if (strncmp(word, "job:", 4) == 0) send(script, turn, "work", word + 4, &error);
         else wait_for(script, turn, word, &error);
     }
     if (error != NULL) {
@@ -134,15 +175,15 @@ static void follow(void *user_data, quark_turn_t *turn) {
 
 static void on_request(void *probe, quark_turn_t *turn) {
     const char *method = quark_turn_method_name(turn);
-    const bool is_interleaved = is(method, "beside") || is(method, "parts");
+    const bool is_interleaved = is(method, "beside") || is(method, "parts") || is(method, "work");
     char arguments[TEXT], words[TEXT] = "";
     copy(arguments, quark_turn_arguments(turn));
     if (is_interleaved || is(method, "run")) {
         sscanf(arguments, "[\"%1023[^\"]", words);
     } else {
-        strcpy(words, is(method, "_fail") ? "add fail" : "add");
+        strcpy(words, is(method, "_fail") ? "add fail" : is(method, "_undo") ? "undo" : "add");
     }
-    follow(&(script_t){probe, words, is_interleaved}, turn);
+    follow(&(script_t){probe, words, is_interleaved, false}, turn);
 }
 
 static void on_log(void *user_data, int32_t level, const char *target, const char *message) {
@@ -163,6 +204,7 @@ static quark_silo_t *start(const char *id, const char *membership, const char *s
     quark_config_set_actor_encoding(config, "Probe", "json", schema);
     quark_config_set_actor_method(config, "Probe", "beside", "(script)", true);
     quark_config_set_actor_method(config, "Probe", "parts", "(script)", true);
+    quark_config_set_actor_job(config, "Probe", "work", "(script)");
     quark_config_set_actor_supervisor(config, "Probe", "Probe", "boss");
     quark_config_set_actor_turn_timeout_ms(config, "Probe", timeout);
     quark_config_set_actor_silence_timeout_ms(config, "Probe", timeout);

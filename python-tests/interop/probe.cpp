@@ -29,7 +29,8 @@ public:
     static auto methods() {
         return quark::methods(quark::method("run", &Probe::run), quark::interleaved("beside", &Probe::beside),
                               quark::interleaved("parts", &Probe::parts), quark::method("on_child_failure", &Probe::on_child_failure),
-                              quark::method("_tick", &Probe::tick), quark::method("_fail", &Probe::failing_tick));
+                              quark::method("_tick", &Probe::tick), quark::method("_fail", &Probe::failing_tick),
+                              quark::job("work", &Probe::work), quark::method("_undo", &Probe::undo));
     }
 
 private:
@@ -59,7 +60,11 @@ private:
             else if (word == "remind") remind(&Probe::tick, 0ms);
             else if (word == "deactivate") deactivate();
             else if (word == "delete") delete_all();
-            else wait(own_silo(), word, words);
+            else if (word == "post") run("send:bob add");
+            else if (word == "cancel") quark::cancel_jobs(*this);
+            else if (word.rfind("send:", 0) == 0) send(quark::letter<Probe>(word.substr(5), &Probe::run, rest_of(words)));
+            else if (word.rfind("job:", 0) == 0) send(quark::letter<Probe>(word.substr(4), &Probe::work, rest_of(words)));
+            else follow(own_silo(), quark::Operation(*this), word, words);
         }
         return {state().count, state().token, number_};
     }
@@ -68,7 +73,8 @@ private:
         std::istringstream words(script);
         for (std::string word; words >> word;) {
             if (word == "turn") probe.in_turn(&Probe::run, rest_of(words));
-            else wait(probe.own_silo(), word, words);
+            else if (word == "last") probe.in_last_turn(&Probe::run, rest_of(words)), throw std::runtime_error("broken");
+            else follow(probe.own_silo(), probe.operation(), word, words);
         }
         return {probe.state().count, probe.state().token, 0};
     }
@@ -78,6 +84,9 @@ private:
         for (std::string word; words >> word;) word == "part" ? sender.send(probe.state().count) : wait(probe.own_silo(), word, words);
     }
 
+    static void work(quark::Beside<Probe> probe, std::string script) { beside(probe, std::move(script)); }
+    void send(const quark::Letter &letter) { quark::enqueue(*this, letter.on_error(quark::letter<Probe>(id(), &Probe::undo))); }
+    void undo() { state().count += 100 * quark::refusal_of<Declined>(quark::Operation(*this).cause().value()).value().count; }
     void on_child_failure(std::string, std::string) { run("add"); }
     void tick() { run("add"); }
     void failing_tick() { run("add fail"); }
@@ -85,6 +94,13 @@ private:
     static std::string rest_of(std::istream &words) {
         std::string rest;
         return std::getline(words, rest), rest;
+    }
+
+    /// Follows a word that needs no turn.
+    static void follow(const quark::OwnSilo &silo, const quark::Operation &operation, const std::string &word, std::istream &words) {
+        if (word == "charge") quark::ActorRef<Probe>(silo, "card").idempotency_key(operation.id()).call(&Probe::run, "add");
+        else if (word != "first") wait(silo, word, words);
+        else if (operation.attempt() > 1) rest_of(words);
     }
 
     /// Waits for a file, or for a call.

@@ -51,10 +51,25 @@ class Base(quark.Actor[Tally]):
             raise RuntimeError("broken")
         elif word in ("timer", "bad_timer"):
             self.set_timer("_tick" if word == "timer" else "_fail", 0.02)
+        elif word == "post":
+            self._send("send:bob", iter(["add"]))
         elif word == "remind":
             self.remind("_tick", after=0)
         else:
-            {"deactivate": self.deactivate, "delete": self.delete}[word]()
+            {"deactivate": self.deactivate, "delete": self.delete, "cancel": self.cancel_jobs}[word]()
+
+    def _send(self, word: str, words: Iterator[str]) -> None:
+        kind, other = word.split(":")
+        method = getattr(self.silo.actor("Probe", other), "run" if kind == "send" else "work")
+        self.enqueue(method, " ".join(words)).on_error(self._undo)
+
+    def _add_for_cause(self) -> None:
+        cause = quark.current_request().cause
+        assert isinstance(cause, Declined)
+        self.state.count += 100 * cause.count
+
+    def _charge(self) -> Any:
+        return self.silo.actor("Probe", "card", idempotency_key=quark.operation_id()).run("add")
 
 
 def is_open(gate: str) -> bool:
@@ -89,6 +104,13 @@ class Async(Base):
     async def on_child_failure(self, child: str, error: str) -> None:
         self._do("add")
 
+    @quark.job
+    async def work(self, script: str) -> None:
+        await self._follow(iter(script.split()))
+
+    async def _undo(self) -> None:
+        self._add_for_cause()
+
     async def _tick(self) -> None:
         self._do("add")
 
@@ -100,12 +122,23 @@ class Async(Base):
             if word.startswith("/"):
                 while not is_open(word):
                     await asyncio.sleep(0.005)
+            elif word.startswith(("send:", "job:")):
+                self._send(word, words)
             elif ":" in word:
                 method, other = word.split(":")
                 await getattr(self.silo.actor("Probe", other), method)(" ".join(words))
             elif word == "turn":
                 async with self.turn():
                     await self._follow(words)
+            elif word == "last":
+                async with self.turn(last=True):
+                    await self._follow(words)
+                self._do("fail")
+            elif word == "first":
+                if quark.current_request().attempt > 1:
+                    return
+            elif word == "charge":
+                await self._charge()
             elif word == "save":
                 await self.save()
             else:
@@ -139,6 +172,13 @@ class Def(Base):
     def on_child_failure(self, child: str, error: str) -> None:
         self._do("add")
 
+    @quark.job
+    def work(self, script: str) -> None:
+        self._follow(iter(script.split()))
+
+    def _undo(self) -> None:
+        self._add_for_cause()
+
     def _tick(self) -> None:
         self._do("add")
 
@@ -150,12 +190,23 @@ class Def(Base):
             if word.startswith("/"):
                 while not is_open(word):
                     time.sleep(0.005)
+            elif word.startswith(("send:", "job:")):
+                self._send(word, words)
             elif ":" in word:
                 method, other = word.split(":")
                 getattr(self.silo.actor("Probe", other), method)(" ".join(words))
             elif word == "turn":
                 with self.turn():
                     self._follow(words)
+            elif word == "last":
+                with self.turn(last=True):
+                    self._follow(words)
+                self._do("fail")
+            elif word == "first":
+                if quark.current_request().attempt > 1:
+                    return
+            elif word == "charge":
+                self._charge()
             elif word == "save":
                 self.save()
             else:

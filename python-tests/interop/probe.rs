@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use quark_actors::host::Options;
+use quark_actors::messages::{Addressee as _, Enqueue as _, InOperation as _, Operation};
 use quark_actors::{
     ActorRef, Beside, Caller, EndReason, MethodError, OnFailure, Refusal, Result, Silo, Turn,
     WithActors as _, actor,
@@ -67,6 +68,10 @@ impl Probe {
             match word {
                 "save" => tally.save().await?,
                 "fail" => return Err(MethodError::Failed("broken".into())),
+                "first" if is_repeated(tally.operation()) => break,
+                "first" => {}
+                "charge" => charge(tally.silo(), tally.operation()).await?,
+                _ if word.starts_with("send:") || word.starts_with("job:") => send(tally, word, &mut words)?,
                 _ if word.contains(['/', ':']) => wait(tally.silo(), word, &mut words).await?,
                 _ => change(tally, word)?,
             }
@@ -88,6 +93,16 @@ impl Probe {
         tally.count += 1;
     }
 
+    #[job]
+    async fn work(&self, tally: Beside<Tally>, script: String) -> Result<()> {
+        follow(&tally, &script).await
+    }
+
+    async fn _undo(&self, tally: &mut Turn<Tally>) {
+        let cause = tally.operation().and_then(|operation| Declined::of(operation.cause.as_ref()?));
+        tally.count += 100 * cause.expect("a refusal").count;
+    }
+
     async fn _tick(&self, tally: &mut Turn<Tally>) {
         tally.count += 1;
     }
@@ -107,6 +122,18 @@ async fn follow(tally: &Beside<Tally>, script: &str) -> Result<()> {
                 let rest: Vec<_> = words.by_ref().map(str::to_owned).collect();
                 tally.in_turn(move |tally| rest.iter().try_for_each(|word| change(tally, word))).await??;
             }
+            "last" => {
+                let rest: Vec<_> = words.by_ref().map(str::to_owned).collect();
+                let last = move |tally: &mut Turn<Tally>| {
+                    tally.finish_job()?;
+                    rest.iter().try_for_each(|word| change(tally, word))
+                };
+                tally.in_turn(last).await??;
+                return Err("broken".into());
+            }
+            "first" if is_repeated(tally.operation()) => break,
+            "first" => {}
+            "charge" => charge(tally.silo(), tally.operation()).await?,
             _ => wait(tally.silo(), word, &mut words).await?,
         }
     }
@@ -122,9 +149,29 @@ fn change(tally: &mut Turn<Tally>, word: &str) -> Result<()> {
         "remind" => tally.remind("_tick", Duration::ZERO)?,
         "deactivate" => tally.deactivate(),
         "delete" => tally.delete(),
+        "post" => send(tally, "send:bob", &mut "add".split_whitespace())?,
+        "cancel" => tally.cancel_jobs(),
         _ => panic!("broken"),
     }
     Ok(())
+}
+
+fn is_repeated(operation: Option<&Operation>) -> bool {
+    operation.is_some_and(|operation| operation.attempt > 1)
+}
+
+async fn charge(silo: &Caller, operation: Option<&Operation>) -> Result<()> {
+    let card =
+        ActorRef::new(silo, "Probe", "card").idempotency_key(operation.expect("an operation").id.clone());
+    card.call::<[i64; 3]>("run", ("add",)).await.map(drop)
+}
+
+fn send(tally: &mut Turn<Tally>, word: &str, rest: &mut std::str::SplitWhitespace<'_>) -> Result<()> {
+    let (kind, other) = word.split_once(':').expect("an id");
+    let (other, script) = (Probe::to(other), rest.collect::<Vec<_>>().join(" "));
+    let letter = if kind == "send" { other.run(script) } else { other.work(script) };
+    let undo = Probe::to(tally.id())._undo();
+    tally.enqueue(letter.on_error(undo))
 }
 
 /// Waits for a file, or for a call.
