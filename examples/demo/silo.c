@@ -1,54 +1,98 @@
-/* The C silo of the demo. It hosts no actors, but calls those of the other silos. Each of its threads calls some of the
- * counters, one after the other.
+/* The C silo of the demo. It runs the same accounts as the silos in Rust and Python. To need no library for JSON, it reads
+ * only the forms that the demo writes.
  *
- * `demo-silo-c ID URL CLUSTER` prints `ready ENDPOINT -`, then a line for each call. It leaves when its standard input
- * is closed. */
+ * `demo-silo-c ID URL CLUSTER STORAGE` prints `ready`, and leaves when its standard input is closed. */
 
-#define _POSIX_C_SOURCE 200809L
 #include <quark.h>
 
-#include <pthread.h>
-#include <stdatomic.h>
 #include <stdio.h>
-#include <time.h>
+#include <string.h>
 
-enum { COUNTERS = 1000, THREADS = 20, TIMEOUT_MS = 10000 };
+enum { TEXT = 256 };
 
-static quark_silo_t *silo;
-static atomic_bool leaves;
+/* The balance, and the numbers of transfers from and to the account. */
+typedef struct books {
+    long balance, sent, received;
+} books_t;
 
-/* Prints `reply COUNTER JSON`, or `error COUNTER CODE MESSAGE`. */
-static void increment(int counter) {
-    quark_bytes_t *reply = NULL;
-    quark_error_t *error = NULL;
-    char id[32];
-    snprintf(id, sizeof id, "counter-%d", counter);
-    if (quark_silo_call(silo, "Counter", id, "increment", QUARK_BYTES(""), TIMEOUT_MS, &reply, &error) == QUARK_OK) {
-        printf("reply %d %.*s\n", counter, (int)quark_bytes_len(reply), (const char *)quark_bytes_data(reply));
-    } else {
-        printf("error %d %d %s\n", counter, (int)quark_error_code(error), quark_error_message(error));
-    }
-    quark_bytes_free(reply);
-    quark_error_free(error);
+#define BOOKS "{\"balance\":%ld,\"sent\":%ld,\"received\":%ld}"
+
+static quark_bytes_view_t view_of(const char *text) { return (quark_bytes_view_t){(const uint8_t *)text, strlen(text)}; }
+
+static const char *copy(char *text, quark_bytes_view_t bytes) {
+    snprintf(text, TEXT, "%.*s", (int)bytes.len, bytes.len > 0 ? (const char *)bytes.data : "");
+    return text;
 }
 
-static void *call_until_stopped(void *first) {
-    for (int counter = *(int *)first; !leaves; counter = (counter + THREADS) % COUNTERS) {
-        increment(counter);
-        nanosleep(&(struct timespec){.tv_nsec = 5000000}, NULL);
+static quark_bytes_view_t encode(char *text, books_t books) {
+    snprintf(text, TEXT, BOOKS, books.balance, books.sent, books.received);
+    return view_of(text);
+}
+
+static void store_and_reply(quark_turn_t *turn, books_t books) {
+    char text[TEXT];
+    if (quark_turn_set_state(turn, encode(text, books), NULL) == QUARK_OK) {
+        quark_turn_reply(turn, QUARK_BYTES("null"));
+    } else {
+        quark_turn_fail(turn, "the state cannot be set");
     }
-    return NULL;
+}
+
+static void transfer(quark_turn_t *turn, books_t books, const char *to, long amount) {
+    if (amount > books.balance) {
+        quark_turn_refuse(turn, "InsufficientFunds", QUARK_BYTES("{\"type\":\"InsufficientFunds\",\"text\":\"\",\"fields\":{}}"));
+        return;
+    }
+    char arguments[TEXT];
+    snprintf(arguments, TEXT, "[%ld]", amount);
+    const quark_letter_t deposit = {"Account", to, "deposit", view_of(arguments)};
+    quark_error_t *error = NULL;
+    /* Stored with the debit, or not at all. */
+    if (quark_turn_enqueue(turn, &deposit, NULL, &error) == QUARK_OK) {
+        store_and_reply(turn, (books_t){books.balance - amount, books.sent + 1, books.received});
+    } else {
+        quark_turn_fail(turn, quark_error_message(error));
+        quark_error_free(error);
+    }
+}
+
+static void on_request(void *actor, quark_turn_t *turn) {
+    const char *method = quark_turn_method_name(turn);
+    char text[TEXT], to[64];
+    books_t books = {1000, 0, 0};
+    quark_bytes_view_t state;
+    long amount;
+    (void)actor;
+    if (quark_turn_state(turn, &state, NULL) && sscanf(copy(text, state), BOOKS, &books.balance, &books.sent, &books.received) != 3) {
+        quark_turn_fail(turn, "the state cannot be read");
+        return;
+    }
+    copy(text, quark_turn_arguments(turn));
+    if (strcmp(method, "transfer") == 0 && sscanf(text, "[\"%63[^\"]\",%ld]", to, &amount) == 2) {
+        transfer(turn, books, to, amount);
+    } else if (strcmp(method, "deposit") == 0 && sscanf(text, "[%ld]", &amount) == 1) {
+        store_and_reply(turn, (books_t){books.balance + amount, books.sent, books.received + 1});
+    } else if (strcmp(method, "books") == 0) {
+        quark_turn_reply(turn, encode(text, books));
+    } else {
+        quark_turn_reject(turn, "Account has transfer(to, amount), deposit(amount) and books()");
+    }
 }
 
 int main(int argc, char **argv) {
-    if (argc != 4) {
-        fputs("usage: demo-silo-c ID URL CLUSTER\n", stderr);
+    if (argc != 5) {
+        fputs("usage: demo-silo-c ID URL CLUSTER STORAGE\n", stderr);
         return 2;
     }
+    const quark_actor_functions_t account = {NULL, on_request, NULL, NULL};
+    quark_silo_t *silo = NULL;
     quark_error_t *error = NULL;
     quark_config_t *config = quark_config_new(argv[1]);
     quark_config_set_membership(config, argv[2]);
     quark_config_set_cluster(config, argv[3]);
+    quark_config_set_storage(config, argv[4]);
+    quark_config_set_actor(config, "Account", &account, NULL, NULL);
+    quark_config_set_actor_encoding(config, "Account", "json", 1);
     quark_status_t status = quark_silo_start(config, &silo, &error);
     quark_config_free(config);
     if (status != QUARK_OK) {
@@ -56,19 +100,9 @@ int main(int argc, char **argv) {
         quark_error_free(error);
         return 1;
     }
-    setvbuf(stdout, NULL, _IOLBF, 0);
-    printf("ready %s -\n", quark_silo_endpoint(silo));
-    pthread_t threads[THREADS];
-    int first[THREADS];
-    for (int i = 0; i < THREADS; i++) {
-        first[i] = i;
-        pthread_create(&threads[i], NULL, call_until_stopped, &first[i]);
-    }
+    puts("ready");
+    fflush(stdout);
     while (getchar() != EOF) {
-    }
-    leaves = true;
-    for (int i = 0; i < THREADS; i++) {
-        pthread_join(threads[i], NULL);
     }
     quark_silo_stop(silo, 5000, NULL);
     quark_silo_free(silo);

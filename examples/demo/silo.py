@@ -1,45 +1,46 @@
-"""The Python silo of the demo. It runs the same actors as the Rust silo.
+"""The Python silo of the demo. It runs the same accounts as the silos in Rust and C.
 
-`silo.py ID URL CLUSTER` prints `ready ENDPOINT -` and leaves when its standard input is closed.
+`silo.py ID URL CLUSTER STORAGE` prints `ready`, and leaves when its standard input is closed.
 """
 
 import asyncio
 import dataclasses
 import sys
-import time
 
 import quark
 
 
 @dataclasses.dataclass
-class Tally:
-    """The state of a counter."""
-
-    #: The creation time of this state. Distinguishes it from earlier, lost states of the same counter.
-    since: int = 0
-    count: int = 0
-
-
-@dataclasses.dataclass
-class Counted:
-    """The reply of a counter."""
-
-    silo: str
-    since: int
-    count: int
+class Books:
+    balance: int = 1000
+    #: The numbers of transfers from and to the account.
+    sent: int = 0
+    received: int = 0
 
 
-class Counter(quark.Actor[Tally]):
-    async def increment(self) -> Counted:
-        count = self.state.count
-        await asyncio.sleep(0)  # If turns overlapped, another one would now read the same count.
-        self.state = Tally(self.state.since or time.time_ns(), count + 1)
-        return Counted(self.silo.silo_id, self.state.since, self.state.count)
+class InsufficientFunds(quark.ActorError):
+    pass
 
 
-async def main(silo_id: str, url: str, cluster: str) -> None:
-    async with quark.Silo(silo_id, membership=url, cluster=cluster, actors=[Counter]) as silo:
-        print("ready", silo.endpoint, "-", flush=True)
+class Account(quark.Actor[Books]):
+    async def transfer(self, to: str, amount: int) -> None:
+        if amount > self.state.balance:
+            raise InsufficientFunds
+        self.state.balance -= amount
+        self.state.sent += 1
+        self.enqueue(self.silo.actor(Account, to).deposit, amount)  # Stored with the debit, or not at all.
+
+    async def deposit(self, amount: int) -> None:
+        self.state.balance += amount
+        self.state.received += 1
+
+    async def books(self) -> Books:
+        return self.state
+
+
+async def main(silo_id: str, url: str, cluster: str, storage: str) -> None:
+    async with quark.Silo(silo_id, membership=url, cluster=cluster, storage=storage, actors=[Account]):
+        print("ready", flush=True)
         await asyncio.get_running_loop().run_in_executor(None, sys.stdin.read)
 
 

@@ -1,4 +1,4 @@
-//! `demo`: builds and runs a small cluster of programs in Rust, C and Python on this machine.
+//! `demo`: builds and runs a bank with silos in Rust, C and Python on this machine.
 //!
 //! Needs a Rust toolchain, a Python and a C compiler. The default is the debug profile, which builds faster;
 //! dependencies are optimized in it too.

@@ -1,15 +1,14 @@
-//! The demo: a cluster of silos in Rust, C and Python on this machine. A client and the C silo call a thousand actors,
-//! while one silo is killed, another joins and a third leaves. Started by `cargo xtask demo`.
+//! The demo: a bank on SQLite, with silos in Rust, C and Python on this machine. A client moves money between accounts,
+//! while each silo in turn is killed and started again. Started by `cargo xtask demo`.
 //!
-//! `quark-demo silo ID URL CLUSTER` is the Rust silo. `quark-demo run …` starts all processes and shows the
-//! results.
+//! `quark-demo silo ID URL CLUSTER STORAGE` is the Rust silo. `quark-demo run …` starts all processes and checks the
+//! books.
 
 mod cluster;
-mod load;
-mod results;
 mod screen;
 mod show;
 mod silo;
+mod teller;
 
 use std::process::ExitCode;
 
@@ -25,14 +24,16 @@ fn main() -> ExitCode {
         }
     };
     let result = match words[..] {
-        ["silo", id, url, cluster] => runtime.block_on(silo::run(id, url, cluster)),
+        ["silo", id, url, cluster, storage] => runtime.block_on(silo::run(id, url, cluster, storage)),
         ["run", c_silo, python, python_silo] => {
             runtime.block_on(show::run(c_silo, python, python_silo, None))
         }
         ["run", c_silo, python, python_silo, url] => {
             runtime.block_on(show::run(c_silo, python, python_silo, Some(url)))
         }
-        _ => Err("usage: quark-demo silo ID URL CLUSTER | run C-SILO PYTHON PYTHON-SILO [URL]".into()),
+        _ => {
+            Err("usage: quark-demo silo ID URL CLUSTER STORAGE | run C-SILO PYTHON PYTHON-SILO [URL]".into())
+        }
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -1,4 +1,4 @@
-//! Prints headings, bars and progress. Uses colours, and updates a line in place, only on a terminal and without
+//! Prints headings and progress. Uses colours, and updates a line in place, only on a terminal and without
 //! `NO_COLOR`.
 
 use std::io::{IsTerminal as _, Write as _};
@@ -40,11 +40,6 @@ impl Screen {
             println!();
         }
         let _ = std::io::stdout().flush();
-    }
-
-    /// Prints one line of a bar chart.
-    pub(crate) fn share(&self, name: &str, language: &str, part: usize, of: usize) {
-        println!("  {name:<11} {language:<7} {part:>5}  {}", self.styled("33", bar(part, of, 50).trim_end()));
     }
 }
 

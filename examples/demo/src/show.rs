@@ -1,199 +1,139 @@
 //! The steps of the demo.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use quark_actors::{Client, MembershipUrl};
 
 use crate::Result;
-use crate::cluster::{Meeting, SiloProcess};
-use crate::load::{COUNTERS, Load};
-use crate::results::Caller;
+use crate::cluster::{Cluster, SiloProcess};
 use crate::screen::Screen;
+use crate::silo::Books;
+use crate::teller::{self, ACCOUNTS, Receipts, Teller};
 
 /// The time limit for each step.
 const LIMIT: Duration = Duration::from_secs(60);
 
 pub(crate) async fn run(c_silo: &str, python: &str, python_silo: &str, url: Option<&str>) -> Result<()> {
-    tokio::task::LocalSet::new().run_until(course(c_silo, python, python_silo, url)).await
-}
-
-async fn course(c_silo: &str, python: &str, python_silo: &str, url: Option<&str>) -> Result<()> {
-    let began = Instant::now();
-    let screen = Screen::new();
-    let mut meeting = Meeting::new(url);
-    if let Some(url) = url {
-        let url: MembershipUrl = url.parse()?;
-        screen.heading(&format!("1  Four silos in three languages, meeting on {url}"));
-    } else {
-        screen.heading("1  Four silos in three languages, meeting by gossip on loopback");
-    }
     let this = std::env::current_exe()?;
-    let rust = [this.to_str().ok_or("a path that is no UTF-8")?, "silo"];
-    let py = [python, python_silo];
-    let mut silos = BTreeMap::new();
-    for (id, program) in
-        [("silo-rust", &rust[..]), ("silo-py-1", &py), ("silo-py-2", &py), ("silo-c", &[c_silo])]
-    {
-        let silo = SiloProcess::start(id, program, &mut meeting).await?;
-        screen.line(&format!("{id:<11} {:<7} pid {:<8} {}", language(id), silo.pid(), silo.endpoint));
-        silos.insert(id, silo);
-    }
-    let client =
-        Client::builder().cluster(&meeting.cluster).membership(meeting.url().parse()?).start().await?;
-    until("the client sees four silos", || client.silos().len() == silos.len()).await?;
-    let mut silo = |id: &str| silos.remove(id).ok_or("a silo is missing");
-    let (mut c, mut killed, mut leaving) = (silo("silo-c")?, silo("silo-py-2")?, silo("silo-py-1")?);
+    let programs: [(_, _, &[&str]); 3] = [
+        ("silo-rust", "Rust", &[this.to_str().ok_or("a path that is no UTF-8")?, "silo"]),
+        ("silo-c", "C", &[c_silo]),
+        ("silo-python", "Python", &[python, python_silo]),
+    ];
+    tokio::task::LocalSet::new().run_until(course(&programs, url)).await
+}
 
-    screen.heading(&format!("2  A client and the C silo call {COUNTERS} counters, wherever they live"));
-    let (load, calls) = Load::start(client.caller(), c.take_lines().ok_or("the C silo prints nothing")?);
-    until("every counter answers", || {
-        let answered = load.answered_since(began, &all());
-        screen.progress("counters answer", answered, COUNTERS);
-        answered == COUNTERS
-    })
-    .await?;
-    shares(&screen, &load);
-
-    screen.heading("3  A Python silo is killed with SIGKILL; the calls go on");
-    let orphans = load.by_silo().remove("silo-py-2").unwrap_or_default();
-    let killed_at = Instant::now();
-    killed.kill()?;
-    let away = watch_return(&screen, &load, &orphans, "silo-py-2", killed_at).await?;
-
-    screen.heading("4  A new silo joins");
-    // On a busy machine, the C silo's reports of calls lost in the kill may still be unread.
-    let other_failures = || load.results.borrow().failures_beside("silo-py-2");
-    let failures = other_failures();
-    let joining_at = Instant::now();
-    let _joined = SiloProcess::start("silo-new", &py, &mut meeting).await?;
-    let started = joining_at.elapsed();
-    until("the client sees the new silo", || client.view().silo("silo-new").is_some()).await?;
-    let is_owned_there = |counter: &usize| {
-        let owner = client.owner("Counter", &format!("counter-{counter}"));
-        owner.is_ok_and(|owner| owner.is_some_and(|owner| owner.as_str() == "silo-new"))
+/// Each program has the id of its silo, its language and its command.
+async fn course(programs: &[(&str, &str, &[&str])], url: Option<&str>) -> Result<()> {
+    let (began, screen) = (Instant::now(), Screen::new());
+    let meeting = match url {
+        Some(url) => format!("on {}", url.parse::<MembershipUrl>()?),
+        None => "by gossip on loopback".to_owned(),
     };
-    let ring_moves: Vec<usize> = all().into_iter().filter(is_owned_there).collect();
-    until("its counters answer there", || {
-        let seen = load.seen.borrow();
-        ring_moves.iter().all(|counter| seen[*counter].silo == "silo-new")
-    })
-    .await?;
-    screen.line(&format!(
-        "started in {}, {} of {COUNTERS} counters moved to it, all answering there after {}",
-        ms(started),
-        ring_moves.len(),
-        ms(joining_at.elapsed())
-    ));
-    shares(&screen, &load);
-
-    screen.heading("5  A Python silo leaves");
-    let moving = load.by_silo().remove("silo-py-1").unwrap_or_default();
-    let leaving_at = Instant::now();
-    leaving.dismiss();
-    watch_return(&screen, &load, &moving, "silo-py-1", leaving_at).await?;
-    until("its process ends", || leaving.has_ended()).await?;
-    let failures = other_failures() - failures;
-
-    load.stop();
-    c.dismiss();
-    for call in calls {
-        call.await?;
+    screen.heading(&format!("1  A bank on SQLite: silos in three languages, meeting {meeting}"));
+    let mut cluster = Cluster::new(url)?;
+    let mut silos = Vec::new();
+    for (id, _, program) in programs {
+        silos.push(cluster.start(id, program).await?);
     }
+    let client = Client::builder().cluster(&cluster.name).membership(cluster.url().parse()?).start().await?;
+    until("the client sees all silos", || client.silos().len() == silos.len()).await?;
+    for ((id, language, _), silo) in programs.iter().zip(&silos) {
+        screen.line(&format!(
+            "{id:<12} {language:<7} pid {:<8} {} accounts",
+            silo.pid(),
+            accounts_of(&client, id).len()
+        ));
+    }
+
+    screen.heading(&format!(
+        "2  A client moves money between {ACCOUNTS} accounts, with a key for each transfer"
+    ));
+    let teller = Teller::open(client.caller());
+    let all: Vec<_> = (0..ACCOUNTS).collect();
+    watch(&screen, &teller, &all, "accounts have paid").await?;
+
+    for (step, ((id, language, program), silo)) in (3..).zip(programs.iter().zip(&mut silos)) {
+        screen.heading(&format!("{step}  The {language} silo is killed with SIGKILL; the transfers go on"));
+        let accounts = accounts_of(&client, id);
+        silo.kill()?;
+        watch(&screen, &teller, &accounts, "of its accounts pay from other silos").await?;
+        until("the client sees the loss", || client.view().silo(id).is_none()).await?;
+        cluster.follow(&client);
+        *silo = cluster.start(id, program).await?;
+        until("the client sees it again", || accounts_of(&client, id) == accounts).await?;
+        watch(&screen, &teller, &accounts, &format!("pay from {id} again, now pid {}", silo.pid())).await?;
+    }
+
+    let receipts = teller.close().await;
+    let books = final_books(&client).await?;
     client.stop(Duration::from_secs(2)).await;
-    silos.values_mut().for_each(SiloProcess::dismiss);
-    drop(silos);
-    summary(&screen, &load, orphans.len(), &away, began);
-    if failures > 0 {
-        return Err(format!("{failures} calls failed while silos joined and left").into());
-    }
-    screen.good("every counter answers again, and no call failed while silos joined and left");
-    Ok(())
-}
-
-fn all() -> Vec<usize> {
-    (0..COUNTERS).collect()
-}
-
-/// Shows the number of counters on each silo.
-fn shares(screen: &Screen, load: &Load) {
-    let by_silo = load.by_silo();
-    let most = by_silo.values().map(Vec::len).max().unwrap_or(1);
-    for (silo, counters) in &by_silo {
-        screen.share(silo, language(silo), counters.len(), most);
-    }
-}
-
-fn language(silo: &str) -> &'static str {
-    match silo {
-        "silo-rust" => "Rust",
-        "silo-c" => "C",
-        _ => "Python",
-    }
-}
-
-/// Waits until every counter of a silo that ended at `since` has answered elsewhere, and shows where. Returns each
-/// counter's downtime, sorted.
-async fn watch_return(
-    screen: &Screen,
-    load: &Load,
-    counters: &[usize],
-    silo: &str,
-    since: Instant,
-) -> Result<Vec<Duration>> {
-    let mut away = BTreeMap::new();
-    while away.len() < counters.len() {
-        if since.elapsed() > LIMIT {
-            let missing = counters.len() - away.len();
-            return Err(format!("{missing} of its counters did not answer within {LIMIT:?}").into());
-        }
-        for counter in counters {
-            let seen = &load.seen.borrow()[*counter];
-            if let Some(at) = seen.at.filter(|at| *at > since && seen.silo != silo) {
-                away.entry(*counter).or_insert(at - since);
-            }
-        }
-        screen.progress("of its counters answer elsewhere", away.len(), counters.len());
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
-    let mut away: Vec<_> = away.into_values().collect();
-    away.sort();
-    if let [shortest, .., longest] = away[..] {
-        let median = ms(away[away.len() / 2]);
-        screen.line(&format!("away: shortest {}, median {median}, longest {}", ms(shortest), ms(longest)));
-    }
-    screen.line("its counters went to:");
-    for (silo, there) in load.by_silo() {
-        let count = there.iter().filter(|counter| counters.contains(counter)).count();
-        if count > 0 {
-            screen.share(&silo, language(&silo), count, counters.len());
-        }
-    }
-    Ok(away)
-}
-
-fn summary(screen: &Screen, load: &Load, orphans: usize, away: &[Duration], began: Instant) {
-    let results = load.results.borrow();
-    screen.heading("Summary");
-    let seconds = began.elapsed().as_secs_f64();
-    let replies = [Caller::Client, Caller::SiloInC].map(|caller| results.replies(caller));
-    let calls = replies.iter().sum::<u64>() + results.errors().values().sum::<u64>();
-    screen.line(&format!("{calls} calls in {seconds:.1} s:"));
-    screen.line(&format!("{:>9} replies to the client", replies[0]));
-    screen.line(&format!("{:>9} replies to the C silo", replies[1]));
-    for (code, count) in results.errors() {
-        screen.line(&format!("{count:>9} {code}"));
-    }
-    screen.line(&format!(
-        "{orphans} counters lost their silo to SIGKILL; the last was back after {}",
-        ms(away.last().copied().unwrap_or_default())
+    silos.iter_mut().for_each(SiloProcess::dismiss);
+    screen.heading(&format!(
+        "The books, after {:.1} s and {} kills",
+        began.elapsed().as_secs_f64(),
+        silos.len()
     ));
-    let moved = results.states().saturating_sub(COUNTERS + orphans);
-    screen.line(&format!("{moved} times a counter began at 1 again because it moved"));
+    judge(&screen, &receipts, &books)
 }
 
-fn ms(duration: Duration) -> String {
-    format!("{} ms", duration.as_millis())
+fn accounts_of(client: &Client, silo: &str) -> Vec<usize> {
+    let owner = |account: usize| client.owner("Account", &teller::name(account)).ok().flatten();
+    (0..ACCOUNTS).filter(|account| owner(*account).is_some_and(|owner| owner.as_str() == silo)).collect()
+}
+
+/// Waits until each of the accounts has made a new transfer.
+async fn watch(screen: &Screen, teller: &Teller, accounts: &[usize], what: &str) -> Result<()> {
+    let since = Instant::now();
+    until(what, || {
+        let done = teller.ended_since(since, accounts);
+        screen.progress(&format!("{what} ({} ms)", since.elapsed().as_millis()), done, accounts.len());
+        done == accounts.len()
+    })
+    .await
+}
+
+/// Reads the books when no deposit is on its way, or when the time for them is over.
+async fn final_books(client: &Client) -> Result<Vec<Books>> {
+    let began = Instant::now();
+    loop {
+        let books = teller::audit(client.caller()).await?;
+        let (sent, received) = counts(&books);
+        if received >= sent || began.elapsed() > LIMIT {
+            return Ok(books);
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Returns the numbers of debits and of deposits.
+fn counts(books: &[Books]) -> (usize, usize) {
+    (books.iter().map(|books| books.sent).sum(), books.iter().map(|books| books.received).sum())
+}
+
+fn judge(screen: &Screen, receipts: &Receipts, books: &[Books]) -> Result<()> {
+    let (before, after) =
+        (Books::default().balance * ACCOUNTS as i64, books.iter().map(|books| books.balance).sum::<i64>());
+    let ((confirmed, _), (sent, received)) = (counts(&receipts.books), counts(books));
+    let Receipts { refused, failed, .. } = receipts;
+    screen.line(&format!("the sum    {before} before, {after} after"));
+    screen.line(&format!(
+        "calls      {confirmed} confirmed, {refused} refused for lack of funds, {} failed",
+        failed.len()
+    ));
+    screen.line(&format!("accounts   {sent} debits, {received} deposits"));
+    if let Some(first) = failed.first() {
+        return Err(format!("{} calls failed, the first with {first}", failed.len()).into());
+    }
+    if before != after {
+        return Err(format!("the sum was {before}, and is {after}").into());
+    }
+    if let Some(wrong) = (0..ACCOUNTS).find(|account| books[*account] != receipts.books[*account]) {
+        let (name, found, due) = (teller::name(wrong), &books[wrong], &receipts.books[wrong]);
+        return Err(format!("{name} has {found:?}, but the confirmed transfers make {due:?}").into());
+    }
+    screen.good("the sum is the same, each transfer took effect once, and no call failed");
+    Ok(())
 }
 
 async fn until(what: &str, mut holds: impl FnMut() -> bool) -> Result<()> {
@@ -202,7 +142,7 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) -> Result<()> {
         if began.elapsed() > LIMIT {
             return Err(format!("not within {LIMIT:?}: {what}").into());
         }
-        tokio::time::sleep(Duration::from_millis(2)).await;
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
     Ok(())
 }
