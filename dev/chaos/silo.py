@@ -85,8 +85,12 @@ class Load:
 
     async def _send(self, call: str, way: str, timeout_ms: int, size: int, send: Callable[[], Awaitable[Any]]) -> None:
         """Makes a call, and records its start and end."""
+        self._record.write(f"begin {call} {way} {timeout_ms} {size} {now()} {self._node.view_version}")
+        await self._finish(call, send)
+
+    async def _finish(self, call: str, send: Callable[[], Awaitable[Any]]) -> None:
+        """Makes a call, and records its end."""
         node = self._node
-        self._record.write(f"begin {call} {way} {timeout_ms} {size} {now()} {node.view_version}")
         outcome, delivered, reply = "ok", "-", "-"
         try:
             answer = await send()

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use quark_testbed::Redis;
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -14,6 +15,7 @@ use crate::process::{Description, Process};
 use crate::record::{Record, now};
 use crate::rules::Interference;
 use crate::security::Security;
+use crate::shards::{Failure, Shards};
 use crate::site::{MembershipKind, Site};
 
 /// The programs of a run, each with its first arguments.
@@ -51,6 +53,8 @@ pub(crate) struct Layout {
     pub(crate) rate: u32,
     /// Redis's data folder, if Redis stores actor state.
     pub(crate) redis_data: Option<PathBuf>,
+    /// A Redis Cluster stores actor state.
+    pub(crate) has_shards: bool,
 }
 
 /// Returns the language prefix of an id or a name.
@@ -73,6 +77,7 @@ pub(crate) struct Cluster {
     log: Record,
     folder: PathBuf,
     done: Cell<usize>,
+    shards: Option<Mutex<Shards>>,
     /// Must be dropped after the processes in it, so it is the last field.
     site: Site,
 }
@@ -86,8 +91,9 @@ impl Cluster {
         transport: Option<&str>,
     ) -> Result<Self> {
         let security = Security::new(folder, transport)?;
-        let Layout { silos, clients, programs, rate, redis_data } = layout;
+        let Layout { silos, clients, programs, rate, redis_data, has_shards } = layout;
         let site = Site::new(membership, redis_data.clone(), silos.len(), clients.len())?;
+        let shards = if *has_shards { Some(Shards::start(&site.hub(), folder).await?) } else { None };
         let process = |(number, id): (usize, &&str)| {
             let is_client = number >= silos.len();
             Arc::new(Mutex::new(Process::new(Description {
@@ -117,6 +123,7 @@ impl Cluster {
             log: Record::open(log.to_str().ok_or("a path that is no UTF-8")?)?,
             folder: folder.to_owned(),
             done: Cell::new(0),
+            shards: shards.map(Mutex::new),
             site,
         })
     }
@@ -149,6 +156,7 @@ impl Cluster {
                 self.bring_back(&mut held[0]).await?;
             }
             Fault::Leave { .. } => {
+                self.interference.borrow_mut().leaving.insert(held[0].name(), now());
                 let left = held[0].leave().await;
                 if left.is_err() {
                     self.interference.borrow_mut().killed.insert(held[0].name());
@@ -196,8 +204,15 @@ impl Cluster {
                 tokio::time::sleep(lasting).await;
                 redis.resume()?;
             }
+            Fault::PrimaryKill { shard, .. } => self.fail_over(shard, Failure::Kill, lasting).await?,
+            Fault::PrimaryPause { shard, .. } => self.fail_over(shard, Failure::Pause, lasting).await?,
         }
         Ok(())
+    }
+
+    async fn fail_over(&self, shard: usize, failure: Failure, lasting: Duration) -> Result<()> {
+        let shards = self.shards.as_ref().expect("only planned for a Redis Cluster");
+        shards.lock().await.fail_over(shard, failure, lasting).await
     }
 
     fn redis(&self) -> &Mutex<Redis> {

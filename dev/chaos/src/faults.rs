@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use crate::Result;
 use crate::cluster::{Cluster, Layout, Programs};
 use crate::ledger::Ledger;
-use crate::plan::{self, PlannedFault};
+use crate::plan::PlannedFault;
 use crate::process::fresh_folder;
 use crate::report::{self, Outcome};
 use crate::site::MembershipKind;
@@ -52,7 +52,7 @@ pub(crate) async fn run(config: &FaultsConfig) -> Result<()> {
         let has_redis = *membership == MembershipKind::Redis || layout.redis_data.is_some();
         // The two clusters of a run get different plans.
         let seed = config.seed.wrapping_mul(2) + u64::from(*membership == MembershipKind::Redis);
-        let planned = plan::plan(seed, count, config.workload.leaves(count), layout.silos.len(), has_redis);
+        let planned = config.workload.plan(seed, count, &layout, has_redis);
         println!("== {count} faults, membership by {}", membership.name());
         outcomes.push(one_cluster(config, *membership, &layout, &planned, &folder).await?);
     }
@@ -84,9 +84,16 @@ async fn one_cluster(
     }
     let (interference, problems) = cluster.end().await;
     let ledger = read_ledgers(cluster.folder())?;
-    let broken = config.workload.check(&ledger, &interference);
+    let (broken, summary) = config.workload.check(&ledger, &interference);
     let events = planned.iter().map(|planned| planned.fault.kind()).collect();
-    Ok(Outcome { title: format!("membership by {}", membership.name()), ledger, events, broken, problems })
+    Ok(Outcome {
+        title: format!("membership by {}", membership.name()),
+        ledger,
+        events,
+        summary,
+        broken,
+        problems,
+    })
 }
 
 /// Starts the faults in the order of the plan. Each fault waits until its silos have recovered from earlier faults

@@ -18,10 +18,15 @@
 //! state ACTOR CALL …                                the state of an actor at the end of the run
 //! defers ACTOR                                      the actor has `save_every`
 //! rung ACTOR CALL …                                 each call of the actor sets a reminder; these have taken effect
+//! queue ACTOR QUEUE LENGTH                          messages that are left in the store at the end of the run
 //! ```
+//!
+//! `bank/books.rs` describes the lines of the bank.
 
 use std::collections::HashMap;
 use std::io::BufRead;
+
+use crate::bank::books::Books;
 
 /// A name that occurs in many lines, as an index into [`Names`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -126,6 +131,9 @@ pub(crate) struct Ledger {
     pub(crate) deferring: Vec<Name>,
     /// For each actor with reminders, the calls whose reminders have changed its state.
     pub(crate) rung: Vec<State>,
+    /// `ACTOR QUEUE LENGTH`
+    pub(crate) queues: Vec<String>,
+    pub(crate) books: Books,
 }
 
 impl Ledger {
@@ -141,6 +149,13 @@ impl Ledger {
     fn add(&mut self, line: &str) -> Option<()> {
         let mut words = line.split(' ');
         let kind = words.next()?;
+        if kind == "queue" {
+            self.queues.push(words.collect::<Vec<_>>().join(" "));
+            return Some(());
+        }
+        if kind == "bank" {
+            return self.books.add(&words.collect::<Vec<_>>());
+        }
         if matches!(kind, "state" | "rung" | "defers") {
             let actor = self.names.intern(words.next()?);
             let calls = words.map(|call| self.call_id(call)).collect::<Option<_>>()?;

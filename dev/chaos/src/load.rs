@@ -13,6 +13,7 @@ use quark_core::{Caller, Envelope};
 
 use crate::node::ACTOR_TYPE;
 use crate::record::{Record, now};
+use crate::{bank, post};
 
 /// The number of actor ids in runs with handlers.
 pub(crate) const ACTORS: u32 = 60;
@@ -67,12 +68,19 @@ pub(crate) struct PlannedCall {
     pub(crate) mode: CallMode,
 }
 
+/// Plans calls that their mode makes from their ids alone.
+pub(crate) fn by_id(mode: CallMode, timeout: Duration) -> Plan {
+    Box::new(move |_| PlannedCall { payload: Vec::new(), size: 0, timeout, mode })
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CallMode {
     OneWay,
     Cancelled,
     Method(&'static str),
     Append { actor_type: &'static str },
+    Transfer,
+    Post,
 }
 
 impl Load {
@@ -145,6 +153,8 @@ impl Load {
             CallMode::Method(method) => (ACTOR_TYPE, method),
             CallMode::Append { actor_type } => (actor_type, "append"),
             CallMode::OneWay | CallMode::Cancelled => (ACTOR_TYPE, "echo"),
+            CallMode::Transfer => return drop(tokio::spawn(self.clone().transfer(id))),
+            CallMode::Post => return drop(tokio::spawn(self.clone().post(id))),
         };
         let load = self.clone();
         if mode == CallMode::OneWay {
@@ -168,16 +178,38 @@ impl Load {
         }
     }
 
+    async fn transfer(self: Arc<Self>, id: String) {
+        if bank::is_repeated(&id) {
+            self.record_end(&id, &bank::transfer(&self.caller, &id).await);
+        }
+        self.ended_with(&id, bank::transfer(&self.caller, &id).await);
+    }
+
+    async fn post(self: Arc<Self>, id: String) {
+        self.ended_with(&id, post::send(&self.caller, &id).await);
+    }
+
     fn ended_with(&self, id: &str, result: quark_core::Result<String>) {
-        let (outcome, delivered, reply) = match &result {
+        self.record_end(id, &result);
+        let counter = if result.is_ok() { &self.succeeded } else { &self.failed };
+        counter.fetch_add(1, Ordering::AcqRel);
+    }
+
+    fn record_end(&self, id: &str, result: &quark_core::Result<String>) {
+        let (outcome, delivered, reply) = match result {
             Ok(reply) => ("ok", "-", reply.as_str()),
             Err(error) => (error.kind().code(), error.delivered().as_str(), "-"),
         };
         let view = self.caller.view_version();
         self.record.write(&format!("end {id} {outcome} {delivered} {} {view} {reply}", now()));
-        let counter = if result.is_ok() { &self.succeeded } else { &self.failed };
-        counter.fetch_add(1, Ordering::AcqRel);
     }
+}
+
+/// Returns the index of the actor and the number in the id of a call.
+pub(crate) fn actor_and_number(call: &str) -> (u32, u32) {
+    let mut parts = call.rsplit(':').map(|part| part.trim_start_matches('a').parse().ok());
+    let (number, actor) = (parts.next().flatten(), parts.next().flatten());
+    actor.zip(number).expect("the id of a call ends with its actor and number")
 }
 
 /// Plans a call to a handler.

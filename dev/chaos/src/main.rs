@@ -1,19 +1,23 @@
-//! Tests and measures clusters of separate processes. Started by `cargo xtask chaos`, `soak`, `detect` and
-//! `mixed`.
+//! Tests and measures clusters of separate processes. Started by `cargo xtask chaos`, `soak`, `detect`,
+//! `mixed` and `backlog`.
 //!
 //! - `quark-chaos faults …` injects faults into a cluster of silos in Rust, C and Python, and checks every call
-//!   against the delivery rules. Given a storage backend, the silos run actors, whose states are checked too.
+//!   against the delivery rules. Given a storage backend, the silos run actors, whose states are checked too, or the bank.
 //! - `quark-chaos restarts …` restarts silos with actors one after another. No call may fail.
 //! - `quark-chaos soak …` runs the same programs for a long time and looks for leaks.
 //! - `quark-chaos detect …` measures the reaction time of membership.
 //! - `quark-chaos mixed …` runs silos of an earlier version and of this one in one cluster.
+//! - `quark-chaos backlog …` measures what messages behind a failing one cost other senders and the silo.
 //!
 //! These commands start other processes: `quark-chaos silo|client …` makes and handles calls,
-//! `quark-chaos actors … silo|client …` does so with actors, `quark-chaos observed …` answers queries, and
+//! `quark-chaos actors … silo|client …` does so with actors, `quark-chaos bank …` with accounts,
+//! `quark-chaos observed …` answers queries, and
 //! `quark-chaos hog` keeps a core busy. `mixed` also starts the earlier version's `silo`, `client`, `actors` and
 //! `observed`, so their arguments, queries and ledgers must not change.
 
 mod actors;
+mod backlog;
+mod bank;
 mod cluster;
 mod detect;
 mod faults;
@@ -24,14 +28,17 @@ mod mixed;
 mod node;
 mod observed;
 mod plan;
+mod post;
 mod process;
 mod program;
+mod queues;
 mod record;
 mod report;
 mod resp;
 mod restarts;
 mod rules;
 mod security;
+mod shards;
 mod site;
 mod soak;
 mod trend;
@@ -64,6 +71,7 @@ fn main() -> ExitCode {
         match words[..] {
             ["silo" | "client", ..] => program::run(&words).await,
             ["actors", ..] => actors::run(&words[1..]).await,
+            ["bank", ..] => bank::run(&words[1..]).await,
             [
                 "faults",
                 c,
@@ -74,12 +82,12 @@ fn main() -> ExitCode {
                 seed,
                 membership,
                 transport,
-                ref storage @ ..,
+                ref workload @ ..,
             ] => {
-                let storage = storage.first().map(|name| Storage::named(name)).transpose()?;
+                let workload = Workload::named(workload)?;
                 let config = faults::FaultsConfig {
-                    programs: programs(c, python, script, storage.is_some())?,
-                    workload: storage.map_or(Workload::Handlers, Workload::Actors),
+                    programs: programs(c, python, script, workload.command())?,
+                    workload,
                     folder: folder.into(),
                     faults: faults.parse()?,
                     seed: seed.parse()?,
@@ -90,7 +98,7 @@ fn main() -> ExitCode {
             }
             ["restarts", c, python, script, folder, silos, rounds, pause, storage] => {
                 let config = restarts::RestartsConfig {
-                    programs: programs(c, python, script, true)?,
+                    programs: programs(c, python, script, Some("actors"))?,
                     folder: folder.into(),
                     silos: silos.parse()?,
                     rounds: rounds.parse()?,
@@ -100,7 +108,7 @@ fn main() -> ExitCode {
                 until_interrupted(restarts::run(&config)).await
             }
             ["soak", c, python, script, minutes] => {
-                until_interrupted(soak::run(&programs(c, python, script, false)?, minutes.parse()?)).await
+                until_interrupted(soak::run(&programs(c, python, script, None)?, minutes.parse()?)).await
             }
             ["mixed", folder, earlier, seconds, membership, transport, loads] => {
                 let config = mixed::MixedConfig {
@@ -113,6 +121,7 @@ fn main() -> ExitCode {
                 };
                 until_interrupted(mixed::run(&config)).await
             }
+            ["backlog", storage, count] => until_interrupted(backlog::run(Storage::named(storage)?, count.parse()?)).await,
             ["observed", ..] => observed::run(&words[1..]).await,
             ["hog"] => detect::hog(),
             ["detect", folder, minutes, membership, figure] => {
@@ -126,11 +135,12 @@ fn main() -> ExitCode {
             }
             _ => Err("usage: quark-chaos silo|client … | actors STORAGE ACTORS LONG_TURN TIMEOUT silo|client … | \
                       faults C PYTHON SCRIPT FOLDER COUNT SEED redis|gossip|both \
-                      plain|http2|http3|http2+http3 [sqlite|redis|none] | \
+                      plain|http2|http3|http2+http3 [sqlite|redis|none | bank sqlite|redis|redis-cluster] | \
+                      bank STORAGE silo|client … | \
                       restarts C PYTHON SCRIPT FOLDER SILOS ROUNDS LONGEST_PAUSE_MS none+sqlite | \
                       soak C PYTHON SCRIPT MINUTES | \
                       mixed FOLDER EARLIER SECONDS redis|gossip|both plain|http2|http3|http2+http3 handlers+sqlite | \
-                      observed silo|client … | hog | \
+                      backlog sqlite|redis COUNT | observed silo|client … | hog | \
                       detect FOLDER MINUTES redis|gossip|both FIGURE|all"
                 .into()),
         }
@@ -156,12 +166,11 @@ async fn until_interrupted(work: impl Future<Output = Result<()>>) -> Result<()>
     }
 }
 
-/// Returns the programs for a run with handlers or with actors. The C program has no actors.
-fn programs(c: &str, python: &str, script: &str, with_actors: bool) -> Result<Programs> {
+/// Returns the programs for a run. `command` is the first argument of the Rust program. The C program has no actors.
+fn programs(c: &str, python: &str, script: &str, command: Option<&str>) -> Result<Programs> {
     let rust = std::env::current_exe()?.to_str().ok_or("a path that is no UTF-8")?.to_owned();
-    let actors = with_actors.then(|| "actors".to_owned());
     Ok(Programs {
-        rust: [rust].into_iter().chain(actors).collect(),
+        rust: [rust].into_iter().chain(command.map(str::to_owned)).collect(),
         c: vec![c.to_owned()],
         python: vec![python.to_owned(), script.to_owned()],
     })

@@ -1,6 +1,7 @@
 //! `mixed`: upgrades silos from an earlier version to the current one, one after another, then rolls them back, while
 //! all processes make calls. Silos only leave as planned, so no call may fail. With actors, both versions share
 //! a store and hand actors to each other; no answered change of a state may be lost or made twice.
+//! With messages, current silos also enqueue messages and make keyed calls, and a second update ends the run.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -14,9 +15,11 @@ use crate::detect::{QueryChannel, until};
 use crate::faults::read_ledgers;
 use crate::ledger::{Begin, CallId, End, Ledger};
 use crate::node::ACTOR_TYPE;
+use crate::post;
 use crate::process::{Description, Process, fresh_folder};
 use crate::record::now;
 use crate::report::{self, Outcome};
+use crate::rules::post::CurrentLives;
 use crate::rules::{self, Interference};
 use crate::security::Security;
 use crate::site::MembershipKind;
@@ -58,10 +61,15 @@ pub(crate) struct MixedConfig {
 pub(crate) enum Load {
     Handlers,
     Actors(Storage),
+    /// Actors, which get messages and keyed calls too.
+    Messages(Storage),
 }
 
 impl Load {
     pub(crate) fn named(name: &str) -> Result<Self> {
+        if let Some(storage) = name.strip_prefix("messages-") {
+            return Storage::named(storage).map(Self::Messages);
+        }
         if name == "handlers" { Ok(Self::Handlers) } else { Storage::named(name).map(Self::Actors) }
     }
 
@@ -69,15 +77,17 @@ impl Load {
         match self {
             Self::Handlers => "handlers".to_owned(),
             Self::Actors(storage) => format!("actors-{}", storage.name()),
+            Self::Messages(storage) => format!("messages-{}", storage.name()),
         }
     }
 
     /// The first arguments of a program that serves it.
-    fn arguments(self, folder: &Path, redis: &str) -> Vec<String> {
-        let Self::Actors(storage) = self else { return Vec::new() };
+    fn arguments(self, version: Version, folder: &Path, redis: &str) -> Vec<String> {
+        let (Self::Actors(storage) | Self::Messages(storage)) = self else { return Vec::new() };
         let storage = storage.url(folder, redis);
         let settings = Settings { storage, actors: ACTORS, long_turn: LONG_TURN, timeout: TIMEOUT };
-        ["actors".to_owned()].into_iter().chain(settings.arguments()).collect()
+        let flag = matches!((self, version), (Self::Messages(_), Version::Today)).then_some(post::MESSAGES);
+        ["actors"].into_iter().chain(flag).map(str::to_owned).chain(settings.arguments()).collect()
     }
 }
 
@@ -115,6 +125,11 @@ pub(crate) async fn run(config: &MixedConfig) -> Result<()> {
                 break;
             }
         }
+        // The messages that the rollback has left wait for this update.
+        if let (Load::Messages(_), true) = (load, cluster.problems.is_empty()) {
+            let updated = cluster.roll_out(Version::Today).await;
+            cluster.problems.extend(updated.err().map(|error| error.to_string()));
+        }
         outcomes.push(cluster.end(title).await?);
     }
     match report::print(&outcomes) {
@@ -131,8 +146,9 @@ type Quieted = HashMap<String, u64>;
 struct MixedCluster<'a> {
     config: &'a MixedConfig,
     load: Load,
-    /// The first arguments of silos and clients.
-    arguments: Vec<String>,
+    /// The first arguments of silos and clients, for each version.
+    arguments: [Vec<String>; 2],
+    current: CurrentLives,
     silos: Vec<Process>,
     /// One client of each version. They make calls all the time.
     clients: Vec<Process>,
@@ -155,7 +171,7 @@ impl<'a> MixedCluster<'a> {
         redis: &str,
         folder: PathBuf,
     ) -> Result<Self> {
-        let arguments = load.arguments(&folder, redis);
+        let arguments = VERSIONS.map(|version| load.arguments(version, &folder, redis));
         let security = Security::new(&folder, config.transport.as_deref())?;
         let gossip = free_endpoints(SILOS.len())?;
         let describe = |id: String, version: Version, role: Option<&str>| {
@@ -169,7 +185,8 @@ impl<'a> MixedCluster<'a> {
                     format!("gossip://{own}?{}", seeds.join("&"))
                 }
             };
-            let words = role.map_or_else(|| arguments.clone(), |role| vec![role.to_owned()]);
+            let words =
+                role.map_or_else(|| arguments[version as usize].clone(), |role| vec![role.to_owned()]);
             Process::new(Description {
                 is_client: place.is_none(),
                 program: config.program(version, &words),
@@ -186,6 +203,7 @@ impl<'a> MixedCluster<'a> {
             config,
             load,
             arguments: arguments.clone(),
+            current: CurrentLives::new(),
             silos: SILOS.iter().map(|id| describe((*id).to_owned(), Version::Earlier, None)).collect(),
             clients: VERSIONS.map(|one| describe(format!("rust-{}", one.name()), one, None)).into(),
             observers: Vec::new(),
@@ -208,18 +226,21 @@ impl<'a> MixedCluster<'a> {
         Ok(cluster)
     }
 
-    /// A rolling update to the current version and back. Halfway through each, a silo of each version joins
-    /// and leaves.
+    /// A rolling update to the current version and back.
     async fn upgrade_and_roll_back(&mut self) -> Result<()> {
-        for version in [Version::Today, Version::Earlier] {
-            for silo in 0..STEADY {
-                self.leave(silo).await?;
-                self.join(silo, version).await?;
-                if silo + 1 == STEADY / 2 {
-                    for guest in VERSIONS {
-                        self.join(STEADY, guest).await?;
-                        self.leave(STEADY).await?;
-                    }
+        self.roll_out(Version::Today).await?;
+        self.roll_out(Version::Earlier).await
+    }
+
+    /// Replaces the silos one after another. Halfway through, a silo of each version joins and leaves.
+    async fn roll_out(&mut self, version: Version) -> Result<()> {
+        for silo in 0..STEADY {
+            self.leave(silo).await?;
+            self.join(silo, version).await?;
+            if silo + 1 == STEADY / 2 {
+                for guest in VERSIONS {
+                    self.join(STEADY, guest).await?;
+                    self.leave(STEADY).await?;
                 }
             }
         }
@@ -228,8 +249,12 @@ impl<'a> MixedCluster<'a> {
 
     async fn join(&mut self, silo: usize, version: Version) -> Result<()> {
         self.step(format!("{} joins, {}", SILOS[silo], version.name()));
-        self.silos[silo].become_program(self.config.program(version, &self.arguments));
+        self.silos[silo].become_program(self.config.program(version, &self.arguments[version as usize]));
+        let began = now();
         self.silos[silo].start().await?;
+        if let Version::Today = version {
+            self.current.insert(self.silos[silo].name(), began);
+        }
         self.agree().await
     }
 
@@ -302,16 +327,20 @@ impl<'a> MixedCluster<'a> {
             self.quieted.insert(process.name(), now());
             self.problems.extend(process.quiet().await.err().map(|error| error.to_string()));
         }
-        let has_actors = matches!(self.load, Load::Actors(_));
+        let has_actors = !matches!(self.load, Load::Handlers);
         if let Some(client) = running.last_mut().filter(|_| has_actors) {
             self.problems.extend(client.read_states().await.err().map(|error| error.to_string()));
         }
         for process in running.iter_mut().rev() {
             self.problems.extend(process.leave().await.err().map(|error| error.to_string()));
         }
-        let ledger = read_ledgers(&self.folder)?;
+        let mut ledger = read_ledgers(&self.folder)?;
+        let (mut broken, summary) = match self.load {
+            Load::Messages(_) => rules::post::take_and_check(&mut ledger, &self.current),
+            _ => Default::default(),
+        };
         self.problems.extend(self.failed(&ledger));
-        let mut broken = rules::check(&ledger, &Interference::default());
+        broken.extend(rules::check(&ledger, &Interference::default()));
         if has_actors {
             broken.extend(rules::actors::check(&ledger, &Interference::default()));
             broken.extend(rules::actors::failures(&ledger));
@@ -320,6 +349,7 @@ impl<'a> MixedCluster<'a> {
             title,
             ledger,
             events: self.steps.iter().map(|step| kind(&step.1)).collect(),
+            summary,
             broken,
             problems: self.problems,
         })

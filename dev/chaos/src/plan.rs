@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
+use crate::shards::SHARDS;
+
 /// A fault. Silos are identified by their index; the duration is the time until the fault ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -26,6 +28,10 @@ pub(crate) enum Fault {
     RedisRestart { away: Duration },
     /// Redis is stopped by a signal, and continues after `lasting`.
     RedisPause { lasting: Duration },
+    /// A primary of the Redis Cluster is killed, and restarted `away` after its replica has taken over.
+    PrimaryKill { shard: usize, away: Duration },
+    /// A primary is stopped by a signal, and continues `lasting` after its replica has taken over.
+    PrimaryPause { shard: usize, lasting: Duration },
 }
 
 /// A fault, and its delay after the start of the previous fault.
@@ -48,6 +54,8 @@ impl Fault {
             Self::Slow { .. } => "slow link",
             Self::RedisRestart { .. } => "redis restart",
             Self::RedisPause { .. } => "redis pause",
+            Self::PrimaryKill { .. } => "failover by kill",
+            Self::PrimaryPause { .. } => "failover by pause",
         }
     }
 
@@ -60,19 +68,26 @@ impl Fault {
             | Self::CutOff { silo, .. }
             | Self::Slow { silo, .. } => std::slice::from_ref(silo),
             Self::CutPair { silos, .. } | Self::CutOneWay { silos, .. } => silos,
-            Self::RedisRestart { .. } | Self::RedisPause { .. } => &[],
+            Self::RedisRestart { .. }
+            | Self::RedisPause { .. }
+            | Self::PrimaryKill { .. }
+            | Self::PrimaryPause { .. } => &[],
         }
     }
 
     /// The duration of the fault.
     pub(crate) fn lasting(self) -> Duration {
         match self {
-            Self::Kill { away, .. } | Self::Leave { away, .. } | Self::RedisRestart { away } => away,
+            Self::Kill { away, .. }
+            | Self::Leave { away, .. }
+            | Self::RedisRestart { away }
+            | Self::PrimaryKill { away, .. } => away,
             Self::Stop { lasting, .. }
             | Self::CutOff { lasting, .. }
             | Self::CutPair { lasting, .. }
             | Self::CutOneWay { lasting, .. }
             | Self::Slow { lasting, .. }
+            | Self::PrimaryPause { lasting, .. }
             | Self::RedisPause { lasting } => lasting,
         }
     }
@@ -109,6 +124,18 @@ pub(crate) fn plan(
         planned.push(PlannedFault { after: between(&mut random, 1.0, 3.0), fault });
     }
     planned
+}
+
+/// Replaces every fifth fault by a failover in the Redis Cluster.
+pub(crate) fn mix_in_failovers(seed: u64, planned: &mut [PlannedFault]) {
+    let mut random = Rng::with_seed(seed);
+    for planned in planned.iter_mut().skip(2).step_by(5) {
+        let (shard, lasting) = (random.usize(..SHARDS), between(&mut random, 0.0, 3.0));
+        planned.fault = match random.bool() {
+            true => Fault::PrimaryKill { shard, away: lasting },
+            false => Fault::PrimaryPause { shard, lasting },
+        };
+    }
 }
 
 fn choose(random: &mut Rng, free: &[usize], has_redis: bool) -> Fault {

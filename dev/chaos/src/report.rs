@@ -15,6 +15,8 @@ pub(crate) struct Outcome {
     pub(crate) title: String,
     pub(crate) ledger: Ledger,
     pub(crate) events: Vec<&'static str>,
+    /// What the workload adds to the table of calls.
+    pub(crate) summary: Vec<String>,
     pub(crate) broken: Vec<Broken>,
     pub(crate) problems: Vec<String>,
 }
@@ -25,6 +27,7 @@ pub(crate) fn print(outcomes: &[Outcome]) -> usize {
         println!("\n== {}", outcome.title);
         println!("  events: {}", counted(&outcome.events));
         print_endings(&outcome.ledger);
+        outcome.summary.iter().for_each(|line| println!("  {line}"));
         for problem in &outcome.problems {
             println!("  problem: {problem}");
         }

@@ -178,6 +178,6 @@ impl RollingCluster {
         broken.extend(late);
         let title = format!("storage {}; longest pause {longest} ms", storage.name());
         let events = vec!["restart"; config.rounds * config.silos];
-        Ok(Outcome { title, ledger, events, broken, problems })
+        Ok(Outcome { title, ledger, events, summary: Vec::new(), broken, problems })
     }
 }

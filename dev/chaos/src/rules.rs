@@ -5,6 +5,8 @@
 //! they were made. `rules/actors.rs` checks further rules.
 
 pub(crate) mod actors;
+pub(crate) mod bank;
+pub(crate) mod post;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -19,6 +21,8 @@ const SLACK: u64 = 3_000;
 pub(crate) struct Interference {
     /// Killed processes, which could not record the results of their calls.
     pub(crate) killed: HashSet<String>,
+    /// The time at which each process that left was told to.
+    pub(crate) leaving: HashMap<String, u64>,
     /// Processes stopped by a signal, with the start and end of each stop. Their clocks kept running.
     pub(crate) stopped: HashMap<String, Vec<(u64, u64)>>,
     /// The start and end of each fault other than a leave.
@@ -70,6 +74,13 @@ pub(crate) enum Rule {
     TwoTurnsAtOnce,
     Failed,
     LongPause,
+    WrongBalance,
+    CreditedNotOnce,
+    CreditedWithoutDebit,
+    KeyedCallFailed,
+    MessagesLeft,
+    RanOnEarlierVersion,
+    ShowsNothing,
 }
 
 impl fmt::Display for Rule {
@@ -95,6 +106,13 @@ impl fmt::Display for Rule {
             Self::TwoTurnsAtOnce => "began a turn during another one of its actor",
             Self::Failed => "failed although silos only left and joined",
             Self::LongPause => "waited too long",
+            Self::WrongBalance => "has a wrong balance",
+            Self::CreditedNotOnce => "is debited but not credited once",
+            Self::CreditedWithoutDebit => "is credited without such a debit",
+            Self::KeyedCallFailed => "failed although it had a key",
+            Self::MessagesLeft => "has messages that wait or were set aside",
+            Self::RanOnEarlierVersion => "ran on a silo that knows no keys",
+            Self::ShowsNothing => "shows nothing",
         })
     }
 }
@@ -109,6 +127,15 @@ impl fmt::Display for Broken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}: {}", self.call, self.rule, self.detail)
     }
+}
+
+/// Reports each queue that is left in the store.
+fn messages_left(ledger: &Ledger) -> Vec<Broken> {
+    let left = |queue| {
+        let detail = format!("receiver, queue and length: {queue}");
+        Broken { rule: Rule::MessagesLeft, call: "the store".to_owned(), detail }
+    };
+    ledger.queues.iter().map(left).collect()
 }
 
 /// All records of one call.

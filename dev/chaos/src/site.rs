@@ -61,6 +61,11 @@ impl Site {
         &self.places[number]
     }
 
+    /// The namespace of the servers.
+    pub(crate) fn hub(&self) -> Place {
+        self.network.hub()
+    }
+
     /// The membership URL of the process with this number.
     pub(crate) fn url(&self, number: usize) -> String {
         match self.membership {

@@ -3,15 +3,18 @@
 use std::path::Path;
 use std::time::Duration;
 
+use crate::Result;
 use crate::actors::{ALL_TYPES, Settings, Storage};
 use crate::cluster::{Layout, Programs};
 use crate::ledger::Ledger;
+use crate::plan::{self, PlannedFault};
 use crate::rules::{self, Broken, Interference};
 use crate::site::Site;
 
 /// Calls per second of each silo. A turn with its write costs several times as much as the call of a handler.
 const HANDLER_RATE: u32 = 80;
 const ACTOR_RATE: u32 = 16;
+const BANK_RATE: u32 = 2;
 /// The number of actors that the calls pass through in a run with a store.
 const STORED_ACTORS: u32 = 400;
 /// Few actors, so that many calls wait for the same one.
@@ -25,26 +28,48 @@ pub(crate) enum Workload {
     Handlers,
     /// Calls that append their ids to the states of actors in Rust and Python.
     Actors(Storage),
+    /// Transfers between accounts in Rust and Python: keyed calls that enqueue messages.
+    Bank(Storage),
 }
 
 impl Workload {
-    /// Tells the files of runs apart that have the same seed.
-    pub(crate) fn name(self) -> &'static str {
+    pub(crate) fn named(words: &[&str]) -> Result<Self> {
+        match words {
+            [] => Ok(Self::Handlers),
+            [storage] => Storage::named(storage).map(Self::Actors),
+            ["bank", storage] => Storage::named(storage).map(Self::Bank),
+            _ => Err(format!("no workload: {words:?}").into()),
+        }
+    }
+
+    /// The first argument of the Rust program.
+    pub(crate) fn command(self) -> Option<&'static str> {
         match self {
-            Self::Handlers => "handlers",
-            Self::Actors(storage) => storage.name(),
+            Self::Handlers => None,
+            Self::Actors(_) => Some("actors"),
+            Self::Bank(_) => Some("bank"),
+        }
+    }
+
+    /// Tells the files of runs apart that have the same seed.
+    pub(crate) fn name(self) -> String {
+        match self {
+            Self::Handlers => "handlers".to_owned(),
+            Self::Actors(storage) => storage.name().to_owned(),
+            Self::Bank(storage) => format!("bank-{}", storage.name()),
         }
     }
 
     /// Returns the processes of a cluster whose files are in `folder`.
     pub(crate) fn layout(self, programs: &Programs, folder: &Path) -> Layout {
-        let Self::Actors(storage) = self else {
+        let (Self::Actors(storage) | Self::Bank(storage)) = self else {
             return Layout {
                 silos: &["rust-1", "c-1", "python-1", "rust-2", "c-2", "python-2"],
                 clients: &["rust-client", "c-client", "python-client"],
                 programs: programs.clone(),
                 rate: HANDLER_RATE,
                 redis_data: None,
+                has_shards: false,
             };
         };
         let has_store = storage != Storage::None;
@@ -55,20 +80,38 @@ impl Workload {
             timeout: TIMEOUT,
         };
         let types = has_store.then(|| ALL_TYPES.to_owned());
+        let (programs, rate) = match self {
+            Self::Bank(_) => (programs.with(&[settings.storage]), BANK_RATE),
+            _ => (programs.with(types.as_slice()).with(&settings.arguments()), ACTOR_RATE),
+        };
         Layout {
             silos: &["rust-1", "python-1", "rust-2", "python-2"],
             clients: &["rust-client", "python-client"],
-            programs: programs.with(types.as_slice()).with(&settings.arguments()),
-            rate: ACTOR_RATE,
+            programs,
+            rate,
             redis_data: (storage == Storage::Redis).then(|| folder.to_owned()),
+            has_shards: storage == Storage::RedisCluster,
         }
+    }
+
+    /// Plans `count` faults.
+    pub(crate) fn plan(self, seed: u64, count: usize, layout: &Layout, has_redis: bool) -> Vec<PlannedFault> {
+        let mut planned = plan::plan(seed, count, self.leaves(count), layout.silos.len(), has_redis);
+        if layout.has_shards {
+            plan::mix_in_failovers(seed, &mut planned);
+        }
+        if let Self::Bank(_) = self {
+            // Its calls outlast the faults, so they need no calm in which to succeed.
+            planned.iter_mut().for_each(|planned| planned.after /= 2);
+        }
+        planned
     }
 
     /// Returns the number of planned leaves that precede the other faults. During them, no two silos may run the same actor.
     /// Without a store, other faults would lose states.
-    pub(crate) fn leaves(self, faults: usize) -> usize {
+    fn leaves(self, faults: usize) -> usize {
         match self {
-            Self::Handlers => 0,
+            Self::Handlers | Self::Bank(_) => 0,
             Self::Actors(Storage::None) => faults,
             Self::Actors(_) => faults / 4,
         }
@@ -79,12 +122,17 @@ impl Workload {
         self != Self::Handlers
     }
 
-    /// Returns the broken rules.
-    pub(crate) fn check(self, ledger: &Ledger, interference: &Interference) -> Vec<Broken> {
+    /// Returns the broken rules, and lines for the report.
+    pub(crate) fn check(self, ledger: &Ledger, interference: &Interference) -> (Vec<Broken>, Vec<String>) {
+        if let Self::Bank(_) = self {
+            let audit = rules::bank::check(ledger, interference);
+            let summary = audit.summary(ledger);
+            return (audit.broken, summary);
+        }
         let mut broken = rules::check(ledger, interference);
         if let Self::Actors(_) = self {
             broken.extend(rules::actors::check(ledger, interference));
         }
-        broken
+        (broken, Vec::new())
     }
 }

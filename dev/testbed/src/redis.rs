@@ -52,7 +52,12 @@ impl Redis {
 
     /// Starts a server at the usual port of a namespace.
     pub fn start_in(place: &Place, arguments: &[&str]) -> Result<Self> {
-        Self::launch(Some(place.clone()), 6379, "", arguments)
+        Self::start_at(place, 6379, arguments)
+    }
+
+    /// Starts a server at this port of a namespace.
+    pub fn start_at(place: &Place, port: u16, arguments: &[&str]) -> Result<Self> {
+        Self::launch(Some(place.clone()), port, "", arguments)
     }
 
     /// Starts a sentinel on loopback with this configuration file.

@@ -1,4 +1,4 @@
-//! `chaos` and `soak`: run a cluster of programs in Rust, C and Python under faults, or for a long time.
+//! `chaos`, `soak` and `backlog`: run silos under faults, for a long time, or with many waiting messages.
 //!
 //! The crate `quark-chaos` does the work; this module builds and starts its programs.
 
@@ -16,6 +16,7 @@ use crate::redis;
 /// The Python programs.
 const HANDLERS: &str = "dev/chaos/silo.py";
 const ACTORS: &str = "dev/chaos/actors.py";
+const BANK: &str = "dev/chaos/bank.py";
 /// How long a call may wait during restarts, in addition to waiting for the running turn.
 const LONGEST_PAUSE_MS: u64 = 1_000;
 
@@ -23,9 +24,17 @@ pub(crate) fn chaos(mut args: Args) -> Result<()> {
     if args.flag("--restarts") {
         return restarts(args);
     }
-    let with_actors = args.flag("--actors");
+    let script = match (args.flag("--actors"), args.flag("--bank")) {
+        (false, false) => HANDLERS,
+        (true, false) => ACTORS,
+        (false, true) => BANK,
+        (true, true) => return Err(Failure::new("--actors and --bank exclude each other")),
+    };
+    let with_actors = script != HANDLERS;
     let storage = match args.value("--storage")? {
-        Some(_) if !with_actors => return Err(Failure::new("--storage needs --actors or --restarts")),
+        Some(_) if !with_actors => {
+            return Err(Failure::new("--storage needs --actors, --bank or --restarts"));
+        }
         given => with_actors.then(|| given.unwrap_or_else(|| "sqlite".to_owned())),
     };
     let faults = args.number("--faults")?.unwrap_or(100);
@@ -38,14 +47,14 @@ pub(crate) fn chaos(mut args: Args) -> Result<()> {
     args.finish()?;
     check_membership(&membership)?;
     check_transport(&transport)?;
-    check_storage(storage.as_deref())?;
+    check_storage(storage.as_deref(), if script == BANK { "redis-cluster" } else { "none" })?;
     // Fail before the slow build.
     network()?;
     let built = build()?;
     redis::install()?;
-    let mut chaos = built.command("faults", if with_actors { ACTORS } else { HANDLERS });
+    let mut chaos = built.command("faults", script);
     chaos.arg(target().join("chaos")).args([&faults.to_string(), &seed.to_string(), &membership, &transport]);
-    process::run(chaos.args(storage))
+    process::run(chaos.args((script == BANK).then_some("bank")).args(storage))
 }
 
 /// Runs rolling restarts of silos with actors, using a temporary Redis.
@@ -54,7 +63,7 @@ fn restarts(mut args: Args) -> Result<()> {
     let rounds = args.number("--rounds")?.unwrap_or(20);
     let storage = args.value("--storage")?;
     args.finish()?;
-    check_storage(storage.as_deref())?;
+    check_storage(storage.as_deref(), "none")?;
     let storage = storage.unwrap_or_else(|| "none+sqlite".to_owned());
     let built = build()?;
     let numbers = [silos, rounds, LONGEST_PAUSE_MS].map(|number| number.to_string());
@@ -66,6 +75,21 @@ pub(crate) fn soak(mut args: Args) -> Result<()> {
     let minutes = args.number("--minutes")?.unwrap_or(10);
     args.finish()?;
     process::run(build()?.command("soak", HANDLERS).arg(minutes.to_string()))
+}
+
+pub(crate) fn backlog(mut args: Args) -> Result<()> {
+    let messages = args.number("--messages")?.unwrap_or(1_000_000);
+    let storage = args.value("--storage")?.unwrap_or_else(|| "sqlite".to_owned());
+    args.finish()?;
+    if !["sqlite", "redis"].contains(&&*storage) {
+        return Err(Failure::new(format!("--storage is sqlite or redis, not {storage:?}")));
+    }
+    redis::install()?;
+    let build =
+        ["build", "--locked", "--package", "quark-chaos", "--features", &process::tokio_of_the_tests()];
+    step("the program", || process::run(&mut cargo(&build)))?;
+    let mut backlog = process::command(target().join("debug/quark-chaos"));
+    process::run(backlog.args(["backlog", &storage, &messages.to_string()]))
 }
 
 /// The built programs of a run.
@@ -101,10 +125,12 @@ fn build() -> Result<ChaosPrograms> {
     Ok(built)
 }
 
-fn check_storage(storage: Option<&str>) -> Result<()> {
+/// Every run can use SQLite and Redis. `third` is its other choice.
+fn check_storage(storage: Option<&str>, third: &str) -> Result<()> {
     match storage {
-        None | Some("sqlite" | "redis" | "none") => Ok(()),
-        Some(other) => Err(Failure::new(format!("--storage is sqlite, redis or none, not {other:?}"))),
+        None | Some("sqlite" | "redis") => Ok(()),
+        Some(other) if other == third => Ok(()),
+        Some(other) => Err(Failure::new(format!("--storage is sqlite, redis or {third}, not {other:?}"))),
     }
 }
 

@@ -78,15 +78,21 @@ cargo xtask COMMAND
   chaos --actors [--storage sqlite|redis|none] [--faults N] …
                                  the same with actors in Rust and Python: no answered change of a state may be
                                  lost
+  chaos --bank [--storage sqlite|redis|redis-cluster] [--faults N] …
+                                 the same with transfers between accounts: each takes effect once and in order,
+                                 and no keyed call may fail
   chaos --restarts [--silos N] [--rounds N] [--storage sqlite|redis|none]
                                  restarts silos one after another, with 2,000 actors under load, without a store
                                  and then with one: no call may fail or wait for more than 1 s beside a turn
+  backlog [--messages N] [--storage sqlite|redis]
+                                 puts N messages (default 1000000) behind a failing one; fails if another sender
+                                 gets slower or the silo's memory grows
   soak [--minutes N]             runs the same programs for a long time and looks for leaks
   mixed [--with COMMIT] [--seconds N] [--membership redis|gossip|both] [--transport plain|http2|http3|http2+http3]
-        [--load handlers|sqlite|redis|none]
+        [--load handlers|sqlite|redis|none|messages-sqlite|messages-redis]
                                  rolling update from the release, or from COMMIT, to the current source and back,
                                  with handlers and with actors in each store, each for at least N seconds
-                                 (default 10); no call may fail, and no state may be lost
+                                 (default 10); no call may fail, and no state or message may be lost
   detect [--minutes N] [--membership redis|gossip|both] [--only FIGURE]
                                  measures the reaction time of membership, and N minutes (default 20) without a
                                  false eviction; FIGURE is killed, killed-together, stopped, cut-off, leave,
@@ -129,6 +135,7 @@ fn main() -> ExitCode {
         Some("simulate") => simulate::run(args),
         Some("fuzz") => fuzz::run(args),
         Some("chaos") => chaos::chaos(args),
+        Some("backlog") => chaos::backlog(args),
         Some("soak") => chaos::soak(args),
         Some("mixed") => mixed_versions::run(args),
         Some("detect") => detection_times::run(args),

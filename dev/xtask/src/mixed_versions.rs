@@ -10,18 +10,22 @@ use crate::redis;
 
 /// Handlers, or actors with this store.
 const LOADS: [&str; 4] = ["handlers", "sqlite", "redis", "none"];
+/// Actors that also get messages and keyed calls. Only the release is sure to know neither.
+const MESSAGE_LOADS: [&str; 2] = ["messages-sqlite", "messages-redis"];
 
 pub(crate) fn run(mut args: Args) -> Result<()> {
-    let commit = args.value("--with")?.map_or_else(release, Ok)?;
+    let commit = args.value("--with")?;
+    let known = [&LOADS[..], if commit.is_none() { &MESSAGE_LOADS } else { &[] }].concat();
+    let commit = commit.map_or_else(release, Ok)?;
     let seconds = args.number("--seconds")?.unwrap_or(10);
     let membership = args.value("--membership")?.unwrap_or_else(|| "both".to_owned());
     let transport = args.value("--transport")?.unwrap_or_else(|| "plain".to_owned());
-    let loads = args.value("--load")?.unwrap_or_else(|| LOADS.join("+"));
+    let loads = args.value("--load")?.unwrap_or_else(|| known.join("+"));
     args.finish()?;
     check_membership(&membership)?;
     check_transport(&transport)?;
-    if let Some(load) = loads.split('+').find(|load| !LOADS.contains(load)) {
-        return Err(Failure::new(format!("--load is one of {}, not {load:?}", LOADS.join(", "))));
+    if let Some(load) = loads.split('+').find(|load| !known.contains(load)) {
+        return Err(Failure::new(format!("--load is one of {}, not {load:?}", known.join(", "))));
     }
     redis::install()?;
     let earlier = Earlier::of(&commit)?;

@@ -1,0 +1,53 @@
+//! The accounts at the end of a run, from the lines of a ledger that begin with `bank`.
+//!
+//! ```text
+//! bank account ACTOR BALANCE          its debits and credits follow, each in the order in which they took effect
+//! bank debit CALL PAYEE AMOUNT
+//! bank credit CALL NUMBER AMOUNT      NUMBER is that of the debit in the payer's account, from 1
+//! ```
+
+#[derive(Default)]
+pub(crate) struct Books {
+    pub(crate) accounts: Vec<Account>,
+}
+
+pub(crate) struct Account {
+    pub(crate) id: String,
+    pub(crate) balance: i64,
+    pub(crate) debits: Vec<Debit>,
+    pub(crate) credits: Vec<Credit>,
+}
+
+pub(crate) struct Debit {
+    pub(crate) call: String,
+    pub(crate) payee: String,
+    pub(crate) amount: i64,
+}
+
+pub(crate) struct Credit {
+    pub(crate) call: String,
+    pub(crate) number: usize,
+    pub(crate) amount: i64,
+}
+
+impl Books {
+    /// Adds a line, without its first word. Returns `None` if it is not valid.
+    pub(crate) fn add(&mut self, words: &[&str]) -> Option<()> {
+        match *words {
+            ["account", id, balance] => {
+                let (id, balance) = (id.to_owned(), balance.parse().ok()?);
+                self.accounts.push(Account { id, balance, debits: Vec::new(), credits: Vec::new() });
+            }
+            ["debit", call, payee, amount] => {
+                let debit = Debit { call: call.into(), payee: payee.into(), amount: amount.parse().ok()? };
+                self.accounts.last_mut()?.debits.push(debit);
+            }
+            ["credit", call, number, amount] => {
+                let (number, amount) = (number.parse().ok()?, amount.parse().ok()?);
+                self.accounts.last_mut()?.credits.push(Credit { call: call.into(), number, amount });
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+}
