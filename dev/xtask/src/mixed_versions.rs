@@ -15,7 +15,10 @@ const MESSAGE_LOADS: [&str; 2] = ["messages-sqlite", "messages-redis"];
 
 pub(crate) fn run(mut args: Args) -> Result<()> {
     let commit = args.value("--with")?;
-    let known = [&LOADS[..], if commit.is_none() { &MESSAGE_LOADS } else { &[] }].concat();
+    let mut known = LOADS.to_vec();
+    if commit.is_none() {
+        known.extend(MESSAGE_LOADS);
+    }
     let commit = commit.map_or_else(release, Ok)?;
     let seconds = args.number("--seconds")?.unwrap_or(10);
     let membership = args.value("--membership")?.unwrap_or_else(|| "both".to_owned());
