@@ -197,7 +197,8 @@ impl<H: Host> Loan<H> {
         }
     }
 
-    pub(super) fn save(&self, success: Success, answer: Answer) {
+    pub(super) fn save(self: &Arc<Self>, mut success: Success, answer: Answer) {
+        let with_messages = (!success.changes.rows().is_empty()).then(|| self.clone());
         let directory = self.directory();
         let Some(caller) = directory.caller() else { return answer(Err(silo_ended())) };
         let (visit, kept, state) = (self.visit.clone(), self.state.clone(), success.state.clone());
@@ -207,6 +208,10 @@ impl<H: Host> Loan<H> {
             if saved.is_ok() && state.is_some() {
                 kept.lock().expect("no panic while locked").clone_from(&state);
                 visit.show(state);
+            }
+            if let (Err(error), Some(this)) = (&saved, with_messages) {
+                // The owner may never have got them, and the state must not be stored without its messages.
+                drop(this.failed(Failure::refusal(error.clone())));
             }
             answer(saved.map(|_| true).map_err(in_doubt));
         });
