@@ -13,7 +13,7 @@ use crate::site::Site;
 
 /// Calls per second of each silo. A turn with its write costs several times as much as the call of a handler.
 const HANDLER_RATE: u32 = 80;
-const ACTOR_RATE: u32 = 16;
+const ACTOR_RATE: u32 = 8;
 const BANK_RATE: u32 = 2;
 /// The number of actors that the calls pass through in a run with a store.
 const STORED_ACTORS: u32 = 400;
