@@ -9,6 +9,8 @@ use std::time::Duration;
 use quark_core::{Error, ErrorKind, Result};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::retries::MAX_CRASHES;
+
 /// The number of crashes from which a reminder is a suspect.
 const SUSPECT_FROM: u32 = 2;
 /// Each further crash lets the other suspects go first for this long.
@@ -38,5 +40,28 @@ impl Suspects {
             Error::new(ErrorKind::Overloaded, "the reminder waits for others that were running in crashes")
         };
         permit.map(Result::ok).map_err(busy)
+    }
+
+    /// The same for a job, which lets all other suspects go first. It may outlast its permit, and their crashes would then count
+    /// against it.
+    ///
+    /// # Errors
+    /// Those of [`admit`](Self::admit).
+    pub(crate) async fn admit_job(&self, crashes: u32) -> Result<Option<OwnedSemaphorePermit>> {
+        self.admit(if crashes < SUSPECT_FROM { crashes } else { crashes + MAX_CRASHES }).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_suspect_job_waits_for_a_message_that_was_in_more_crashes() {
+        let suspects = Suspects::default();
+        let (job, message) = tokio::join!(suspects.admit_job(SUSPECT_FROM), suspects.admit(MAX_CRASHES - 1));
+        assert!(message.is_ok_and(|permit| permit.is_some()));
+        assert!(job.is_err_and(|error| error.kind() == ErrorKind::Overloaded));
+        assert!(suspects.admit_job(SUSPECT_FROM - 1).await.is_ok_and(|permit| permit.is_none()));
     }
 }

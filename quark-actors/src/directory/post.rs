@@ -265,7 +265,11 @@ impl<H: Host> Round<'_, H> {
         if let Some(obstacle) = attempt.obstacle(now) {
             return self.give_up(&attempt, &obstacle).await;
         }
-        let permit = host::silo_data::<Suspects>(self.caller).admit(attempt.crashes()).await?;
+        let suspects = host::silo_data::<Suspects>(self.caller);
+        let permit = match attempt.is_job() {
+            true => suspects.admit_job(attempt.crashes()).await?,
+            false => suspects.admit(attempt.crashes()).await?,
+        };
         if !self.is_here() {
             return Ok(Ending::Interrupted);
         }
@@ -316,7 +320,8 @@ impl<H: Host> Round<'_, H> {
     async fn call(&self, errand: &Arc<Errand>) -> Result<()> {
         let Some(body) = errand.attempt().body() else { return Ok(()) };
         if errand.attempt().is_job() != self.directory.operations.is_job(&body.method) {
-            return Err(Error::invalid("method", &body.method, "is not a job any more"));
+            let problem = "was enqueued as a job, but this program has no job of that name";
+            return Err(Error::invalid("method", &body.method, problem));
         }
         self.directory.queue_for(body)?;
         let listed = self.directory.post.errands.list(errand.clone());
