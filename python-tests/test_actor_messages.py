@@ -253,6 +253,21 @@ async def test_hooks_reminders_and_interleaved_turns_enqueue(quark_cluster: Clus
         assert await silo.actor(Talker, "b").texts() == ["activated", "beside", "in a turn", "reminded", "idle"]
 
 
+async def test_the_last_hook_of_a_deleted_actor_sends_to_others_and_leaves_nothing_of_its_own(quark_cluster: Cluster) -> None:
+    class Leaver(Box):
+        async def on_deactivate(self, reason: str) -> None:
+            if reason == "deleted":
+                self.state.append("back")
+                self.enqueue(self.put, "to itself")
+                self.enqueue(self._box("b").put, "gone")
+
+    async with quark_cluster.silo("a", actors=[Leaver]) as silo:
+        await silo.actor(Leaver, "a").put("deletes")
+        assert await silo.actor(Leaver, "a").texts() == []  # Waits for the end of the deleted object.
+        await quark_cluster.settle()
+        assert [await silo.actor(Leaver, name).texts() for name in "ab"] == [[], ["gone"]]
+
+
 async def test_a_method_whose_actor_has_moved_enqueues_in_a_lent_turn(quark_cluster: Cluster, silo: quark.Silo) -> None:
     async def beside(box: Box) -> None:
         gate("begun").set()
@@ -514,6 +529,9 @@ async def test_cancel_jobs_and_delete_end_the_running_job_and_those_that_wait(
     await quark_cluster.settle()
     assert [run[0] for run in runs] == ["slow", "later"]
     assert "slow done" not in await a.texts()
+    served = next(metric for metric in silo.metrics() if metric.name == "rpc.server.call.duration")
+    errors = {point.get("error.type") for point, _ in served.points if point["rpc.method"] == "Box/work"}
+    assert errors == {None, "CANCELLED"}
 
 
 async def test_a_silo_runs_max_jobs_at_once(quark_cluster: Cluster) -> None:

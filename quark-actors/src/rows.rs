@@ -107,6 +107,14 @@ impl Rows {
         Ok(())
     }
 
+    /// Drops all changes but the new messages for other actors than this one.
+    pub(crate) fn keep_messages_to_others(&mut self, actor_type: &str, actor_id: &str) {
+        let is_other = |to: &ActorKey| &*to.actor_type != actor_type || &*to.actor_id != actor_id;
+        if let Some(lists) = &mut self.0 {
+            lists.changes.retain(|change| matches!(change, RowChange::Append { to, .. } if is_other(to)));
+        }
+    }
+
     /// Returns the queues that get messages to handle, each once.
     pub(crate) fn receivers(&self) -> Vec<(ActorKey, Queue)> {
         let appended = self.changes().iter().filter_map(|change| match change {

@@ -571,7 +571,9 @@ impl<H: Host> Job<H> {
         let role = match std::mem::replace(&mut self.role, Role::Over) {
             Role::Interleaved(visit) => {
                 visit.errand().inspect(|errand| errand.ended(Some(&failure)));
-                answer(failure.error);
+                // Each host has its own error for a cancelled method, which metrics would show as the method's fault.
+                let cancelled = visit.errand().filter(|errand| errand.is_cancelled());
+                answer(cancelled.map_or(failure.error, |errand| errand.cancelled_error()));
                 return self.end_visit(&visit);
             }
             Role::Loan(_, Some(loan)) => {

@@ -340,6 +340,7 @@ impl<W> RecordWriter<W> {
     /// Takes a task as far as it goes without the store. Returns its result, or what it needs.
     fn attempt(&mut self, cx: &Context<'_>, task: &mut Task) -> Result<Result<bool>, Need> {
         let is_deferrable = matches!(task, Task::EndTurn(_)) && cx.policy.save_every.is_some();
+        let is_last = matches!(task, Task::Close(_));
         let (change, flushes) = match task {
             Task::Open { .. } => {
                 return match self.stage {
@@ -364,7 +365,10 @@ impl<W> RecordWriter<W> {
             }
             Task::Close(change) => {
                 if matches!(self.barrier(), Some(Barrier::Deleted)) {
-                    *change = Change::default();
+                    // Messages to others leave nothing of the actor behind.
+                    let mut rows = std::mem::take(&mut change.rows);
+                    rows.keep_messages_to_others(&cx.policy.actor_type, cx.actor_id);
+                    *change = Change { rows, ..Change::default() };
                 }
                 // Without a state, the hook has failed.
                 if matches!(change.state, NewState::Set(_)) {
@@ -376,7 +380,7 @@ impl<W> RecordWriter<W> {
         self.drop_unchanged(cx, change);
         match self.barrier() {
             Some(Barrier::Failed(error)) if !change.is_empty() => return Ok(Err(error.clone())),
-            Some(Barrier::Deleted) if !change.is_empty() => {
+            Some(Barrier::Deleted) if !change.is_empty() && !is_last => {
                 let message = format!("{} has deleted itself, and can store nothing more", cx.name());
                 return Ok(Err(Error::new(ErrorKind::InvalidArgument, message)));
             }

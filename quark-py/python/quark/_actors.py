@@ -141,7 +141,7 @@ class Actor(Generic[StateT]):
 
     def on_deactivate(self, reason: str) -> Optional[Awaitable[None]]:
         """Called after the last method. May be ``async def``. Its changes to the state are stored, unless the actor was
-        deleted.
+        deleted; then only its messages to other actors are.
 
         The reason is ``idle``, ``moved``, ``stopped``, ``failed`` or ``deleted``.
         """
