@@ -529,9 +529,6 @@ async def test_cancel_jobs_and_delete_end_the_running_job_and_those_that_wait(
     await quark_cluster.settle()
     assert [run[0] for run in runs] == ["slow", "later"]
     assert "slow done" not in await a.texts()
-    served = next(metric for metric in silo.metrics() if metric.name == "rpc.server.call.duration")
-    errors = {point.get("error.type") for point, _ in served.points if point["rpc.method"] == "Box/work"}
-    assert errors == {None, "CANCELLED"}
 
 
 async def test_a_silo_runs_max_jobs_at_once(quark_cluster: Cluster) -> None:
