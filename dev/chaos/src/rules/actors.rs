@@ -42,8 +42,11 @@ fn may_be_lost(ledger: &Ledger, interference: &Interference, turns: &[Turn], cal
     let Some(turn) = turns.iter().find(|turn| turn.call == call) else { return false };
     let is_near = |other: &&Turn| other.began.abs_diff(turn.began) <= RECOVERY;
     let has_moved = turns.iter().filter(is_near).any(|other| other.on != turn.on);
-    let was_killed = interference.killed.contains(ledger.names.text(turn.on))
-        && turns.iter().all(|other| other.on != turn.on || other.began <= turn.began + RECOVERY);
+    let is_last_there = turns.iter().all(|other| other.on != turn.on || other.began <= turn.began + RECOVERY);
+    // Its next call may come long after the move.
+    let has_moved =
+        has_moved || is_last_there && turns.iter().any(|other| other.began > turn.began + RECOVERY);
+    let was_killed = is_last_there && interference.killed.contains(ledger.names.text(turn.on));
     (has_moved || was_killed) && interference.is_disturbed(turn.began + SAVED_WITHIN, SAVED_WITHIN + RECOVERY)
 }
 
