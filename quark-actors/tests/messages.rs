@@ -76,6 +76,15 @@ impl Board {
         Ok(notes.len())
     }
 
+    async fn hang_once(&self, notes: &mut Turn<Notes>) -> Result<usize> {
+        notes.push("hang".into());
+        self.0.run("hang", notes.operation())?;
+        if self.0.runs_of("hang").len() == 1 {
+            std::future::pending::<()>().await;
+        }
+        Ok(notes.len())
+    }
+
     async fn tag(&self, notes: &mut Turn<Notes>, tags: HashSet<u8>, text: Option<String>) -> usize {
         notes.push(format!("{} {text:?}", tags.len()));
         notes.len()
@@ -508,6 +517,19 @@ async fn a_key_belongs_to_one_method_and_its_arguments_in_any_spelling() {
         r#"idempotency_key="k": was used for tag with other"#,
     );
     assert_eq!(call("note", r#"["x"]"#).await.unwrap(), "2");
+}
+
+#[tokio::test]
+async fn a_call_with_a_key_whose_turn_a_stop_cuts_off_is_repeated_at_the_next_owner() {
+    let world = World::new();
+    let (first, second) = (world.silo("a").await, world.silo("b").await);
+    let (owner, other) = if second.owns("Board", "ann").unwrap() { (second, first) } else { (first, second) };
+    let stop = async {
+        world.stage.wait_for_runs("hang", 1).await;
+        owner.stop(Duration::from_millis(50)).await;
+    };
+    let (answer, ()) = tokio::join!(async { Board::at(&other, "ann").retry().hang_once().await }, stop);
+    assert_eq!(answer, Ok(1));
 }
 
 #[tokio::test]

@@ -592,7 +592,7 @@ impl<H: Host> Job<H> {
             Role::Unawaited(ref method) => {
                 self.slot.directory().report_unawaited(self.slot.id(), method, &error);
             }
-            Role::OneCommit(turn) => turn.fail(error.clone()),
+            Role::OneCommit(turn) => turn.fail(&self.slot, error.clone()),
             _ => {}
         }
         answer(error);

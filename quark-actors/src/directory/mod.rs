@@ -489,6 +489,11 @@ impl<H: Host> Directory<H> {
         self.stage.load(Ordering::Acquire)
     }
 
+    /// Returns true in the last part of a stop, in which turns may be cut off.
+    fn is_leaving(&self) -> bool {
+        self.stage() >= LEAVING
+    }
+
     fn strong(&self) -> Arc<Self> {
         self.this.upgrade().expect("it is borrowed")
     }

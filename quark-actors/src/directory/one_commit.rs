@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quark_core::{Delivered, Error, Request, Result, host};
+use quark_core::{Delivered, Error, ErrorKind, Request, Result, host};
 use tokio::sync::oneshot;
 
 use super::errand::Errand;
@@ -49,7 +49,7 @@ impl OneCommit {
                 Subject::Message(errand) => errand.attempt().done(),
             };
             success.changes.rows().append(rows);
-            let answer = subject.answer(request, answer, None);
+            let answer = subject.answer(slot, request, answer, None);
             slot.tell(|actor, cx| actor.done(cx, number, success, answer));
         });
     }
@@ -60,14 +60,14 @@ impl OneCommit {
                 Subject::Key(attempt, _) => attempt.remember(&answer),
                 Subject::Message(errand) => errand.attempt().given_up(&refusal.error),
             };
-            let answer = subject.answer(request, answer, Some(refusal.error));
+            let answer = subject.answer(slot, request, answer, Some(refusal.error));
             slot.tell(|actor, cx| actor.done_without_state(cx, number, refusal.changed, rows, answer));
         });
     }
 
     /// Ends a turn that stores nothing.
-    pub(super) fn fail(self, error: Error) {
-        self.request.refuse(self.subject.unremembered(error));
+    pub(super) fn fail<H: Host>(self, slot: &Slot<H>, error: Error) {
+        self.request.refuse(self.subject.unremembered(error, slot.directory().is_leaving()));
     }
 
     /// Goes on as soon as the host has answered the stand-in, which it nearly always has.
@@ -98,14 +98,22 @@ impl Subject {
         request: Request,
         (answer, rows): (Result<Bytes>, Rows),
     ) {
-        let answer = self.answer(request, answer, None);
+        let answer = self.answer(slot, request, answer, None);
         slot.tell(|actor, cx| actor.done_without_state(cx, number, false, rows, answer));
     }
 
-    fn answer(self, mut request: Request, answer: Result<Bytes>, refusal: Option<Error>) -> Answer {
+    fn answer<H: Host>(
+        self,
+        slot: &Arc<Slot<H>>,
+        mut request: Request,
+        answer: Result<Bytes>,
+        refusal: Option<Error>,
+    ) -> Answer {
+        let slot = Arc::downgrade(slot);
         Box::new(move |stored| {
             if let Err(error) = stored {
-                return request.refuse(self.unremembered(error));
+                let is_leaving = slot.upgrade().is_none_or(|slot| slot.directory().is_leaving());
+                return request.refuse(self.unremembered(error, is_leaving));
             }
             if let Self::Message(errand) = &self {
                 errand.set_over();
@@ -119,8 +127,12 @@ impl Subject {
     }
 
     /// An error that is not remembered says nothing about an earlier attempt.
-    fn unremembered(&self, error: Error) -> Error {
+    fn unremembered(&self, error: Error, is_leaving: bool) -> Error {
         match self {
+            // The stop may have cut the turn off. As after a kill, the caller repeats the call at the next owner.
+            Self::Key(..) if is_leaving && error.kind() == ErrorKind::HandlerFailed => {
+                Error::new(ErrorKind::NotRunning, error.message()).with_delivered(Delivered::Unknown)
+            }
             Self::Key(attempt, _) if attempt.key().is_in_doubt() => error.with_delivered(Delivered::Unknown),
             _ => error,
         }
