@@ -62,6 +62,7 @@ pub(crate) struct Actor {
     pub(crate) is_weakened: bool,
     /// A write that its silo had settled as not stored has landed in a store that was set back.
     pub(crate) has_revived_write: bool,
+    was_set_back: bool,
     /// A successful turn has set the timer, and only failures have ended the actor since.
     has_timer: bool,
 }
@@ -347,7 +348,7 @@ impl Model {
                 let actor = &mut self.actors[*actor];
                 let lost = std::mem::replace(&mut actor.stored, to.clone()).state;
                 actor.former.extend(lost.map(|state| (now, state)));
-                actor.is_weakened = true;
+                (actor.is_weakened, actor.was_set_back) = (true, true);
             }
             Event::Calm => self.is_calm = true,
             &Event::Called { actor, from, is_for_turn } => {
@@ -442,7 +443,7 @@ impl Model {
         let is_guarded = self.is_guarded(write);
         let actor = &mut self.actors[write.actor];
         actor.is_weakened = !is_guarded;
-        actor.has_revived_write |= write.is_late && !actor.lost.is_empty();
+        actor.has_revived_write |= write.is_late && actor.was_set_back;
         actor.writers.insert(write.silo);
         actor.ever_stored.extend(write.after.changes());
         match (std::mem::replace(&mut actor.stored, write.after.clone()).state, &write.after.state) {
