@@ -183,7 +183,7 @@ impl<H: Host> Directory<H> {
         if self.policy.has_store {
             let this = self.this.clone();
             tokio::spawn(host::on_each_absence(caller, move || {
-                drop(this.upgrade().inspect(|this| this.distrust_objects()))
+                this.upgrade().inspect(|this| this.distrust_objects());
             }));
         }
         self.handover.start(caller);

@@ -91,14 +91,14 @@ impl Ledger {
                 self.letters.insert(now, letter);
             }
             Event::Enqueued { letter, result: Err(ref error) } => {
-                self.letter(letter).is_denied = is_certain(error)
+                self.letter(letter).is_denied = is_certain(error);
             }
             Event::Began { cause: Cause::Message(letter), .. } => self.letter(letter).turns.push(now),
             Event::JobBegan { letter } => self.letter(letter).runs += 1,
             Event::JobEnded { letter } => self.letter(letter).has_ended = true,
             Event::Refused { turn } => drop(self.refusals.insert(turn)),
             Event::NewKey { is_made } => {
-                drop(self.keys.insert(now, Key { is_made, answer: None, is_denied: false }))
+                self.keys.insert(now, Key { is_made, answer: None, is_denied: false });
             }
             Event::Answered { key, ref result, .. } => {
                 let key = self.keys.get_mut(&key).expect("it was made");
