@@ -42,7 +42,8 @@ struct ActorOptions {
     /// The type and id of the actor that is notified of failures. The id defaults to the failed actor's.
     std::string supervisor_type, supervisor_id;
     Timeout silence_timeout = std::nullopt;
-    Timeout keep_keys = std::nullopt, give_up_after = std::nullopt;
+    Timeout keep_keys = std::nullopt;
+    Timeout give_up_after = std::nullopt;
     std::optional<std::uint32_t> max_jobs = std::nullopt;
 };
 

@@ -99,7 +99,8 @@ async def test_starts_and_ends_have_a_limit(kind: Any, cluster_name: str, caplog
             await silo.actor(kind, "start").get()
         await silo.actor(kind, "end").leave()
         assert await silo.actor(kind, "end").get() == 0
-        assert f"{kind.__name__}/end took longer than start_timeout=0.5" in caplog.text
+        warning = f"{kind.__name__}/end took longer than start_timeout=0.5"
+        await until("the end is logged", lambda: warning in caplog.text)
         SlowHooks.ends.set()
 
 

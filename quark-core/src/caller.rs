@@ -125,6 +125,18 @@ impl Caller {
         }
     }
 
+    /// Makes attempts as for a call with a key, until the timeout. `attempt` gets the key and the time that is left. Not a
+    /// stable interface.
+    #[doc(hidden)]
+    pub async fn repeat<F: Future<Output = Result<Bytes>>>(
+        &self,
+        key: CallKey,
+        timeout: Option<Duration>,
+        attempt: impl FnMut(&CallKey, Duration) -> F,
+    ) -> Result<Bytes> {
+        keyed_calls::repeat(&self.0, key, timeout, attempt).await
+    }
+
     /// Returns the id of this silo or client.
     #[must_use]
     pub fn id(&self) -> &SiloId {

@@ -84,16 +84,3 @@ pub fn check_call(actor_type: &str, actor_id: &str, method: &str) -> crate::Resu
     crate::types::names::check_actor(actor_type, actor_id)?;
     crate::types::names::check_method(method)
 }
-
-/// Makes attempts as for a call with a key, until the timeout. `attempt` gets the key and the time that is left.
-///
-/// # Errors
-/// That of the last attempt; with `delivered=unknown` if an attempt was in doubt.
-pub async fn repeat<F: Future<Output = crate::Result<bytes::Bytes>>>(
-    caller: &crate::Caller,
-    key: CallKey,
-    timeout: Option<std::time::Duration>,
-    attempt: impl FnMut(&CallKey, std::time::Duration) -> F,
-) -> crate::Result<bytes::Bytes> {
-    crate::routing::keyed_calls::repeat(&caller.0, key, timeout, attempt).await
-}

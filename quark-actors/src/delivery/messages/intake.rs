@@ -57,7 +57,7 @@ pub(crate) async fn hand_in(
             caller.call((reader::TYPE, reader::id_of(to.partition())), ENQUEUE, handed).timeout(left).await
         }
     };
-    host::repeat(caller, key, timeout, attempt).await.map(drop)
+    caller.repeat(key, timeout, attempt).await.map(drop)
 }
 
 /// Handles [`ENQUEUE`]. `queue_for` checks the message, and chooses its queue.
