@@ -5,4 +5,4 @@ RUN pip install --no-cache-dir /tmp/*.whl
 COPY service.py /
 # A numeric user id, so that Kubernetes can check that it is not root.
 USER 65534
-CMD ["python", "/service.py"]
+CMD ["quark", "run", "/service.py"]

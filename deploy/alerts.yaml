@@ -37,13 +37,28 @@ groups:
         annotations:
           summary: Silos that do not see each other own the same actors of type {{ $labels.quark_actor_type }}
       - alert: QuarkRequestsFail
+        # Refusals are answers. The other codes that are left out come with moves and stops.
         expr: >
-          sum by (rpc_method) (rate(rpc_server_call_duration_seconds_count{job="quark", rpc_system_name="quark", error_type!=""}[5m]))
+          sum by (rpc_method) (rate(rpc_server_call_duration_seconds_count{job="quark", rpc_system_name="quark",
+          error_type!~"|REFUSED|CANCELLED|NOT_OWNER|NOT_RUNNING"}[5m]))
           / sum by (rpc_method) (rate(rpc_server_call_duration_seconds_count{job="quark", rpc_system_name="quark"}[5m])) > 0.05
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.rpc_method }} fail"
+      - alert: QuarkActorsDoNotStart
+        expr: sum by (quark_actor_type) (rate(quark_activation_duration_seconds_count{job="quark", error_type!=""}[2m])) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: Actors of type {{ $labels.quark_actor_type }} cannot start; `quark status` tells why
+      - alert: QuarkUnawaitedCallsFail
+        # Reminders and messages are repeated at least once a minute.
+        expr: sum by (rpc_method) (rate(quark_unawaited_failures_total{job="quark", error_type!="REFUSED"}[2m])) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.rpc_method }} keeps failing in reminders, timers, messages, jobs or one-way calls; `quark status` tells why"
       - alert: QuarkOverloaded
         expr: sum by (instance) (rate(rpc_server_call_duration_seconds_count{job="quark", error_type="OVERLOADED"}[5m])) > 1
         for: 1m

@@ -1,5 +1,5 @@
 # Three silos on one machine, with Redis for their membership and the states of their actors. Use it with
-#   docker compose up --build --scale silo=3
+#   docker compose up --build
 # The cluster's status page is at http://localhost:9464.
 services:
   redis:
@@ -11,8 +11,9 @@ services:
 
   silo:
     build: .
+    deploy: {replicas: 3}
     # The host name of each container is unique.
-    entrypoint: ["sh", "-c", "QUARK_SILO_ID=silo-$$(hostname) QUARK_ADVERTISE=$$(hostname -i):4000 exec python /service.py"]
+    entrypoint: ["sh", "-c", "QUARK_SILO_ID=silo-$$(hostname) QUARK_ADVERTISE=$$(hostname -i):4000 exec python -m quark run /service.py"]
     environment:
       QUARK_MEMBERSHIP: redis://redis
       QUARK_STORAGE: redis://redis

@@ -2,7 +2,7 @@
 #   kubectl create secret generic quark-redis --from-literal=url=redis://:PASSWORD@redis.example.org
 #   kubectl apply -f kubernetes.yaml
 # `kubectl port-forward quark-0 9464` and http://localhost:9464 show the cluster. Callers need to reach each pod and Redis, so they
-# run in the same cluster, or in a network with routes to the pods.
+# run in the same cluster, with the label quark-client: "true".
 apiVersion: v1
 kind: Service
 metadata:
@@ -16,6 +16,28 @@ spec:
   ports:
     - {name: silo, port: 4000}
     - {name: http, port: 9464}
+---
+# Without certificates, whoever reaches the port of a silo may call every actor. This needs a network plugin that enforces it.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: quark
+spec:
+  podSelector:
+    matchLabels: {app: quark}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {app: quark}
+        - podSelector:
+            matchLabels: {quark-client: "true"}
+      ports: [{port: silo}]
+    # The namespace of Prometheus.
+    - from:
+        - namespaceSelector:
+            matchLabels: {kubernetes.io/metadata.name: monitoring}
+      ports: [{port: http}]
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -36,6 +58,8 @@ spec:
   serviceName: quark
   # Starts and replaces one silo after the other.
   podManagementPolicy: OrderedReady
+  # An update stops at a pod that does not stay ready, such as one that the others cannot reach.
+  minReadySeconds: 10
   selector:
     matchLabels: {app: quark}
   template:
@@ -65,19 +89,24 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
-            - {name: QUARK_ADVERTISE, value: "$(POD_IP):4000"}
-            - {name: QUARK_LISTEN, value: "0.0.0.0:4000"}
-            - {name: QUARK_HTTP, value: "0.0.0.0:9464"}
+            # These fit IPv4 and IPv6. If the nodes' kernel lacks IPv6, write 0.0.0.0 for [::].
+            - {name: QUARK_ADVERTISE, value: "[$(POD_IP)]:4000"}
+            - {name: QUARK_LISTEN, value: "[::]:4000"}
+            - {name: QUARK_HTTP, value: "[::]:9464"}
             - name: QUARK_MEMBERSHIP
               valueFrom: {secretKeyRef: {name: quark-redis, key: url}}
             - name: QUARK_STORAGE
               valueFrom: {secretKeyRef: {name: quark-redis, key: url}}
             # More than half of the silos, so that none serves before it sees the others.
             - {name: QUARK_MIN_SILOS, value: "2"}
-            # Without certificates, only pods that may call silos should reach their ports. If a Secret holds a
-            # certificate for each pod, replace this with QUARK_TLS_AUTHORITY,
+            # If a Secret holds a certificate for each pod, replace this with QUARK_TLS_AUTHORITY,
             # QUARK_TLS_CERTIFICATE=/certs/$(QUARK_SILO_ID).pem and QUARK_TLS_KEY.
             - {name: QUARK_ALLOW_PLAINTEXT, value: "true"}
+          # The program has five minutes for its imports, before the liveness probe begins.
+          startupProbe:
+            httpGet: {path: /livez, port: http}
+            periodSeconds: 2
+            failureThreshold: 150
           # A silo that is cut off recovers by itself, so only readiness depends on the cluster.
           readinessProbe:
             httpGet: {path: /readyz, port: http}

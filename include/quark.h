@@ -986,7 +986,7 @@ quark_status_t quark_set_log_callback(quark_log_fn callback,
 
 /**
  * Creates a config with default settings. `silo_id` is 1 to 255 bytes of UTF-8 without control characters,
- * checked at the start. It may be NULL for clients and for memberships that only observe.
+ * checked at the start. With NULL, a silo generates its id, as clients do, and a membership only observes.
  */
 quark_config_t *quark_config_new(const char *silo_id);
 

@@ -1006,7 +1006,7 @@ class Config {
 public:
     /// A config with an id.
     explicit Config(std::string_view silo_id) : config_(quark_config_new(arguments_.text("silo_id", silo_id).c_str())) {}
-    /// A config for a client, or for a membership that only observes.
+    /// A config for a client, a silo that generates its id, or a membership that only observes.
     Config() : config_(quark_config_new(nullptr)) {}
 
     Config &membership(std::string_view url) { return set_text(quark_config_set_membership, "membership", url); }

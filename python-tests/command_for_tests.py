@@ -52,9 +52,9 @@ def on_a_terminal(*arguments: str, columns: int = 80) -> str:
 class Child:
     """A running command whose output can be awaited."""
 
-    def __init__(self, *arguments: str) -> None:
-        pipe = subprocess.PIPE
-        self.process = subprocess.Popen([*COMMAND, *arguments], stdout=pipe, stderr=pipe, text=True, env=ENVIRONMENT)
+    def __init__(self, *arguments: str, **options: Any) -> None:
+        options = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "env": ENVIRONMENT, **options}
+        self.process = subprocess.Popen([*COMMAND, *arguments], text=True, **options)
         self._lines: List[str] = []
         self._changed = threading.Condition()
         self._ended = False
@@ -102,12 +102,13 @@ class Child:
         self.process.wait()
         self._reading.join()
         self.process.stdout.close()
-        self.process.stderr.close()
+        if self.process.stderr is not None:
+            self.process.stderr.close()
 
 
 @contextlib.contextmanager
-def child(*arguments: str) -> Iterator[Child]:
-    started = Child(*arguments)
+def child(*arguments: str, **options: Any) -> Iterator[Child]:
+    started = Child(*arguments, **options)
     try:
         yield started
     finally:

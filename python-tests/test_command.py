@@ -48,11 +48,11 @@ def test_each_command_has_help(command: str):
 @pytest.mark.parametrize(
     "arguments, says",
     [
-        ("", r"a command is missing: silo, call, actors, status, top, web, state, messages, ring, certs, version \(hint: quark --help\)"),
+        ("", r"a command is missing: run, silo, call, actors, status, top, web, state, messages, ring, certs, version \(hint: quark --help\)"),
         ("bogus", r"argument COMMAND: invalid choice: 'bogus'.* \(hint: quark --help\)"),
         ("version --bogus", r"unrecognized arguments: --bogus \(hint: quark version --help\)"),
         ("call T 1", r"the following arguments are required: METHOD \(hint: quark call --help\)"),
-        ("call T 1 m", r"--membership URL is missing, and QUARK_MEMBERSHIP is not set \(hint: quark call --help\)"),
+        ("call T 1 m", r"--membership URL is missing, and QUARK_MEMBERSHIP is not set; no `quark run` runs in this folder \(hint: quark call --help\)"),
         ("ring T/1", r"--membership URL is missing, .* \(hint: quark ring --help\)"),
         ("call T 1 m --timeout 0", r"argument --timeout: '0' must be a positive, .* \(hint: quark call --help\)"),
         ("call T 1 m --timeout -1", r"argument --timeout: '-1' must be a positive.*"),

@@ -51,6 +51,10 @@ def known_metrics() -> str:
             a.actor(Cart, str(number)).add("apple")
         with pytest.raises(quark.HandlerFailedError):
             a.actor(Cart, "1").add("none")
+        a.actor(Cart, next(key for key in map(str, range(99)) if a.owns("Cart", key)), one_way=True).add("none")
+        while "quark_unawaited" not in a.metrics_text():
+            assert time.monotonic() < end
+            time.sleep(0.01)
         return a.metrics_text()
 
 
@@ -71,6 +75,11 @@ def test_dashboard_and_alerts_name_metrics_and_labels_that_exist() -> None:
             assert name in metrics or metrics.get(whole) == "histogram", f"{name} in {query}"
         for label in re.findall(r"(\w+)[!=]~?=?\"", query) + re.findall(r"\w+", " ".join(re.findall(r"by \(([^)]*)\)", query))):
             assert label in labels, f"{label} in {query}"
+
+
+def test_the_manual_says_what_to_do_about_each_alert() -> None:
+    section = (ROOT / "docs/OPERATIONS.md").read_text().split("## Alerts")[1].split("\n## ")[0]
+    assert set(re.findall(r"`(Quark\w+)`", section)) == set(re.findall(r"alert: (\w+)", (DEPLOY / "alerts.yaml").read_text()))
 
 
 def test_the_manual_has_all_metrics() -> None:
@@ -94,7 +103,7 @@ def test_the_variables_are_settings(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_kubernetes_accepts_the_manifests() -> None:
     documents = list(yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text()))
-    assert [document["kind"] for document in documents] == ["Service", "PodDisruptionBudget", "StatefulSet"]
+    assert [document["kind"] for document in documents] == ["Service", "NetworkPolicy", "PodDisruptionBudget", "StatefulSet"]
     for document in documents:
         kubernetes_validate.validate(document, "1.33", strict=True)
 
@@ -104,7 +113,7 @@ def test_the_service_tells_systemd_when_it_is_ready_and_stops_on_sigterm(tmp_pat
     assert "Type=notify" in unit
     if shutil.which("systemd-analyze"):
         copy = tmp_path / "quark@.service"
-        copy.write_text(unit.replace("/opt/quark/bin/python /opt/quark/service.py", f"{sys.executable} {DEPLOY}/service.py"))
+        copy.write_text(unit.replace("/opt/quark/bin/quark", f"{sys.executable} -m quark"))
         checked = subprocess.run(["systemd-analyze", "verify", str(copy)], capture_output=True, text=True)
         assert "quark@" not in checked.stderr, checked.stderr
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
@@ -113,7 +122,7 @@ def test_the_service_tells_systemd_when_it_is_ready_and_stops_on_sigterm(tmp_pat
         variables = {"SILO_ID": "a-1", "MEMBERSHIP": "gossip://127.0.0.1:0", "HTTP": "127.0.0.1:0"}
         environment = {**os.environ, "NOTIFY_SOCKET": str(tmp_path / "notify")}
         environment.update({f"QUARK_{name}": value for name, value in variables.items()})
-        service = subprocess.Popen([sys.executable, str(DEPLOY / "service.py")], env=environment)
+        service = subprocess.Popen([sys.executable, "-m", "quark", "run", str(DEPLOY / "service.py")], env=environment)
         try:
             assert systemd.recv(100) == b"READY=1"
             service.send_signal(signal.SIGTERM)
@@ -172,7 +181,7 @@ def compose(tmp_path: Path) -> Iterator[List[str]]:
 
 
 def test_compose_starts_a_cluster(compose: List[str]) -> None:
-    started = subprocess.run([*compose, "up", "--detach", "--no-build", "--scale", "silo=3"], capture_output=True, text=True)
+    started = subprocess.run([*compose, "up", "--detach", "--no-build"], capture_output=True, text=True)
     assert started.returncode == 0, started.stderr
     found: List[str] = []
     deadline = time.monotonic() + LIMIT

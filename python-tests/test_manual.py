@@ -216,7 +216,7 @@ def test_a_default_of_silos_is_that_of_the_code(setting: Setting) -> None:
     rust["callback_threads"] = constant("quark-ffi/src/config.rs", r"callback_threads: (\d+),")
     assert value(setting.default) == rust[setting.name], f"{setting.name} has another default in Rust"
     python = parameters(quark.Silo).get(setting.name) if setting.is_in("Python") else None
-    assert python in (None, value(setting.default)), f"{setting.name} has another default in Python"
+    assert python in (None, ..., value(setting.default)), f"{setting.name} has another default in Python"
 
 
 def refusal(name: str, given: Any) -> str:

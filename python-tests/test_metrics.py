@@ -58,8 +58,8 @@ def test_requests_and_calls_are_measured(silos: Any) -> None:
     served = points(a, "rpc.server.call.duration")
     assert sum(served["Cart/add", "quark"].counts) == 2 * owned
     assert served["Cart/add", "quark"].sum > 0
-    # Failures are labelled with their error code. A method that has never succeeded is counted as `_OTHER`.
-    assert sum(served["HANDLER_FAILED", "_OTHER", "quark"].counts) == 1
+    # Failures are labelled with their error code.
+    assert sum(served["HANDLER_FAILED", "Cart/break_down", "quark"].counts) == 1
     # The client metric counts only calls to other silos.
     called = points(b, "rpc.client.call.duration")
     assert sum(called["Cart/add", "quark"].counts) == owned

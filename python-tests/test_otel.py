@@ -1,6 +1,7 @@
 """Spans and metrics for the OpenTelemetry SDK and prometheus_client of the program."""
 
 import re
+from pathlib import Path
 from typing import Any, AsyncIterator, Dict, Iterator, List
 
 import pytest
@@ -16,6 +17,7 @@ from prometheus_client import CollectorRegistry, generate_latest
 import quark
 import quark.otel
 import quark.prometheus
+from support import until
 
 
 class Cart(quark.Actor):
@@ -163,3 +165,31 @@ async def test_metrics_reach_the_readers_of_the_program() -> None:
     bounds = [set(re.findall(r'le="([^"]+)"', given)) for given in (text, expected)]
     assert bounds[0] == bounds[1] and len(bounds[0]) == len(point.bucket_counts)
     provider.shutdown()
+
+
+async def test_an_answer_in_parts_is_in_the_trace_of_its_caller(spans: InMemorySpanExporter) -> None:
+    class Chat(quark.Actor):
+        async def ask(self) -> AsyncIterator[str]:
+            yield "hello"
+
+    async with quark.Silo("a", membership="memory://otel", actors=[Chat]) as a:
+        assert [part async for part in a.actor(Chat, "ann").ask()] == ["hello"]
+    caller, parent = named(spans)["CLIENT Chat/ask"].context, named(spans)["SERVER Chat/ask"].parent
+    assert caller is not None and parent is not None and parent.span_id == caller.span_id
+
+
+async def test_the_span_of_a_request_includes_its_save(spans: InMemorySpanExporter, tmp_path: Path) -> None:
+    class Note(quark.Actor[str]):
+        async def write(self) -> None:
+            self.state = "x"
+
+        async def grow(self) -> None:
+            self.state = "x" * 2_000_000
+
+    async with quark.Silo("a", membership="memory://otel", storage=f"sqlite:{tmp_path}/notes.db", actors=[Note]) as a:
+        await a.actor(Note, "1").write()
+        with pytest.raises(quark.PayloadTooLargeError):
+            await a.actor(Note, "1").grow()
+        await until("all spans have ended", lambda: len(named(spans)) == 4)
+    errors = [(named(spans)[f"SERVER Note/{name}"].attributes or {}).get("error.type") for name in ("write", "grow")]
+    assert errors == [None, "PAYLOAD_TOO_LARGE"]

@@ -1,6 +1,5 @@
 """A cart service. Each worker process runs a silo, and each cart lives in one of them."""
 
-import asyncio
 import contextlib
 import dataclasses
 import os
@@ -61,10 +60,8 @@ class Cart(quark.Actor[Basket]):
 
 @contextlib.asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[Dict[str, quark.Silo]]:
-    silo_id = f"web-{os.getpid()}"
-    async with quark.Silo(silo_id, membership=MEMBERSHIP, storage=STORAGE, actors=[Cart], min_silos=2) as silo:
-        while not silo.health:  # The workers have not found each other yet.
-            await asyncio.sleep(0.05)
+    async with quark.Silo(membership=MEMBERSHIP, storage=STORAGE, actors=[Cart], min_silos=2) as silo:
+        await silo.ready()  # The workers have found each other.
         yield {"silo": silo}
 
 
@@ -100,6 +97,12 @@ async def check_out(cart: CartOfPath) -> Basket:
 @app.exception_handler(CartClosed)
 async def refuse(request: Request, error: CartClosed) -> JSONResponse:
     return JSONResponse({"detail": f"this cart is {error.status}"}, status_code=409)
+
+
+@app.exception_handler(quark.InvalidArgumentError)
+async def reject(request: Request, error: quark.InvalidArgumentError) -> JSONResponse:
+    """Answers a request that can never succeed, such as one with an id that is too long."""
+    return JSONResponse({"detail": error.message}, status_code=400)
 
 
 @app.exception_handler(quark.QuarkError)

@@ -97,10 +97,8 @@ class Chat(quark.Actor[History]):
 
 @contextlib.asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[Dict[str, quark.Silo]]:
-    silo_id = f"chat-{os.getpid()}"
-    async with quark.Silo(silo_id, membership=MEMBERSHIP, storage=STORAGE, actors=[Chat], min_silos=2) as silo:
-        while not silo.health:  # The workers have not found each other yet.
-            await asyncio.sleep(0.05)
+    async with quark.Silo(membership=MEMBERSHIP, storage=STORAGE, actors=[Chat], min_silos=2) as silo:
+        await silo.ready()  # The workers have found each other.
         yield {"silo": silo}
 
 

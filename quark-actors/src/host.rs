@@ -7,6 +7,8 @@ use quark_core::{MembershipUrl, Result, SiloConfig};
 
 pub use crate::actor::Failure;
 pub use crate::delivery::DueCall;
+#[doc(hidden)]
+pub use crate::directory::{Blocker, Insight, Stack};
 pub use crate::directory::{Host, Job, SILENCE_TIMEOUT, Turns, Work};
 pub use crate::options::{Options, Supervisor};
 pub use crate::persist::StoredState;

@@ -3,6 +3,7 @@
 mod builder;
 mod client;
 mod graceful_stop;
+mod readiness;
 mod same_storage;
 mod startup;
 mod storage_setting;
@@ -31,7 +32,7 @@ pub struct Silo {
 }
 
 impl Silo {
-    /// Creates a builder.
+    /// Creates a builder. [`SiloId::generate`] makes an id, if the program has none.
     pub fn builder(silo_id: impl AsRef<str>) -> SiloBuilder {
         SiloBuilder::new(SiloId::new(silo_id))
     }
@@ -57,6 +58,16 @@ impl Silo {
     #[must_use]
     pub fn http_endpoint(&self) -> Option<&Endpoint> {
         self.http.as_ref()
+    }
+
+    /// Waits until the silo serves, which it does not before it has seen [`min_silos`](SiloBuilder::min_silos), or while it
+    /// is isolated. If that takes more than two seconds, a warning in the log says what it waits for. The future does not keep
+    /// the silo alive.
+    ///
+    /// # Errors
+    /// `NOT_RUNNING` if the silo stops first.
+    pub fn ready(&self) -> impl Future<Output = Result<()>> + Send + use<> {
+        readiness::wait(self.caller.0.clone())
     }
 
     /// Returns a function that opens the inbox after [`SiloBuilder::start_closed`].

@@ -1,7 +1,8 @@
-//! Telemetry of a silo or client: logging, counters, recent events, the busiest actors and spans.
+//! Telemetry of a silo or client: logging, counters, recent events and failures, the busiest actors and spans.
 
 mod counters;
 pub(crate) mod events;
+pub(crate) mod failures;
 pub(crate) mod hot_actors;
 mod logging;
 pub(crate) mod spans;

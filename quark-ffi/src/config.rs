@@ -62,7 +62,7 @@ impl quark_config_t {
     pub(crate) fn for_silo(&self) -> Result<SiloConfig> {
         self.check()?;
         let mut settings = self.settings.clone();
-        settings.silo_id = SiloId::new(self.silo_id.as_deref().unwrap_or_default())?;
+        settings.silo_id = self.silo_id.as_ref().map_or_else(|| Ok(SiloId::generate()), SiloId::new)?;
         if !self.listens {
             return Err(Error::invalid("listen", "NULL", "only a transport can do without"));
         }
@@ -142,7 +142,7 @@ pub(crate) fn duration(ms: u64, default: Duration) -> Duration {
 }
 
 /// Creates a config with default settings. `silo_id` is 1 to 255 bytes of UTF-8 without control characters,
-/// checked at the start. It may be NULL for clients and for memberships that only observe.
+/// checked at the start. With NULL, a silo generates its id, as clients do, and a membership only observes.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_new(silo_id: *const c_char) -> *mut quark_config_t {
     boundary::value_or(ptr::null_mut(), || {

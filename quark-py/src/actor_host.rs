@@ -7,7 +7,7 @@ use std::time::Duration;
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use quark_actors::host::{Host, Job as CoreJob, Options, Work};
+use quark_actors::host::{Host, Insight, Job as CoreJob, Options, Work};
 use quark_actors::messages::OperationOptions;
 use quark_actors::storage::Store;
 use quark_actors::{ActorType, Clock};
@@ -17,6 +17,7 @@ use quark_core::{Error, SiloBuilder};
 use crate::actor_job::Job;
 use crate::actor_options_and_supervisor;
 use crate::asyncio_bridge::{Bridge, LoopEvent};
+use crate::insight::PythonInsight;
 use crate::interpreter_state::{self, call_python};
 use crate::operations;
 use crate::shared_callable::SharedCallable;
@@ -74,6 +75,7 @@ impl PythonActors {
             }
             (false, _) => None,
         };
+        let insight = PythonInsight::new(&self.name, bridge.filter(|_| self.is_async))?;
         let pool = |name, threads| {
             Workers::with_hooks(name, threads, python_hooks(), run_on_thread).blocking_up_to(MAX_BLOCKED)
         };
@@ -91,6 +93,7 @@ impl PythonActors {
                 turns,
                 interleaved,
                 jobs,
+                insight,
                 operations: self.operations.clone(),
                 silence_timeout: self.silence_timeout,
             },
@@ -108,6 +111,7 @@ pub(crate) struct PythonHost {
     turns: Workers<ThreadWork>,
     interleaved: Workers<ThreadWork>,
     jobs: Workers<ThreadWork>,
+    insight: PythonInsight,
     operations: OperationOptions,
     silence_timeout: Duration,
 }
@@ -167,6 +171,10 @@ impl Host for PythonHost {
 
     fn add_stuck(&self, change: isize) {
         self.turns.add_stuck(change);
+    }
+
+    fn insight(&self) -> Option<&dyn Insight> {
+        Some(&self.insight)
     }
 }
 

@@ -30,6 +30,8 @@ pub(crate) enum LoopEvent {
     StartJob(Arc<SharedCallable>, ActorTask),
     /// The function that cancels the task of an actor.
     CancelTask(Py<PyAny>),
+    /// Tells that the loop runs, by being dropped.
+    Ping(tokio::sync::oneshot::Sender<()>),
 }
 
 /// An event as passed to `quark._event_loop._process_events`: `(future, result, error)` or `(None, handler, request)`.
@@ -60,6 +62,10 @@ impl LoopEvent {
                 }
                 None
             }
+            Self::Ping(ping) => {
+                drop(ping);
+                None
+            }
         }
     }
 }
@@ -81,6 +87,7 @@ impl LoopEvent {
                 None => Ok(()),
             },
             Self::CancelTask(cancel) => call_python(cancel.bind(py), ()).map(drop),
+            Self::Ping(_) => Ok(()),
             Self::Complete(future, ended) => {
                 let future = future.bind(py);
                 if future.call_method0(intern!(py, "done"))?.is_truthy()? {
@@ -337,13 +344,13 @@ impl Bridge {
         let waits = |item: &LoopEvent| match item {
             LoopEvent::StartHandler(_, request) => calls.contains(request),
             LoopEvent::StartJob(_, task) => task.request().is_some_and(|request| calls.contains(request)),
-            LoopEvent::Complete(..) | LoopEvent::CancelTask(_) => false,
+            LoopEvent::Complete(..) | LoopEvent::CancelTask(_) | LoopEvent::Ping(_) => false,
         };
         for item in self.mailbox.take_all(waits) {
             let request = match item {
                 LoopEvent::StartHandler(_, request) => Some(request),
                 LoopEvent::StartJob(_, task) => task.into_request(),
-                LoopEvent::Complete(..) | LoopEvent::CancelTask(_) => None,
+                LoopEvent::Complete(..) | LoopEvent::CancelTask(_) | LoopEvent::Ping(_) => None,
             };
             if let Some(request) = request {
                 let message = format!(

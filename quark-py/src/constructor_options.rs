@@ -149,3 +149,9 @@ fn credentials(name: &str, value: &Bound<'_, PyAny>) -> PyResult<RedisCredential
             .unwrap_or_else(|| Err(failed("the interpreter is ending".to_owned())))
     }))
 }
+
+/// Generates the id of a silo.
+#[pyfunction]
+pub(crate) fn new_silo_id() -> String {
+    quark_core::SiloId::generate().to_string()
+}

@@ -22,7 +22,9 @@ mod envelope;
 mod epoll;
 mod errors;
 mod handlers;
+mod helper_thread;
 mod inherited_context;
+mod insight;
 mod interpreter_state;
 mod log;
 mod membership;
@@ -52,6 +54,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<asyncio_bridge::Bridge>()?;
     module.add_class::<asyncio_bridge::CancelHandle>()?;
     module.add_class::<caller::Caller>()?;
+    module.add_class::<helper_thread::HelperThread>()?;
     module.add_class::<inherited_context::Scope>()?;
     module.add_class::<envelope::Envelope>()?;
     module.add_class::<membership::Membership>()?;
@@ -72,6 +75,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(certs::certs, module)?)?;
     module.add_function(wrap_pyfunction!(constructor_options::environment, module)?)?;
     module.add_function(wrap_pyfunction!(constructor_options::variable, module)?)?;
+    module.add_function(wrap_pyfunction!(constructor_options::new_silo_id, module)?)?;
     module.add_function(wrap_pyfunction!(errors::error_kinds, module)?)?;
     module.add_function(wrap_pyfunction!(log::set_log, module)?)?;
     module.add_function(wrap_pyfunction!(log::set_log_level, module)?)?;

@@ -1,7 +1,7 @@
 //! The class `quark.Request`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -17,10 +17,20 @@ use crate::async_or_blocking::{ReturnValue, run};
 use crate::asyncio_bridge::Bridge;
 use crate::buffer;
 use crate::errors::{OrRaise as _, exception};
+use crate::helper_thread::HelperThread;
+use crate::interpreter_state::call_python;
 
 /// A received request. The handler answers it by returning or raising.
 #[pyclass(frozen, module = "quark")]
-pub(crate) struct Request(Mutex<CoreRequest>, OnceLock<Box<Purpose>>);
+pub(crate) struct Request(Mutex<CoreRequest>, OnceLock<Box<Purpose>>, OnceLock<Box<Mutex<Trail>>>);
+
+/// What a span needs of the answer of an actor, which may come after its method has returned. Changed only while the request is
+/// locked.
+#[derive(Default)]
+struct Trail {
+    error: Option<Error>,
+    listener: Option<(HelperThread, Py<PyAny>)>,
+}
 
 /// The operation of a request. Plain calls have none until their id is read.
 struct Purpose {
@@ -40,13 +50,13 @@ impl Purpose {
 
 impl Request {
     pub(crate) fn new(request: CoreRequest) -> Self {
-        Self(Mutex::new(request), OnceLock::new())
+        Self(Mutex::new(request), OnceLock::new(), OnceLock::new())
     }
 
     /// Creates the request for the method that `job` runs.
     pub(crate) fn of_actor(request: CoreRequest, job: &Job<impl Host>) -> Self {
         let purpose = job.operation().map(|operation| Purpose::new(Some(operation), job.due_call()));
-        Self(Mutex::new(request), purpose.map_or_else(OnceLock::new, OnceLock::from))
+        Self(Mutex::new(request), purpose.map_or_else(OnceLock::new, OnceLock::from), OnceLock::new())
     }
 
     fn purpose(&self) -> &Purpose {
@@ -97,7 +107,28 @@ impl Request {
 
     /// Replies, unless the request is already answered.
     pub(crate) fn reply(&self, payload: Bytes) {
-        let _ = self.0.lock().expect("no panic while a request is locked").reply(payload);
+        let mut request = self.0.lock().expect("no panic while a request is locked");
+        let error = request.reply(payload).err();
+        if error.is_some() || self.2.get().is_some() {
+            self.answered(error);
+        }
+    }
+
+    fn trail(&self) -> MutexGuard<'_, Trail> {
+        self.2.get_or_init(Box::default).lock().expect("no panic while locked")
+    }
+
+    /// Passes the outcome to the listener, or keeps it for one.
+    fn answered(&self, error: Option<Error>) {
+        let mut trail = self.trail();
+        match trail.listener.take() {
+            Some((thread, listener)) => thread.run(move |py| {
+                if let Err(raised) = tell(listener.bind(py), error.as_ref()) {
+                    raised.write_unraisable(py, None);
+                }
+            }),
+            None => trail.error = error,
+        }
     }
 
     /// Records that the actor's method has returned, so that later calls are in no chain.
@@ -107,7 +138,9 @@ impl Request {
 
     /// Answers with an error of any kind.
     pub(crate) fn refuse(&self, error: Error) {
-        host::refuse_in_place(&mut self.0.lock().expect("no panic while a request is locked"), error);
+        let mut request = self.0.lock().expect("no panic while a request is locked");
+        host::refuse_in_place(&mut request, error.clone());
+        self.answered(Some(error));
     }
 
     fn with<T>(&self, read: impl FnOnce(&CoreRequest) -> T) -> T {
@@ -115,8 +148,25 @@ impl Request {
     }
 }
 
+/// Calls the listener of an answer with its exception, or None.
+fn tell(listener: &Bound<'_, PyAny>, error: Option<&Error>) -> PyResult<()> {
+    call_python(listener, (error.map(|error| exception(listener.py(), error)).transpose()?,)).map(drop)
+}
+
 #[pymethods]
 impl Request {
+    /// Calls `listener` with the error of an actor's answer, or None: at once, or on `thread` when the answer leaves.
+    fn _after_answer(&self, thread: &Bound<'_, HelperThread>, listener: Bound<'_, PyAny>) -> PyResult<()> {
+        let request = self.0.lock().expect("no panic while a request is locked");
+        if !request.is_answered() {
+            self.trail().listener = Some((thread.get().clone(), listener.unbind()));
+            return Ok(());
+        }
+        let error = self.trail().error.take();
+        drop(request);
+        tell(&listener, error.as_ref())
+    }
+
     /// Returns the nanoseconds since the arrival of the request, for its span.
     fn _waited_ns(&self) -> u128 {
         self.with(host::waited).as_nanos()

@@ -76,6 +76,7 @@ pub(crate) struct SiloOrClient {
     /// Placement functions.
     policies: Vec<Arc<PythonPolicy>>,
     is_silo: bool,
+    has_generated_id: bool,
     /// The name in `memory://name`, used by `quark.testing`.
     network: Option<String>,
     running: Arc<Mutex<Option<Arc<RunningNode>>>>,
@@ -103,7 +104,7 @@ impl SiloOrClient {
 
 #[pymethods]
 impl SiloOrClient {
-    /// Creates a silo or, if `silo_id` is None, a client.
+    /// Creates a silo or, if `silo_id` is None, a client. With `...`, the silo generates its id.
     #[new]
     fn new(
         silo_id: Option<&Bound<'_, PyAny>>,
@@ -113,7 +114,9 @@ impl SiloOrClient {
     ) -> PyResult<PyClassInitializer<Self>> {
         let py = options.py();
         let is_silo = silo_id.is_some();
+        let has_generated_id = silo_id.is_none_or(|id| id.is(py.Ellipsis()));
         let id = match silo_id {
+            Some(_) if has_generated_id => SiloId::generate(),
             Some(id) => SiloId::new(args::text("silo_id", id)?).or_raise(py)?,
             None => SiloId::new_client(),
         };
@@ -156,6 +159,7 @@ impl SiloOrClient {
             max_state,
             policies,
             is_silo,
+            has_generated_id,
             network,
             running: Arc::default(),
             stopping: Arc::default(),
@@ -184,9 +188,9 @@ impl SiloOrClient {
                 ),
             ));
         };
-        if !self.is_silo && !self.origin.is_current() {
+        if self.has_generated_id && !self.origin.is_current() {
             // Created before a fork: every child needs its own id.
-            config.silo_id = SiloId::new_client();
+            config.silo_id = if self.is_silo { SiloId::generate() } else { SiloId::new_client() };
             self.caller.set_id(config.silo_id.clone());
         }
         let mut given: Vec<(Option<String>, Arc<dyn Handler>)> = Vec::new();
@@ -293,6 +297,25 @@ impl SiloOrClient {
         }
         let running = self.running.lock().expect("no panic while locked").take();
         py.detach(|| drop(running));
+    }
+
+    /// Waits until the silo serves; see `quark.Silo.ready`.
+    fn ready<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        timeout: &Bound<'py, PyAny>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let limit = args::timeout("timeout", timeout)?.unwrap_or(Duration::MAX);
+        let running = self.running(py)?;
+        let (ready, caller) = (running.silo().or_raise(py)?.ready(), running.caller().clone());
+        run(py, bridge, async move {
+            let late = |_| {
+                let message = format!("the silo does not serve after {limit:?}; it is {}", caller.health());
+                Error::new(ErrorKind::Timeout, message).with_delivered(quark_core::Delivered::No)
+            };
+            tokio::time::timeout(limit, ready).await.map_err(late)?.map(|()| ReturnValue::Nothing)
+        })
     }
 
     fn drain<'py>(

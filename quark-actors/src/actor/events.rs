@@ -190,6 +190,8 @@ pub(crate) enum Report {
     Started(Duration, Option<Error>),
     Ended(EndReason),
     TimedOut(Error),
+    /// With the name of the method.
+    TurnFailed(Text, Error),
     LastChangeNotStored(Error),
     ChangesLost(Error),
     SetBack,

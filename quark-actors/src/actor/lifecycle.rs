@@ -269,6 +269,11 @@ impl<R> ActorLifecycle<R> {
         self.interleaved > 0
     }
 
+    /// Returns the number of running interleaved methods.
+    pub(crate) fn interleaved(&self) -> u32 {
+        self.interleaved
+    }
+
     /// Returns the number of running interleaved methods, and counts them no longer.
     pub(crate) fn take_interleaved(&mut self) -> u32 {
         std::mem::take(&mut self.interleaved)

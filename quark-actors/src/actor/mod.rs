@@ -21,12 +21,12 @@ mod restart_backoff;
 mod step;
 mod survivors;
 mod timers;
+mod view;
 
 use std::time::Duration;
 
 use quark_core::host::{self, RequestScope, Turn};
 use quark_core::{Error, ErrorKind, Request, Result, Text};
-use serde::Serialize;
 
 pub use self::events::Failure;
 pub(crate) use self::events::{
@@ -39,6 +39,7 @@ use self::step::{RunningStep, Verdict};
 pub(crate) use self::survivors::Origin;
 use self::survivors::Survivors;
 use self::timers::Timers;
+pub(crate) use self::view::{Agenda, Description};
 use crate::operation::OperationKind;
 use crate::options::OnFailure;
 use crate::persist::{self, Change, Finding, NewState, RecordWriter, StoredState, Task};
@@ -118,22 +119,6 @@ pub(crate) struct Inspection {
     pub(crate) is_awaited: bool,
     /// The time until the actor must be inspected again.
     pub(crate) slack: Duration,
-}
-
-#[derive(Serialize)]
-pub(crate) struct Description {
-    /// `starting`, `idle`, `in a turn` or `ending`.
-    phase: &'static str,
-    /// The time since activation, in seconds.
-    age: f64,
-    /// The duration of the running step, in seconds; `None` while idle.
-    turn: Option<f64>,
-    /// The time since the last call, in seconds; `None` unless idle.
-    idle: Option<f64>,
-    /// The number of queued requests.
-    waiting: usize,
-    /// The encoded size of its state, in bytes; `None` if it has none.
-    state: Option<usize>,
 }
 
 impl<O, T> Default for Actor<O, T> {
@@ -334,9 +319,11 @@ impl<O: Clone, T> Actor<O, T> {
             Entry::Request(mut request) => {
                 self.waiting_bytes -= request.payload().len();
                 host::set_turn(&mut request, number);
+                self.step.set_method(&request.envelope().method_name);
                 self.run(cx, number, Duty::Turn(request));
             }
             Entry::Ticket(ticket) => {
+                self.step.set_method(&Text::const_new(view::INTERLEAVED_TURN));
                 let is_loan = ticket.claim.origin != self.origin;
                 match if is_loan { self.lend(cx, number, ticket.claim) } else { Ok(()) } {
                     Ok(()) => self.run(cx, number, Duty::Granted { ticket, is_loan }),
@@ -348,6 +335,7 @@ impl<O: Clone, T> Actor<O, T> {
             }
             Entry::Tick(method) => {
                 self.kind = TurnKind::Tick;
+                self.step.set_method(&method);
                 if self.extras().timers.unqueue(&method) {
                     self.run(cx, number, Duty::Tick(method));
                 } else {
@@ -377,6 +365,7 @@ impl<O: Clone, T> Actor<O, T> {
     /// Makes the running turn the call of a reminder, which is then rescheduled or deleted with its commit.
     pub(crate) fn call_reminder(&mut self, number: u64, reminder: RunningReminder) {
         if self.is_with_host(number) {
+            self.step.set_method(&reminder.call().0);
             self.kind = TurnKind::Reminder(Box::new(reminder));
         }
     }
@@ -782,6 +771,9 @@ impl<O: Clone, T> Actor<O, T> {
     }
 
     fn turn_over(&mut self, cx: &mut Context<'_, O, T>, how: TurnEnd, error: Option<&Error>) {
+        if let Some(error) = error {
+            cx.report(Report::TurnFailed(self.step.method().clone(), error.clone()));
+        }
         if !matches!(self.kind, TurnKind::Tick) {
             self.last_used = cx.now;
         }
@@ -1084,25 +1076,6 @@ impl<O: Clone, T> Actor<O, T> {
 
     pub(crate) fn is_with_host(&self, number: u64) -> bool {
         self.step.number() == number && self.step.is_with_host()
-    }
-
-    /// Describes the actor for inspection tools; `None` if it has no object.
-    pub(crate) fn describe(&self, cx: &Context<'_, O, T>) -> Option<Description> {
-        let (phase, began) = match self.lifecycle.phase() {
-            Phase::Absent => return None,
-            Phase::Starting => ("starting", cx.elapsed - self.step.took(cx.elapsed)),
-            Phase::Idle => ("idle", self.activated_at),
-            Phase::Turn => ("in a turn", self.activated_at),
-            Phase::Ending => ("ending", self.activated_at),
-        };
-        Some(Description {
-            phase,
-            age: cx.elapsed.saturating_sub(began).as_secs_f64(),
-            turn: self.is_in_step().then(|| self.step.took(cx.elapsed).as_secs_f64()),
-            idle: (!self.is_in_step()).then(|| cx.now.saturating_sub(self.last_used).as_secs_f64()),
-            waiting: self.lifecycle.waiting(),
-            state: self.writer.state().map(|stored| stored.data.len()),
-        })
     }
 
     fn is_serving(&self) -> bool {

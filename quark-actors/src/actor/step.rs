@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use quark_core::Text;
 use quark_core::host::EarlyAnswer;
 
 use super::Cancel;
@@ -19,6 +20,8 @@ static NEXT_NUMBER: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(fastra
 pub(super) struct RunningStep {
     /// 0 once the step was given up.
     number: u64,
+    /// Empty for a start and an end.
+    method: Text,
     began: Duration,
     /// The time from which its timeout counts.
     timed_from: Duration,
@@ -55,6 +58,14 @@ impl RunningStep {
 
     pub(super) fn number(&self) -> u64 {
         self.number
+    }
+
+    pub(super) fn method(&self) -> &Text {
+        &self.method
+    }
+
+    pub(super) fn set_method(&mut self, method: &Text) {
+        self.method.clone_from(method);
     }
 
     pub(super) fn took(&self, now: Duration) -> Duration {

@@ -34,6 +34,11 @@ impl Timers {
         self.0.iter().map(|running| running.due).min()
     }
 
+    /// Iterates over the timers: method, interval, and time of the next tick.
+    pub(super) fn list(&self) -> impl Iterator<Item = (&Text, Duration, Duration)> {
+        self.0.iter().map(|running| (&running.method, running.timer.interval(), running.due))
+    }
+
     /// Sets or, with `None`, cancels timers.
     pub(super) fn change(&mut self, changes: Vec<(Text, Option<Timer>)>, now: Duration) {
         for (method, timer) in changes {

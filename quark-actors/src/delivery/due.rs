@@ -66,7 +66,7 @@ pub(crate) async fn look_up<F: Future<Output = Result<bool>>>(
         }
         Verdict::SetAside(problem) => {
             let problem = if problem.is_empty() { "it failed".into() } else { problem };
-            tracing::error!(target: quark_core::HANDLER, actor_type = %actor.actor_type, actor_id = %actor.actor_id, reminder = %reminder.name, %problem, "a reminder is set aside until its actor sets it again");
+            tracing::error!(target: quark_core::HANDLER, actor_type = %actor.actor_type, actor_id = %actor.actor_id, reminder = %reminder.name, problem = %quark_core::host::one_line(&problem), "a reminder is set aside until its actor sets it again");
             return amend(Reminder { problem, ..reminder }).await.map(|_| None);
         }
     }

@@ -8,10 +8,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_core::host::{self, CallKey, RequestScope};
+use quark_core::host::{self, Activity, CallKey, RequestScope};
 use quark_core::{Error, ErrorKind, Request, Result, Text};
 use tokio::sync::oneshot;
 
+use super::insight::Insight;
 use super::loans::Loan;
 use super::one_commit::{OneCommit, Subject};
 use super::saver::{SaveTarget, Saver};
@@ -62,6 +63,12 @@ pub trait Host: Sized + Send + Sync + 'static {
 
     /// Changes the number of jobs that were given up and still run. A host with a limited number of threads replaces theirs.
     fn add_stuck(&self, _change: isize) {}
+
+    /// Returns the way to look into the code that the host runs. Not a stable interface.
+    #[doc(hidden)]
+    fn insight(&self) -> Option<&dyn Insight> {
+        None
+    }
 }
 
 /// The work of a job.
@@ -97,7 +104,7 @@ enum Role<H: Host> {
     /// A start, an end, or the turn of a call.
     Step,
     /// The turn of a timer or a reminder, with its method. No caller sees its failure.
-    Unawaited(Text),
+    Unawaited(Activity, Text),
     /// The turn of a message, or of a call with a key.
     OneCommit(Box<OneCommit>),
     Interleaved(Arc<Visit<H>>),
@@ -123,7 +130,9 @@ impl<H: Host> Job<H> {
                 }
                 _ => (Work::Turn(request), Role::Step, None),
             },
-            Duty::Tick(method) => (Work::Timer(method.clone()), Role::Unawaited(method), hook()),
+            Duty::Tick(method) => {
+                (Work::Timer(method.clone()), Role::Unawaited(Activity::Timer, method), hook())
+            }
             Duty::Interleaved(request) => {
                 let visit = Visit::begin(&slot, number, object.as_ref(), &request, purpose);
                 (Work::Interleaved(request), Role::Interleaved(visit), None)
@@ -196,7 +205,8 @@ impl<H: Host> Job<H> {
                 let (method, arguments, encoding) = due.running.call();
                 host::redirect(&mut request, method.clone(), arguments, encoding);
                 slot.tell(|actor, _| actor.call_reminder(number, due.running));
-                (self.work, self.role) = (Some(Work::Turn(request)), Role::Unawaited(method));
+                (self.work, self.role) =
+                    (Some(Work::Turn(request)), Role::Unawaited(Activity::Reminder, method));
                 let operation = Operation::reminder(&slot.key(), &due.call.reminder, due.call.due);
                 self.due_call = Some(Box::new((due.call, operation)));
                 return self.run();
@@ -512,12 +522,10 @@ impl<H: Host> Job<H> {
                 answer(Ok(true));
                 return self.end_visit(&visit);
             }
-            Role::Unawaited(method) => {
+            Role::Unawaited(activity, method) => {
                 let slot = self.slot.clone();
                 Box::new(move |stored| {
-                    if let Err(error) = &stored {
-                        slot.directory().report_unawaited(slot.id(), &method, error);
-                    }
+                    slot.directory().report_work(activity, slot.id(), &method, stored.as_ref().err());
                     answer(stored);
                 })
             }
@@ -566,13 +574,24 @@ impl<H: Host> Job<H> {
         Turns { slot: self.slot.clone(), visit }
     }
 
-    fn fail(&mut self, answer: impl FnOnce(Error), failure: Failure) -> Option<Self> {
+    fn fail(&mut self, answer: impl FnOnce(Error), mut failure: Failure) -> Option<Self> {
         self.object = None;
+        // A timer or a reminder has nobody to refuse.
+        if failure.is_on_purpose() && !matches!(self.role, Role::Unawaited(..)) {
+            failure.error = failure.error.marked_as_refusal();
+        }
         let role = match std::mem::replace(&mut self.role, Role::Over) {
             Role::Interleaved(visit) => {
                 visit.errand().inspect(|errand| errand.ended(Some(&failure)));
                 // Each host has its own error for a cancelled method, which metrics would show as the method's fault.
                 let cancelled = visit.errand().filter(|errand| errand.is_cancelled());
+                if cancelled.is_none() && !failure.is_refusal {
+                    self.slot.directory().last_errors.add(
+                        self.slot.id(),
+                        visit.method().clone(),
+                        &failure.error,
+                    );
+                }
                 answer(cancelled.map_or(failure.error, |errand| errand.cancelled_error()));
                 return self.end_visit(&visit);
             }
@@ -589,8 +608,8 @@ impl<H: Host> Job<H> {
         };
         let (error, aftermath) = self.slot.apply(|actor, cx| actor.failed(cx, self.number, failure));
         match role {
-            Role::Unawaited(ref method) => {
-                self.slot.directory().report_unawaited(self.slot.id(), method, &error);
+            Role::Unawaited(activity, ref method) => {
+                self.slot.directory().report_work(activity, self.slot.id(), method, Some(&error));
             }
             Role::OneCommit(turn) => turn.fail(&self.slot, error.clone()),
             _ => {}

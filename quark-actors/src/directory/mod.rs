@@ -2,8 +2,11 @@
 
 mod concessions;
 mod deadlines;
+mod details;
 mod errand;
+mod insight;
 mod job;
+mod last_errors;
 mod loans;
 mod metrics;
 mod one_commit;
@@ -20,7 +23,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_core::host::CallKey;
+use quark_core::host::{Activity, ActorWork, CallKey};
 use quark_core::metrics::MetricSet;
 use quark_core::{
     BoxFuture, Caller, Error, ErrorKind, Handler, HashRanges, Request, Result, SiloBuilder, Text, host,
@@ -30,7 +33,11 @@ use tokio::time::Instant;
 
 use self::concessions::Concessions;
 use self::deadlines::Deadlines;
+use self::details::Details;
+use self::insight::LoopWatch;
+pub use self::insight::{Blocker, Insight, Stack};
 pub use self::job::{Host, Job, SILENCE_TIMEOUT, Turns, Work};
+use self::last_errors::LastErrors;
 use self::loans::Borrowings;
 use self::metrics::TypeMetrics;
 use self::post::{Kind, Post};
@@ -39,7 +46,7 @@ use self::slot::{ActorOf, Cx, Slot};
 use self::table::Table;
 use self::visit::{Asked, Visits};
 use self::watchdog::Watchdog;
-use crate::actor::{EndReason, Entry, Luggage, Right, Success, Ticket};
+use crate::actor::{Description, EndReason, Entry, Luggage, Right, Success, Ticket};
 use crate::delivery::messages::{self, intake};
 use crate::delivery::{self, REMIND};
 use crate::handover::{self, Handover, Residents, RingKey};
@@ -95,6 +102,8 @@ pub(crate) struct Directory<H: Host> {
     concessions: Concessions,
     store_health: Arc<StoreHealth>,
     metrics: TypeMetrics,
+    last_errors: LastErrors,
+    loop_watch: LoopWatch,
 }
 
 impl<H: Host> ActorType<H> {
@@ -147,6 +156,8 @@ impl<H: Host> ActorType<H> {
             concessions: Concessions::default(),
             store_health,
             metrics,
+            last_errors: LastErrors::default(),
+            loop_watch: LoopWatch::default(),
         }))
     }
 
@@ -180,6 +191,7 @@ impl<H: Host> Directory<H> {
         tokio::spawn(wake_actors(self.this.clone()));
         tokio::spawn(watch_steps(self.this.clone()));
         tokio::spawn(begin_rounds(self.this.clone()));
+        tokio::spawn(LoopWatch::run(self.this.clone()));
         if self.policy.has_store {
             let this = self.this.clone();
             tokio::spawn(host::on_each_absence(caller, move || {
@@ -452,6 +464,16 @@ impl<H: Host> Directory<H> {
         }
     }
 
+    /// Records how work without a caller has ended, so that inspection tools name it while it fails.
+    fn report_work(&self, activity: Activity, id: &str, method: &str, error: Option<&Error>) {
+        let work = ActorWork { activity, actor_type: self.name(), actor_id: id, method };
+        match (self.caller(), error) {
+            (Some(caller), Some(error)) => host::report_failure(caller, &work, error, None, None),
+            (Some(caller), None) => host::report_recovery(caller, &work),
+            (None, _) => {}
+        }
+    }
+
     /// Tells the supervising actor, if there is one, that a turn of this actor failed.
     fn notify_supervisor(&self, id: &str, error: &Error) {
         let Some(find) = &self.options.supervisor else { return };
@@ -571,7 +593,12 @@ impl<H: Host> Handler for ActorType<H> {
     }
 
     fn describe_actor(&self, actor_id: &str) -> Option<String> {
-        serde_json::to_string(&self.0.find(actor_id)?.tell(|actor, cx| actor.describe(cx))?).ok()
+        serde_json::to_string(&self.0.find(actor_id)?.tell(|actor, cx| Description::of(actor, cx))?).ok()
+    }
+
+    fn actor_details(&self, actor_id: &str) -> Option<BoxFuture<'static, String>> {
+        let details = Details::of(self.0.clone(), actor_id.into());
+        Some(Box::pin(async { serde_json::to_string(&details.await).unwrap_or_default() }))
     }
 
     fn hand_over(&self, deadline: Instant) -> BoxFuture<'static, ()> {
@@ -631,7 +658,7 @@ async fn watch_steps<H: Host>(directory: Weak<Directory<H>>) {
         tokio::time::sleep(watchdog::CHECK_INTERVAL).await;
         let Some(this) = directory.upgrade() else { return };
         let slow_turn = this.watchdog.check();
-        let problem = this.store_health.problem().or(slow_turn);
+        let problem = this.store_health.problem().or(this.loop_watch.problem()).or(slow_turn);
         if let Some(caller) = this.caller().filter(|_| problem != reported) {
             reported.clone_from(&problem);
             host::set_actor_problem(caller, this.name(), problem);

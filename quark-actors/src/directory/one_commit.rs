@@ -121,7 +121,7 @@ impl Subject {
             }
             match answer {
                 Ok(reply) => drop(request.reply(reply)),
-                Err(error) => request.refuse(error),
+                Err(error) => request.refuse(error.marked_as_refusal()),
             }
         })
     }

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::join_all;
+use quark_core::host::{Activity, ActorWork};
 use quark_core::{Caller, Error, ErrorKind, MAX_TIMEOUT, Result, Text, host};
 use tokio::time::{Instant, timeout};
 
@@ -348,11 +349,15 @@ impl<H: Host> Round<'_, H> {
             if let (Err(error), true, false) = (&result, attempt.is_job(), errand.is_cancelled()) {
                 self.directory.report_unawaited(&self.actor.actor_id, attempt.method(), error);
             }
+            self.report_gone(attempt);
             return Ok(Ending::Gone);
         }
         let error = match result {
             _ if errand.is_cancelled() => errand.cancelled_error(),
-            Ok(()) if errand.has_returned() => return self.store(attempt.done(), Ending::Gone).await,
+            Ok(()) if errand.has_returned() => {
+                self.report_gone(attempt);
+                return self.store(attempt.done(), Ending::Gone).await;
+            }
             Ok(()) => Error::new(ErrorKind::HandlerFailed, "the method returned an error as its value"),
             Err(error) => error,
         };
@@ -365,8 +370,12 @@ impl<H: Host> Round<'_, H> {
             }
             return Ok(if errand.is_cancelled() { Ending::Changed } else { Ending::Interrupted });
         }
-        self.directory.report_unawaited(&self.actor.actor_id, attempt.method(), &error);
-        match attempt.failed(&error, self.link.now().await?.shown, self.directory.operations.give_up_after) {
+        let retry =
+            attempt.failed(&error, self.link.now().await?.shown, self.directory.operations.give_up_after);
+        let (number, pause) =
+            (attempt.attempts().saturating_add(1), retry.as_ref().map(|_| attempt.next_pause()));
+        host::report_failure(self.caller, &work_of(attempt), &error, Some(number), pause);
+        match retry {
             Some(rows) => self.store(rows, Ending::Changed).await,
             None => self.give_up(attempt, &error).await,
         }
@@ -376,8 +385,16 @@ impl<H: Host> Round<'_, H> {
         let ending = self.store(attempt.given_up(error), Ending::Gone).await?;
         if ending == Ending::Gone {
             attempt.report_given_up(error);
+            host::report_recovery(self.caller, &work_of(attempt));
         }
         Ok(ending)
+    }
+
+    /// Ends the report of a message's failures. The success of another message with the same method does not.
+    fn report_gone(&self, attempt: &Attempt) {
+        if attempt.attempts() > 0 {
+            host::report_recovery(self.caller, &work_of(attempt));
+        }
     }
 
     /// Commits rows by themselves. Returns false if their message has changed meanwhile.
@@ -397,6 +414,12 @@ impl<H: Host> Round<'_, H> {
         wake(self.caller, || self.directory.post.alarm.work());
         Ok(ending)
     }
+}
+
+fn work_of(attempt: &Attempt) -> ActorWork<'_> {
+    let activity = if attempt.is_job() { Activity::Job } else { Activity::Message };
+    let ActorKey { actor_type, actor_id } = attempt.actor();
+    ActorWork { activity, actor_type, actor_id, method: attempt.method() }
 }
 
 /// Returns true for the errors that are no failure of the message. Those of its nested calls come as `HANDLER_FAILED`.

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use quark_core::host::{self, CallKey, Turn};
+use quark_core::host::{self, Activity, CallKey, Turn, one_line};
 use quark_core::{Delivered, Error, ErrorKind, Request, Text, hash_actor};
 
 use super::deadlines::Deadline;
@@ -370,19 +370,22 @@ impl<H: Host> Slot<H> {
         match report {
             Report::Started(took, error) => {
                 metrics.started(took, error.as_ref().map(Error::kind));
+                self.directory.report_work(Activity::Start, actor_id, "", error.as_ref());
                 if let Some(error) = error {
-                    tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, %error, "an actor did not start");
+                    self.directory.last_errors.add(actor_id, Text::default(), &error);
+                    tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, error = %one_line(&error), "an actor did not start");
                 }
             }
             Report::Ended(reason) => metrics.ended(reason),
+            Report::TurnFailed(method, error) => self.directory.last_errors.add(actor_id, method, &error),
             Report::TimedOut(error) => {
-                tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, %error, "a turn takes too long and is ended");
+                tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, error = %one_line(&error), "a turn takes too long and is ended");
             }
             Report::LastChangeNotStored(error) => {
-                tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, %error, "an actor's last state is not stored");
+                tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, error = %one_line(&error), "an actor's last state is not stored");
             }
             Report::ChangesLost(error) => {
-                tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, %error, "the last changes of an actor are lost");
+                tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, error = %one_line(&error), "the last changes of an actor are lost");
             }
             Report::SetBack => self.directory.store_health.report_rollback(),
         }

@@ -22,6 +22,7 @@ pub(super) struct Visit<H: Host> {
     slot: Arc<Slot<H>>,
     /// The number of the method's object.
     origin: u64,
+    method: Text,
     object: Weak<H::Object>,
     /// The turns that wait for the method, also as the context of a call.
     chain: Option<(Text, RequestScope)>,
@@ -54,6 +55,7 @@ impl<H: Host> Visit<H> {
         let this = Arc::new(Self {
             slot: slot.clone(),
             origin,
+            method: request.envelope().method_name.clone(),
             object: object.map_or_else(Weak::new, Arc::downgrade),
             // No step has the number 0.
             chain: chain.map(|chain| (chain.clone(), RequestScope::of_hook(Some(request), slot.turn(0)))),
@@ -72,6 +74,10 @@ impl<H: Host> Visit<H> {
 
     pub(super) fn origin(&self) -> u64 {
         self.origin
+    }
+
+    pub(super) fn method(&self) -> &Text {
+        &self.method
     }
 
     pub(super) fn purpose(&self) -> &Purpose {

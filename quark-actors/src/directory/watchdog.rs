@@ -58,6 +58,12 @@ impl<H: Host> Watchdog<H> {
         }
     }
 
+    /// Returns true if no step has run since the last check.
+    pub(super) fn is_empty(&self) -> bool {
+        let lists = self.lock();
+        lists.often.is_empty() && lists.seldom.is_empty()
+    }
+
     pub(super) fn clear(&self) {
         let mut lists = self.lock();
         let taken = (std::mem::take(&mut lists.often), std::mem::take(&mut lists.seldom));
@@ -84,26 +90,30 @@ impl<H: Host> Watchdog<H> {
         let mut seen = std::collections::HashSet::new();
         seldom.retain(|slot| seen.insert(Arc::as_ptr(slot)));
         let listed = seldom.into_iter().map(|slot| (Watch::Seldom, slot));
-        let mut problem = None;
-        for (list, slot) in listed.chain(often.into_iter().map(|slot| (Watch::Often, slot))) {
-            if inspect(&slot, list) >= SLOW_TURN && problem.is_none() {
-                let name = slot.directory().name();
-                problem = Some(format!("{name}/{} keeps others waiting with a turn of over 30 s", slot.id()));
-            }
-        }
-        problem
+        let listed = listed.chain(often.into_iter().map(|slot| (Watch::Often, slot)));
+        // A step that its host has not begun is a victim, not a cause.
+        let slow = listed.filter_map(|(list, slot)| Some((inspect(&slot, list)?, slot)));
+        let (has_begun, slot) = slow.max_by_key(|(has_begun, _)| *has_begun)?;
+        let (name, id) = (slot.directory().name(), slot.id());
+        Some(match has_begun {
+            true => format!("{name}/{id} keeps others waiting with a turn of over 30 s"),
+            false => format!(
+                "actors of {name} have waited for over 30 s for a thread, their event loop or the store"
+            ),
+        })
     }
 }
 
-/// Checks a step for timeout and deadlock. Returns its duration; zero if no request or handover waits for it.
-fn inspect<H: Host>(slot: &Arc<Slot<H>>, list: Watch) -> Duration {
-    let (mut awaited_for, mut suspects) = (Duration::ZERO, Vec::new());
+/// Checks a step for timeout and deadlock. For a slow one that a request or handover waits for, returns whether its host has
+/// begun it.
+fn inspect<H: Host>(slot: &Arc<Slot<H>>, list: Watch) -> Option<bool> {
+    let (mut slow, mut suspects) = (None, Vec::new());
     slot.watch(list, |actor, cx| {
         let Some(step) = actor.inspect(cx, slot.begun()) else { return Watch::Off };
         if !step.is_awaited {
             return if step.slack > 2 * SELDOM * CHECK_INTERVAL { Watch::Seldom } else { Watch::Often };
         }
-        awaited_for = step.took;
+        slow = (step.took >= SLOW_TURN).then(|| slot.begun() == step.number);
         if step.took >= DEADLOCK_CHECK_AFTER
             && (step.took.as_millis() / CHECK_INTERVAL.as_millis()).is_power_of_two()
         {
@@ -115,7 +125,7 @@ fn inspect<H: Host>(slot: &Arc<Slot<H>>, list: Watch) -> Duration {
     for (running, chain) in suspects {
         tokio::spawn(break_deadlock(slot.clone(), running, chain));
     }
-    awaited_for
+    slow
 }
 
 /// Refuses the entries with this chain that wait behind `running`, if that turn itself waits for one of the chain's actors.

@@ -18,6 +18,8 @@ use super::{ActorKey, Store, whole_millis};
 /// The time limit of a read, and of a commit with its wait and its repetition. Quark's own stores give up earlier, and say
 /// why.
 const DEADLINE: Duration = Duration::from_secs(25);
+/// The time after which the health names a store that has not answered.
+const SLOW: Duration = Duration::from_secs(3);
 /// The time for which a store accepts a commit: far above [`DEADLINE`] and the differences between the clocks of shards, far
 /// below the lifetime of a mark.
 const COMMIT_LIFETIME: Duration = Duration::from_secs(600);
@@ -138,8 +140,16 @@ impl Shared {
         work: impl Future<Output = Result<T>>,
     ) -> Result<T> {
         let began = Instant::now();
-        let result =
-            timeout(DEADLINE, work).await.unwrap_or_else(|_| Err(no_answer().with_delivered(if_late)));
+        let mut work = std::pin::pin!(work);
+        let result = match timeout(SLOW, &mut work).await {
+            Err(_) => {
+                self.health
+                    .report(&format!("storage: the store has not answered within {} s", SLOW.as_secs()));
+                timeout(DEADLINE - SLOW, work).await
+            }
+            answered => answered,
+        };
+        let result = result.unwrap_or_else(|_| Err(no_answer().with_delivered(if_late)));
         self.durations.record(
             self.system,
             operation,

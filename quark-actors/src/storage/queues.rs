@@ -86,6 +86,15 @@ impl Queue {
         Some(ActorKey::new(names::unescape(actor_type, '/'), actor_id))
     }
 
+    /// Returns what its messages are to an operator: `waiting`, `jobs` or `aside`.
+    pub(crate) fn status(&self) -> &'static str {
+        match self {
+            _ if *self == Self::JOBS => "jobs",
+            _ if *self == Self::ASIDE => "aside",
+            _ => "waiting",
+        }
+    }
+
     /// Returns true for the queues whose messages are turns: all but [`JOBS`](Self::JOBS) and [`ASIDE`](Self::ASIDE).
     #[must_use]
     pub fn is_for_turns(&self) -> bool {

@@ -17,7 +17,7 @@ use tracing::{Event, Level, Metadata, Subscriber};
 use crate::process::fork::{PerProcess, ProcessGeneration, is_forked};
 use crate::process::signal_masks::SignalMask;
 use crate::process::threads;
-use crate::types::error::{Error, ErrorKind, Result};
+use crate::types::error::{Error, ErrorKind, Result, one_line};
 
 /// A log message.
 pub struct LogRecord {
@@ -25,7 +25,7 @@ pub struct LogRecord {
     pub level: i32,
     /// The source, `quark::link` for example.
     pub target: &'static str,
-    /// The text, followed by the fields as ` key=value`.
+    /// The text, followed by the fields as ` key=value`. One line: control characters are escaped.
     pub message: String,
     /// The fields alone.
     pub fields: Vec<(&'static str, LogValue)>,
@@ -253,6 +253,7 @@ impl Subscriber for QueueSubscriber {
             // Writing to a String cannot fail.
             let _ = write!(message, " {name}={value}");
         }
+        let message = one_line(&message);
         let fields = fields.into_iter().map(|(name, FieldValue { value, .. })| (name, value)).collect();
         let (level, target) = (number(event.metadata().level()), event.metadata().target());
         log.push(LogItem::Message(LogRecord { level, target, message, fields }));

@@ -30,8 +30,8 @@ pub use log_queue::{
 };
 pub use request_operations::{
     can_forward, end_turn, forward, interrupt_parts, parts_of, parts_progress, queued, redirect, refuse,
-    refuse_in_place, report_unawaited, set_turn, share_answer, stand_in, start_in_place, unless_abandoned,
-    waited,
+    refuse_in_place, report_failure, report_recovery, report_unawaited, set_turn, share_answer, stand_in,
+    start_in_place, unless_abandoned, waited,
 };
 pub use request_scope::{RequestScope, inheriting};
 pub use runtime::{
@@ -40,7 +40,11 @@ pub use runtime::{
 };
 
 pub use crate::process::fork::{ProcessGeneration, after_fork_in_child, is_forked};
+#[doc(hidden)]
+pub use crate::telemetry::failures::{Activity, ActorWork};
 pub use crate::types::call_key::CallKey;
+#[doc(hidden)]
+pub use crate::types::error::one_line;
 pub use crate::types::names::{check_cluster, name_from_utf8};
 pub use crate::types::trace_context::new_traceparent;
 pub use crate::wakeups::{DeferredWakeups, run as batch, run_foreign as batch_of_foreign};

@@ -24,6 +24,35 @@ pub fn report_unawaited(
     caller.0.engine().metrics().unawaited.report(actor_type, actor_id, method, error);
 }
 
+/// Records the failure of work that no caller waits for, so that `quark status` names it if it goes on. The work of methods is
+/// also logged and counted, as by [`report_unawaited`]. `attempt` and `pause`, the time until the next one, are those of a
+/// message or a job.
+#[doc(hidden)]
+pub fn report_failure(
+    caller: &crate::Caller,
+    work: &super::ActorWork<'_>,
+    error: &crate::Error,
+    attempt: Option<u32>,
+    pause: Option<std::time::Duration>,
+) {
+    let metrics = caller.0.engine().metrics();
+    metrics.failures.work_failed(work, error, attempt);
+    if !matches!(work.activity, super::Activity::Start | super::Activity::Loop) {
+        metrics.unawaited.report_attempt(
+            (work.actor_type, work.actor_id, work.method),
+            error,
+            attempt,
+            pause,
+        );
+    }
+}
+
+/// Ends what [`report_failure`] has recorded.
+#[doc(hidden)]
+pub fn report_recovery(caller: &crate::Caller, work: &super::ActorWork<'_>) {
+    caller.0.engine().metrics().failures.work_recovered(work);
+}
+
 /// Replaces the method, payload and encoding of a request that wraps another call.
 pub fn redirect(
     request: &mut crate::Request,

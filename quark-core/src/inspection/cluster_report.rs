@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use super::history::Trend;
+use super::redaction::error_without_values;
 use super::silo_report::{MethodReport, SiloReport};
-use crate::metrics::{BOUNDS, Backlog};
+use crate::metrics::{BOUNDS, Backlog, Ending, QueueBacklog};
 use crate::silo_info::{SiloInfo, SiloStatus};
 
 /// Equal events from several silos within this many seconds are merged.
@@ -15,13 +17,14 @@ const EVENT_MERGE_WINDOW_SECS: f64 = 10.0;
 pub(super) const MAX_ROWS: usize = 50;
 
 /// A cluster at one moment. Rates are per second.
-#[derive(Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct ClusterReport {
     pub(super) cluster: String,
     /// In Unix seconds.
     pub(super) time: f64,
     pub(super) problems: Vec<ClusterProblem>,
     pub(super) silos: Vec<SiloSummary>,
+    pub(super) types: Vec<TypeSummary>,
     pub(super) methods: Vec<MethodSummary>,
     pub(super) actors: Vec<ActorSummary>,
     pub(super) events: Vec<EventSummary>,
@@ -29,15 +32,60 @@ pub(super) struct ClusterReport {
     pub(super) moves: Vec<RingMove>,
     /// The stored messages, by actor type.
     pub(super) messages: BTreeMap<String, Backlog>,
+    /// The most urgent of their queues.
+    pub(super) queues: Vec<QueueBacklog>,
+    pub(super) trend: Trend,
+}
+
+impl ClusterReport {
+    /// Returns the report as it is sent, with the errors in the texts of its problems.
+    pub(super) fn shown(&self, with_values: bool) -> Self {
+        let mut shown = self.clone();
+        for problem in &mut shown.problems {
+            if let Some(error) = problem.error.take() {
+                let error = if with_values { error } else { error_without_values(&error) };
+                problem.text = format!("{}: {error}", problem.text);
+            }
+        }
+        for event in shown.events.iter_mut().filter(|event| event.kind == "error" && !with_values) {
+            let (method, error) = event.text.split_once(": ").unwrap_or_default();
+            event.text = format!("{method}: {}", error_without_values(error));
+        }
+        shown
+    }
 }
 
 /// A problem that needs an operator's attention.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct ClusterProblem {
     pub(super) silo: Option<String>,
+    /// The actor that it names, as in `Cart/ann`.
+    pub(super) actor: Option<String>,
     /// The silo does not answer, is not healthy, or has a view that differs from the majority's.
     pub(super) is_unhealthy: bool,
     pub(super) text: String,
+    /// The error that causes it, which may quote the program's values.
+    #[serde(skip)]
+    pub(super) error: Option<String>,
+}
+
+impl ClusterProblem {
+    /// Creates a problem that belongs to no silo.
+    pub(super) fn new(text: String) -> Self {
+        Self { silo: None, actor: None, is_unhealthy: false, text, error: None }
+    }
+}
+
+/// An actor type on all silos.
+#[derive(Clone, Debug, Default, Serialize)]
+pub(super) struct TypeSummary {
+    pub(super) name: String,
+    pub(super) silos: usize,
+    /// `None` if handlers serve it.
+    pub(super) actors: Option<usize>,
+    pub(super) running: usize,
+    pub(super) queued: usize,
+    pub(super) requests: Rate,
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -72,7 +120,7 @@ pub(super) struct SiloSummary {
 pub(super) struct MethodSummary {
     pub(super) name: String,
     pub(super) requests: Rate,
-    /// The rates of errors by code.
+    /// The rates of failures by code.
     pub(super) errors: BTreeMap<String, f64>,
 }
 
@@ -131,9 +179,10 @@ pub(super) struct RingMove {
 /// Request rates and latencies over an interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub(super) struct Rate {
-    /// Per second, failed ones included.
+    /// Per second, failed and refused ones included.
     pub(super) rate: f64,
     pub(super) failed: f64,
+    pub(super) refused: f64,
     /// Latencies of successful requests, in milliseconds.
     pub(super) mean_ms: f64,
     pub(super) p99_ms: f64,
@@ -149,6 +198,7 @@ pub(super) struct RequestStats {
     pub(super) failed: BTreeMap<String, u64>,
     /// Requests per second. `failures` has the rates of failed requests by error code.
     rate: f64,
+    refused: f64,
     pub(super) failures: BTreeMap<String, f64>,
 }
 
@@ -164,10 +214,13 @@ impl RequestStats {
             (code.clone(), count.saturating_sub(before.failed.get(code).copied().unwrap_or(0)))
         });
         let answered: Vec<u64> = now.answered.iter().enumerate().map(new).collect();
-        let failed: BTreeMap<_, _> = failed.filter(|(_, count)| *count > 0).collect();
+        let mut failed: BTreeMap<_, _> = failed.filter(|(_, count)| *count > 0).collect();
         let requests = answered.iter().chain(failed.values()).sum::<u64>();
+        let refused = failed.get(Ending::REFUSED).copied().unwrap_or(0);
+        failed.retain(|code, _| Ending::is_failure_code(code));
         Self {
             rate: requests as f64 / seconds,
+            refused: refused as f64 / seconds,
             failures: failed.iter().map(|(code, count)| (code.clone(), *count as f64 / seconds)).collect(),
             answered,
             busy: (now.seconds - before.seconds).max(0.0),
@@ -182,6 +235,7 @@ impl RequestStats {
         self.answered.iter_mut().zip(&other.answered).for_each(|(count, more)| *count += more);
         self.busy += other.busy;
         self.rate += other.rate;
+        self.refused += other.refused;
         for (code, count) in &other.failed {
             *self.failed.entry(code.clone()).or_default() += count;
         }
@@ -208,6 +262,7 @@ impl RequestStats {
             rate: self.rate,
             // Adding 0.0 turns the -0.0 of an empty sum into 0.0.
             failed: self.failures.values().sum::<f64>() + 0.0,
+            refused: self.refused,
             mean_ms: self.mean_ms(),
             p99_ms: 1000.0 * self.quantile(0.99),
         }
@@ -258,7 +313,7 @@ impl SiloSummary {
         self.share = report.shares.values().copied().fold(0.0, f64::max);
         self.sees = report.silos;
         self.pending_calls = report.pending_calls;
-        for kind in &report.types {
+        for kind in &report.counts.types {
             self.queued += kind.queued;
             self.running += kind.running;
             self.actors += kind.actors.unwrap_or(0);

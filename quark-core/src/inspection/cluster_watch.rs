@@ -1,35 +1,36 @@
 //! Polls all silos of a cluster, and compares their reports with the previous ones.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
-use futures_util::{StreamExt as _, stream};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::actor_report::{self, ActorReport};
+use super::actor_report;
 use super::cluster_report::{
-    ActorSummary, ClusterReport, EventSummary, MAX_ROWS, MethodSummary, RequestStats, RingMove, SiloSummary,
-    merge_events,
+    ActorSummary, ClusterProblem, ClusterReport, EventSummary, MAX_ROWS, MethodSummary, RequestStats,
+    RingMove, SiloSummary, TypeSummary, merge_events,
 };
+use super::history::Trend;
 use super::message_problems;
-use super::problems::{self, COMPARISON_WINDOW, StatsByMethod};
-use super::request_handler::{STATUS_METHOD, TYPE, to_json};
-use super::silo_report::{SiloReport, unix_seconds};
+use super::poll::{Oddity, Poll};
+use super::problems::{Evidence, StatsByMethod};
+use super::request_handler::to_json;
+use super::silo_report::{Counts, SiloReport, unix_seconds};
 use crate::caller::Caller;
 use crate::membership::View;
+use crate::metrics::QueueBacklog;
 use crate::routing::router::Router;
-use crate::silo_info::SiloInfo;
-use crate::types::error::{Error, Result, not_running};
+use crate::telemetry::failures::Failing;
+use crate::types::error::{Result, not_running};
+use crate::types::health::Health;
 use crate::types::names::SiloId;
 
-/// The timeout of a status request.
-pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Lifetime of the cached cluster report.
 const REPORT_TTL: Duration = Duration::from_millis(900);
-/// The maximum number of concurrent status requests.
-const MAX_CONCURRENT_REQUESTS: usize = 64;
+/// The uptime in seconds before which a silo is not called slow: it starts all its actors.
+const WARM_UP: f64 = 15.0;
 
 /// Monitors a cluster for `quark top` and the status page: the state of its silos, its busiest actors, and problems.
 ///
@@ -43,11 +44,10 @@ pub struct ClusterWatch {
 #[derive(Default)]
 struct LastPoll {
     at: Option<Instant>,
-    report: Arc<str>,
+    report: ClusterReport,
+    oddities: BTreeSet<Oddity>,
     /// The last report of each silo, with the time of its poll. Kept if the silo misses a poll.
     silos: HashMap<SiloId, (Instant, SiloReport)>,
-    /// Two earlier reports of each silo, at least [`COMPARISON_WINDOW`] apart, the older one first.
-    earlier: HashMap<SiloId, [Option<(Instant, SiloReport)>; 2]>,
     view: Arc<View>,
     moves: VecDeque<RingMove>,
 }
@@ -71,77 +71,17 @@ impl ClusterWatch {
     /// # Errors
     /// `NOT_RUNNING` once the silo or client is gone.
     pub async fn look(&self) -> Result<Arc<str>> {
+        Ok(self.cluster_json(true).await?.into())
+    }
+
+    pub(super) async fn cluster_json(&self, with_values: bool) -> Result<String> {
         let mut last = self.last.lock().await;
-        if last.at.is_some_and(|at| at.elapsed() < REPORT_TTL) {
-            return Ok(last.report.clone());
+        if last.at.is_none_or(|at| at.elapsed() >= REPORT_TTL) {
+            let caller = self.caller()?;
+            let poll = Poll::take(&caller, &last.oddities).await;
+            last.update(&caller, poll);
         }
-        let caller = self.caller()?;
-        let view = caller.view();
-        let silos: Vec<_> = view.silos().cloned().collect();
-        let requests = stream::iter(silos).map(|silo| request_report(caller.clone(), silo));
-        let answers: Vec<_> = requests.buffered(MAX_CONCURRENT_REQUESTS).collect().await;
-        let (now, time) = (Instant::now(), unix_seconds(SystemTime::now()));
-        last.record_moves(&view, time);
-        let mut report = ClusterReport {
-            cluster: caller.0.engine().config().cluster.clone(),
-            time,
-            moves: last.moves.iter().cloned().collect(),
-            ..ClusterReport::default()
-        };
-        let (mut intervals, mut long_intervals, mut views) =
-            (StatsByMethod::new(), StatsByMethod::new(), BTreeMap::new());
-        last.silos.retain(|id, _| view.silo(id.as_str()).is_some());
-        last.earlier.retain(|id, _| view.silo(id.as_str()).is_some());
-        for (silo, answer) in view.silos().zip(answers) {
-            let mut row = SiloSummary::of(silo);
-            match answer {
-                None => {}
-                Some(Err(error)) => row.error = Some(error.to_string()),
-                Some(Ok(answer)) => {
-                    let before = last.silos.remove(&silo.silo_id);
-                    let before = before.filter(|(_, before)| before.started == answer.started);
-                    let since_last =
-                        before.as_ref().map(|(at, _)| now.saturating_duration_since(*at).as_secs_f64());
-                    let seconds = since_last.unwrap_or(answer.uptime).max(0.1);
-                    let before = before.map(|(_, before)| before);
-                    let all = add_methods(&mut intervals, silo, before.as_ref(), &answer, seconds);
-                    let earlier = last.earlier(&silo.silo_id, &answer, now);
-                    add_methods(&mut long_intervals, silo, earlier.as_ref(), &answer, 1.0);
-                    row = row.with_report(&answer, all.rate());
-                    views.insert(row.id.clone(), answer.view);
-                    add_actors_and_events(&mut report, &row.id, &answer);
-                    for (actor_type, backlog) in &answer.messages {
-                        report.messages.entry(actor_type.clone()).or_default().add(backlog);
-                    }
-                    last.silos.insert(silo.silo_id.clone(), (now, answer));
-                }
-            }
-            report.silos.push(row);
-        }
-        report.problems = problems::find(
-            &problems::lost_silos(&report.events, time),
-            &report.silos,
-            &views,
-            &intervals,
-            &long_intervals,
-            &report.actors,
-        );
-        for (actor_type, backlog) in &report.messages {
-            report.problems.extend(message_problems::find(actor_type, backlog, view.has_actors(actor_type)));
-        }
-        report.methods = method_summaries(intervals);
-        report.actors.sort_by(|one, other| {
-            (other.waiting, other.busy)
-                .partial_cmp(&(one.waiting, one.busy))
-                .unwrap_or(std::cmp::Ordering::Equal)
-        });
-        report.actors.truncate(MAX_ROWS);
-        report.events.sort_by(|one, other| other.time.total_cmp(&one.time));
-        merge_events(&mut report.events);
-        report.events.truncate(MAX_ROWS);
-        last.report = to_json(&report).into();
-        (last.at, last.view) = (Some(now), view);
-        Ok(last.report.clone())
+        Ok(to_json(&last.report.shown(with_values)))
     }
 
     /// Returns the location and state of an actor as JSON.
@@ -149,32 +89,101 @@ impl ClusterWatch {
     /// # Errors
     /// `INVALID_ARGUMENT` naming the type or the id; `NOT_RUNNING` once the silo or client is gone.
     pub async fn actor(&self, actor_type: &str, actor_id: &str) -> Result<String> {
-        let report: ActorReport = actor_report::find(&self.caller()?, actor_type, actor_id).await?;
-        Ok(to_json(&report))
+        self.actor_json(actor_type, actor_id, true).await
+    }
+
+    pub(super) async fn actor_json(
+        &self,
+        actor_type: &str,
+        actor_id: &str,
+        with_values: bool,
+    ) -> Result<String> {
+        let report = actor_report::find(&self.caller()?, actor_type, actor_id).await?;
+        Ok(to_json(&if with_values { report } else { report.without_values() }))
     }
 }
 
-/// Requests a silo's report. Returns `None` if its version does not support that.
-async fn request_report(caller: Caller, silo: Arc<SiloInfo>) -> Option<Result<SiloReport>> {
-    silo.version.as_ref()?;
-    let request = caller.call((TYPE, silo.silo_id.as_str()), STATUS_METHOD, "").timeout(REQUEST_TIMEOUT);
-    let answer = request.to_silo(silo.silo_id.clone()).await;
-    Some(answer.and_then(|answer| {
-        serde_json::from_slice(&answer).map_err(|error| Error::invalid("report", "", &error.to_string()))
-    }))
-}
-
 impl LastPoll {
-    /// Returns the earlier report to use as a silo's baseline; `None` to compare with its start.
-    fn earlier(&mut self, id: &SiloId, answer: &SiloReport, now: Instant) -> Option<SiloReport> {
-        let [older, newer] = self.earlier.entry(id.clone()).or_default();
-        if newer.as_ref().is_some_and(|(_, newer)| newer.started != answer.started) {
-            (*older, *newer) = (None, None);
+    /// Makes the report of a new poll.
+    fn update(&mut self, caller: &Caller, poll: Poll) {
+        let Poll { view, answers, differing, oddities } = poll;
+        let (now, time) = (Instant::now(), unix_seconds(SystemTime::now()));
+        self.record_moves(&view, time);
+        let mut report = ClusterReport {
+            cluster: caller.0.engine().config().cluster.clone(),
+            time,
+            moves: self.moves.iter().cloned().collect(),
+            ..ClusterReport::default()
+        };
+        let (mut intervals, mut recent, mut failing) =
+            (StatsByMethod::new(), StatsByMethod::new(), Vec::new());
+        self.silos.retain(|id, _| view.silo(id.as_str()).is_some());
+        for (silo, answer) in view.silos().zip(answers) {
+            let mut row = SiloSummary::of(silo);
+            match answer {
+                None => {}
+                Some(Err(error)) => row.error = Some(error.to_string()),
+                Some(Ok(mut answer)) => {
+                    let before = self.silos.remove(&silo.silo_id);
+                    let before = before.filter(|(_, before)| before.started == answer.started);
+                    let since_last =
+                        before.as_ref().map(|(at, _)| now.saturating_duration_since(*at).as_secs_f64());
+                    let seconds = since_last.unwrap_or(answer.uptime).max(0.1);
+                    let before = before.map(|(_, before)| before.counts).unwrap_or_default();
+                    let all = add_methods(&mut intervals, &row.id, &before, &answer.counts, seconds);
+                    if answer.uptime >= WARM_UP {
+                        add_methods(&mut recent, &row.id, &answer.baseline, &answer.counts, 1.0);
+                    }
+                    let own = answer.failing.take().unwrap_or_else(|| failing_methods(&intervals, &row.id));
+                    failing.extend(own.into_iter().map(|one| (row.id.clone(), one)));
+                    row = row.with_report(&answer, all.rate());
+                    add_actors_and_events(&mut report, &row.id, &answer);
+                    for (actor_type, backlog) in &answer.messages {
+                        report.messages.entry(actor_type.clone()).or_default().add(backlog);
+                    }
+                    report.queues.append(&mut answer.queues);
+                    self.silos.insert(silo.silo_id.clone(), (now, answer));
+                }
+            }
+            report.silos.push(row);
         }
-        if newer.as_ref().is_none_or(|(at, _)| now.saturating_duration_since(*at) >= COMPARISON_WINDOW) {
-            *older = newer.replace((now, answer.clone()));
+        let ClusterReport { silos, events, actors, .. } = &report;
+        let evidence = Evidence {
+            time,
+            silos,
+            events,
+            actors,
+            differing: &differing,
+            recent: &recent,
+            failing: &failing,
+        };
+        report.problems = evidence.problems();
+        for (actor_type, backlog) in &report.messages {
+            report.problems.extend(message_problems::find(actor_type, backlog, view.has_actors(actor_type)));
         }
-        older.as_ref().map(|(_, report)| report.clone())
+        if let Health::Degraded { part, reason, .. } = caller.health()
+            && part == "membership store"
+            && caller.id().is_client()
+        {
+            report
+                .problems
+                .push(ClusterProblem::new(format!("the list of silos may be out of date: {reason}")));
+        }
+        let answered = || self.silos.values().filter(|(at, _)| *at == now).map(|(_, answer)| answer);
+        report.trend = Trend::of(answered().map(|answer| &answer.history[..]));
+        report.types = type_summaries(answered().map(|answer| &answer.counts), &intervals);
+        report.methods = method_summaries(intervals);
+        report.actors.sort_by(|one, other| {
+            (other.waiting, other.busy)
+                .partial_cmp(&(one.waiting, one.busy))
+                .unwrap_or(std::cmp::Ordering::Equal)
+        });
+        report.actors.truncate(MAX_ROWS);
+        QueueBacklog::keep_most_urgent(&mut report.queues, MAX_ROWS);
+        report.events.sort_by(|one, other| other.time.total_cmp(&one.time));
+        merge_events(&mut report.events);
+        report.events.truncate(MAX_ROWS);
+        (self.report, self.oddities, self.at, self.view) = (report, oddities, Some(now), view);
     }
 
     /// Adds the parts of the ring that have moved since the last poll.
@@ -209,32 +218,77 @@ fn representative_type(view: &View) -> Option<String> {
 /// Adds the statistics of a silo's methods to `intervals`. Returns their sum.
 fn add_methods(
     intervals: &mut StatsByMethod,
-    silo: &SiloInfo,
-    before: Option<&SiloReport>,
-    now: &SiloReport,
+    silo: &str,
+    before: &Counts,
+    now: &Counts,
     seconds: f64,
 ) -> RequestStats {
     let mut all = RequestStats::default();
     for method in &now.methods {
-        let earlier = before.and_then(|before| before.methods.iter().find(|it| it.name == method.name));
+        let earlier = before.methods.iter().find(|it| it.name == method.name);
         let mut interval = RequestStats::between(earlier, method, seconds);
         interval.wait_ms = mean_wait_ms(before, now, &method.name);
         all.add(&interval);
-        intervals.entry(method.name.clone()).or_default().insert(silo.silo_id.to_string(), interval);
+        intervals.entry(method.name.clone()).or_default().insert(silo.to_owned(), interval);
     }
     all
 }
 
 /// Returns the mean queueing time for a method's actor type between two reports.
-fn mean_wait_ms(before: Option<&SiloReport>, now: &SiloReport, method: &str) -> f64 {
+fn mean_wait_ms(before: &Counts, now: &Counts, method: &str) -> f64 {
     let actor_type = method.split('/').next().unwrap_or_default();
-    let find = |report: &SiloReport| {
-        let of_type = |name: &str| report.types.iter().find(|kind| kind.name == name);
+    let find = |counts: &Counts| {
+        let of_type = |name: &str| counts.types.iter().find(|kind| kind.name == name);
         of_type(actor_type).or_else(|| of_type("_OTHER")).map(|kind| (kind.started, kind.waited))
     };
     let (started, waited) = find(now).unwrap_or_default();
-    let (started_before, waited_before) = before.and_then(find).unwrap_or_default();
+    let (started_before, waited_before) = find(before).unwrap_or_default();
     1000.0 * (waited - waited_before).max(0.0) / started.saturating_sub(started_before).max(1) as f64
+}
+
+/// Returns the failures since the last poll, for a silo of a version that does not tell what fails at the moment.
+fn failing_methods(intervals: &StatsByMethod, silo: &str) -> Vec<Failing> {
+    let failing = intervals.iter().filter_map(|(name, silos)| {
+        let interval = silos.get(silo)?;
+        let (code, _) = interval.failed.iter().max_by_key(|(_, count)| **count)?;
+        let (actor_type, method) = name.split_once('/').unwrap_or_default();
+        Some(Failing {
+            activity: "call".to_owned(),
+            actor_type: actor_type.to_owned(),
+            method: method.to_owned(),
+            failed: interval.failed.values().sum(),
+            others: interval.answered(),
+            error: code.clone(),
+            ..Failing::default()
+        })
+    });
+    failing.collect()
+}
+
+fn type_summaries<'a>(
+    silos: impl Iterator<Item = &'a Counts>,
+    intervals: &StatsByMethod,
+) -> Vec<TypeSummary> {
+    let mut types = BTreeMap::<&str, (TypeSummary, RequestStats)>::new();
+    for kind in silos.flat_map(|counts| &counts.types) {
+        let (row, _) = types.entry(&kind.name).or_default();
+        (row.silos, row.running, row.queued) =
+            (row.silos + 1, row.running + kind.running, row.queued + kind.queued);
+        row.actors = kind.actors.map(|actors| actors + row.actors.unwrap_or(0)).or(row.actors);
+    }
+    for (method, silos) in intervals {
+        let own =
+            method.rsplit_once('/').map(|(actor_type, _)| actor_type).filter(|name| types.contains_key(name));
+        if let Some((_, requests)) = types.get_mut(own.unwrap_or("_OTHER")) {
+            silos.values().for_each(|interval| requests.add(interval));
+        }
+    }
+    let summary = |(name, (row, requests)): (&str, (TypeSummary, RequestStats))| TypeSummary {
+        name: name.to_owned(),
+        requests: requests.rate(),
+        ..row
+    };
+    types.into_iter().map(summary).collect()
 }
 
 fn method_summaries(intervals: StatsByMethod) -> Vec<MethodSummary> {
@@ -263,7 +317,7 @@ fn add_actors_and_events(report: &mut ClusterReport, silo: &str, answer: &SiloRe
     };
     // A handler without actors runs requests concurrently, so its utilization per id is meaningless.
     let is_actor_type =
-        |name: &str| answer.types.iter().any(|kind| kind.name == name && kind.actors.is_some());
+        |name: &str| answer.counts.types.iter().any(|kind| kind.name == name && kind.actors.is_some());
     let mut actors: Vec<_> = answer
         .busy_actors
         .iter()
@@ -273,7 +327,7 @@ fn add_actors_and_events(report: &mut ClusterReport, silo: &str, answer: &SiloRe
             ..row(&actor.actor_type, &actor.actor_id)
         })
         .collect();
-    for kind in &answer.types {
+    for kind in &answer.counts.types {
         let Some((actor_id, waiting)) = &kind.longest_queue else { continue };
         let is_same_actor =
             |actor: &&mut ActorSummary| actor.actor_type == kind.name && actor.actor_id == *actor_id;

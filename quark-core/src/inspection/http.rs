@@ -18,7 +18,7 @@ use percent_encoding::percent_decode_str;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::ClusterWatch;
+use super::{AddressCheck, ClusterWatch};
 use crate::caller::Caller;
 use crate::metrics;
 use crate::process::sigpipe::NoSigpipe;
@@ -131,19 +131,19 @@ async fn answer(
         path @ ("/status" | "/") => match denial_reason(router, from, request) {
             Some(reason) => text(StatusCode::FORBIDDEN, reason),
             None if path == "/" => response(StatusCode::OK, "text/html; charset=utf-8", PAGE),
-            None => report(watch, request.uri().query()).await,
+            None => report(watch, request.uri().query(), is_on_this_machine(from, request)).await,
         },
         _ => text(StatusCode::NOT_FOUND, NOT_FOUND_BODY),
     }
 }
 
 /// Describes the cluster or, with `actor=TYPE/ID`, an actor.
-async fn report(watch: &ClusterWatch, query: Option<&str>) -> HttpResponse {
+async fn report(watch: &ClusterWatch, query: Option<&str>, with_values: bool) -> HttpResponse {
     let key = query.and_then(|query| query.strip_prefix("actor="));
     let report = match key.map(|key| percent_decode_str(key).decode_utf8_lossy()) {
-        None => watch.look().await.map(|report| report.to_string()),
+        None => watch.cluster_json(with_values).await,
         Some(key) => match key.split_once('/') {
-            Some((actor_type, actor_id)) => watch.actor(actor_type, actor_id).await,
+            Some((actor_type, actor_id)) => watch.actor_json(actor_type, actor_id, with_values).await,
             None => Err(Error::invalid("actor", key, "must be TYPE/ID, as in Cart/ann")),
         },
     };
@@ -164,9 +164,18 @@ fn not_ready_reason(router: &Router) -> Option<String> {
     match router.membership().health() {
         _ if router.is_leaving() => Some("leaving".to_owned()),
         health @ Health::Isolated { .. } => Some(health.to_string()),
+        Health::Degraded { part, reason, .. } if part == "advertise" => Some(format!("{part}: {reason}")),
+        _ if AddressCheck::is_in_doubt(router) => Some("joining".to_owned()),
         _ if own.is_none() && !router.engine().local().is_client() => Some("joining".to_owned()),
         _ => None,
     }
+}
+
+/// Returns true if the caller is on this machine, and is no proxy that says so.
+fn is_on_this_machine(from: IpAddr, request: &Request<Incoming>) -> bool {
+    let is_passed_on = |name: &&str| request.headers().contains_key(*name);
+    from.to_canonical().is_loopback()
+        && !["forwarded", "x-forwarded-for", "x-real-ip", "via"].iter().any(is_passed_on)
 }
 
 /// Returns the reason for denying access to the status, if any. Denies remote clients if the cluster uses TLS, and

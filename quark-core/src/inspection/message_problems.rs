@@ -33,7 +33,7 @@ pub(super) fn find(
         format!("{}, the oldest for {:.0} min; see `{list}`", some(waiting, "waits", "wait"), age / 60.0)
     });
     let texts = [aside, unrun, outdated, old].into_iter().flatten();
-    texts.map(|text| ClusterProblem { silo: None, is_unhealthy: false, text })
+    texts.map(ClusterProblem::new)
 }
 
 #[cfg(test)]

@@ -1,18 +1,25 @@
 //! Inspection of a running cluster: the state of each silo, its busiest actors, and problems.
 //!
-//! `request_handler` answers status requests with a `silo_report`. `cluster_watch` polls all silos and combines their
-//! reports into a `cluster_report`, in which `problems` and `message_problems` detect anomalies. `http` serves the
-//! result, probes and metrics.
+//! `request_handler` answers status requests with a `silo_report`, which includes the silo's `history`. `cluster_watch` takes a
+//! `poll` of all silos and combines their reports into a `cluster_report`, in which `problems`, `work_problems` and
+//! `message_problems` detect anomalies. `http` serves the result, probes and metrics; `redaction` removes the program's values
+//! from it. `address_check` finds a wrong `advertise`.
 
 mod actor_report;
+mod address_check;
 mod cluster_report;
 mod cluster_watch;
+mod history;
 mod http;
 mod message_problems;
+mod poll;
 mod problems;
+mod redaction;
 mod request_handler;
 mod silo_report;
+mod work_problems;
 
+pub(crate) use self::address_check::AddressCheck;
 pub use self::cluster_watch::ClusterWatch;
 pub(crate) use self::http::HttpServer;
 pub(crate) use self::request_handler::{Inspector, TYPE};

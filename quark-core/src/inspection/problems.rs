@@ -1,24 +1,22 @@
 //! Detects problems that need an operator's attention. No I/O or clocks.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::cluster_report::{ActorSummary, ClusterProblem, EventSummary, RequestStats, SiloSummary};
+use super::work_problems;
+use crate::telemetry::failures::Failing;
 
 /// Time for which the disappearance of a silo is reported, in seconds.
 const LOST_SILO_RETENTION_SECS: f64 = 600.0;
+/// Time for which a silo counts as unreachable after the last attempt, in seconds. It asks for one every few seconds.
+const UNREACHABLE_RETENTION_SECS: f64 = 15.0;
+/// More silos than this with the same problem of their health share one line.
+const MAX_EQUAL_LINES: usize = 3;
 /// The queue length at which an actor counts as overloaded. The limit for a silo is ten times as high.
 const OVERLOAD_QUEUE_LENGTH: usize = 20;
 /// The utilization at which an actor counts as overloaded.
 const OVERLOAD_UTILIZATION: f64 = 0.9;
-/// The error rate at which a method is reported.
-const ERROR_RATE_THRESHOLD: f64 = 0.05;
-/// The minimum number of requests per interval for a meaningful error rate.
-const MIN_ERROR_RATE_SAMPLES: u64 = 10;
-/// The period over which the latencies of silos are compared. Longer than the interval between polls, because in a
-/// large cluster each silo gets few requests.
-pub(super) const COMPARISON_WINDOW: Duration = Duration::from_secs(30);
-/// The minimum number of successful requests per silo and comparison window for a meaningful latency.
+/// The minimum number of successful requests per silo for a meaningful latency.
 const MIN_LATENCY_SAMPLES: u64 = 5;
 /// A silo is slow if a method's latency exceeds the median of all silos by this factor and by [`SLOW_MARGIN_MS`].
 const SLOW_FACTOR: f64 = 3.0;
@@ -28,31 +26,74 @@ const SLOW_MARGIN_MS: f64 = 5.0;
 /// Request statistics by method name, then by silo id.
 pub(super) type StatsByMethod = BTreeMap<String, BTreeMap<String, RequestStats>>;
 
-/// Returns the problems, the most urgent ones first.
-pub(super) fn find(
-    lost: &BTreeSet<String>,
-    silos: &[SiloSummary],
-    views: &BTreeMap<String, u32>,
-    methods: &StatsByMethod,
-    comparison_window: &StatsByMethod,
-    actors: &[ActorSummary],
-) -> Vec<ClusterProblem> {
-    let mut problems = Vec::new();
-    let is_back = |id: &&String| silos.iter().any(|silo| silo.id == **id);
-    let disappeared = |id: &String| silo_problem(id, true, "disappeared without a stop".to_owned());
-    problems.extend(lost.iter().filter(|id| !is_back(id)).map(disappeared));
-    problems.extend(silos.iter().filter_map(health_problem));
-    problems.extend(differing_views(silos, views));
-    problems.extend(comparison_window.iter().flat_map(|(name, silos)| slow_silos(name, silos)));
-    problems.extend(actors.iter().filter_map(busy_actor));
-    problems.extend(silos.iter().filter_map(waiting_requests));
-    problems.extend(methods.iter().filter_map(|(name, silos)| failures(name, silos)));
-    problems
+/// What a poll has found.
+pub(super) struct Evidence<'a> {
+    /// In Unix seconds.
+    pub(super) time: f64,
+    pub(super) silos: &'a [SiloSummary],
+    pub(super) events: &'a [EventSummary],
+    pub(super) actors: &'a [ActorSummary],
+    /// The silos whose view differs from that of most.
+    pub(super) differing: &'a BTreeSet<String>,
+    /// The requests of the last 15 to 30 s. In a large cluster, a silo gets too few between two polls.
+    pub(super) recent: &'a StatsByMethod,
+    /// With the ids of their silos.
+    pub(super) failing: &'a [(String, Failing)],
+}
+
+impl Evidence<'_> {
+    /// Returns the problems, the most urgent ones first.
+    pub(super) fn problems(&self) -> Vec<ClusterProblem> {
+        let mut problems = self.of_silos();
+        problems.extend(differing_views(self.silos, self.differing));
+        problems.extend(work_problems::find(self.failing));
+        let mut of_load: Vec<_> =
+            self.recent.iter().flat_map(|(name, silos)| slow_silos(name, silos)).collect();
+        of_load.extend(self.actors.iter().filter_map(busy_actor));
+        of_load.extend(self.silos.iter().filter_map(waiting_requests));
+        // Behind a blocked event loop, every actor seems slow and busy.
+        let blocked = self.failing.iter().filter(|(_, failing)| failing.activity == "loop");
+        of_load.retain(|problem| blocked.clone().all(|(silo, _)| problem.silo.as_ref() != Some(silo)));
+        problems.extend(of_load);
+        problems
+    }
+
+    /// Returns the problems of silos that are unreachable, lost, silent or not healthy: one for each silo.
+    fn of_silos(&self) -> Vec<ClusterProblem> {
+        let unreachable = self.events.iter().filter(|event| event.kind == "unreachable");
+        let answers = |id: &String| self.silos.iter().any(|silo| silo.id == *id && silo.health == "healthy");
+        let still_unreachable: BTreeMap<_, _> = unreachable
+            .clone()
+            .filter(|event| self.time - event.time < UNREACHABLE_RETENTION_SECS && !answers(&event.subject))
+            .map(|event| (&event.subject, &event.text))
+            .collect();
+        let mut problems: Vec<_> =
+            still_unreachable.iter().map(|(id, text)| silo_problem(id, true, (*text).clone())).collect();
+        let is_explained = |id: &String| {
+            self.silos.iter().any(|silo| silo.id == *id)
+                || unreachable.clone().any(|event| event.subject == *id)
+        };
+        let lost = lost_silos(self.events, self.time).into_iter().filter(|id| !is_explained(id));
+        problems.extend(lost.map(|id| silo_problem(&id, true, "disappeared without a stop".to_owned())));
+        let mut by_text = BTreeMap::<String, Vec<&str>>::new();
+        for silo in self.silos.iter().filter(|silo| !still_unreachable.contains_key(&silo.id)) {
+            health_problem(silo).into_iter().for_each(|text| by_text.entry(text).or_default().push(&silo.id));
+        }
+        for (text, ids) in by_text {
+            if ids.len() > MAX_EQUAL_LINES {
+                let text = format!("each of {} silos, such as {}, {text}", ids.len(), ids[0]);
+                problems.push(ClusterProblem { is_unhealthy: true, ..ClusterProblem::new(text) });
+            } else {
+                problems.extend(ids.into_iter().map(|id| silo_problem(id, true, text.clone())));
+            }
+        }
+        problems
+    }
 }
 
 /// Returns the silos that disappeared recently. Excludes silos that announced their leave: a peer that missed the
-/// announcement reports such a silo as lost.
-pub(super) fn lost_silos(events: &[EventSummary], time: f64) -> BTreeSet<String> {
+/// announcement may have evicted such a silo.
+fn lost_silos(events: &[EventSummary], time: f64) -> BTreeSet<String> {
     let is_lost =
         |event: &&EventSummary| event.kind == "lost" && time - event.time < LOST_SILO_RETENTION_SECS;
     let has_left = |event: &&EventSummary| {
@@ -74,34 +115,33 @@ pub(super) fn lost_silos(events: &[EventSummary], time: f64) -> BTreeSet<String>
 }
 
 fn silo_problem(silo: &str, is_unhealthy: bool, text: String) -> ClusterProblem {
-    ClusterProblem { silo: Some(silo.to_owned()), is_unhealthy, text }
+    ClusterProblem { silo: Some(silo.to_owned()), is_unhealthy, ..ClusterProblem::new(text) }
 }
 
-fn health_problem(silo: &SiloSummary) -> Option<ClusterProblem> {
+fn health_problem(silo: &SiloSummary) -> Option<String> {
     // A leaving silo does not answer new callers.
     if silo.status == "leaving" {
         return None;
     }
-    let text = match (&silo.error, silo.health.as_str()) {
+    Some(match (&silo.error, silo.health.as_str()) {
+        (Some(error), _) if error.starts_with("UNREACHABLE") => {
+            format!("does not answer: {error}; if it runs, its advertise is wrong, or the port is blocked")
+        }
         (Some(error), _) => format!("does not answer: {error}"),
         (None, "healthy" | "unknown") => return None,
         (None, health) if silo.problem.is_empty() => format!("is {health}"),
         (None, health) => format!("is {health}: {}", silo.problem),
-    };
-    Some(silo_problem(&silo.id, true, text))
+    })
 }
 
 /// Reports the silos whose view differs from that of most others.
 fn differing_views<'a>(
     silos: &'a [SiloSummary],
-    views: &'a BTreeMap<String, u32>,
+    differing: &'a BTreeSet<String>,
 ) -> impl Iterator<Item = ClusterProblem> + 'a {
-    let mut counts = HashMap::<u32, usize>::new();
-    views.values().for_each(|view| *counts.entry(*view).or_default() += 1);
-    let usual = counts.into_iter().max_by_key(|(view, count)| (*count, *view)).map(|(view, _)| view);
-    let differs = move |silo: &&SiloSummary| views.get(&silo.id).is_some_and(|view| Some(*view) != usual);
-    let of_majority = silos.iter().find(|silo| views.get(&silo.id).copied() == usual).map(|silo| silo.sees);
-    silos.iter().filter(differs).map(move |silo| {
+    let is_usual = |silo: &&SiloSummary| silo.sees > 0 && !differing.contains(&silo.id);
+    let of_majority = silos.iter().find(is_usual).map(|silo| silo.sees);
+    silos.iter().filter(|silo| differing.contains(&silo.id)).map(move |silo| {
         let counts = of_majority.filter(|usual| *usual != silo.sees);
         let counts = counts.map(|usual| format!(": {}, instead of {usual}", silo.sees)).unwrap_or_default();
         silo_problem(&silo.id, true, format!("sees other silos than most do{counts}"))
@@ -133,40 +173,21 @@ fn slow_silos(method: &str, silos: &BTreeMap<String, RequestStats>) -> Vec<Clust
 
 fn busy_actor(actor: &ActorSummary) -> Option<ClusterProblem> {
     let name = format!("{}/{}", actor.actor_type, actor.actor_id);
-    if actor.waiting >= OVERLOAD_QUEUE_LENGTH {
-        return Some(silo_problem(
-            &actor.silo,
-            false,
-            format!("{} requests wait for the actor {name}", actor.waiting),
-        ));
-    }
-    let text = || format!("the actor {name} is busy {:.0} % of the time", 100.0 * actor.busy);
-    (actor.busy >= OVERLOAD_UTILIZATION).then(|| silo_problem(&actor.silo, false, text()))
+    let text = match () {
+        () if actor.waiting >= OVERLOAD_QUEUE_LENGTH => {
+            format!("{} requests wait for the actor {name}", actor.waiting)
+        }
+        () if actor.busy >= OVERLOAD_UTILIZATION => {
+            format!("the actor {name} is busy {:.0} % of the time", 100.0 * actor.busy)
+        }
+        () => return None,
+    };
+    Some(ClusterProblem { actor: Some(name), ..silo_problem(&actor.silo, false, text) })
 }
 
 fn waiting_requests(silo: &SiloSummary) -> Option<ClusterProblem> {
     (silo.queued >= OVERLOAD_QUEUE_LENGTH * 10)
         .then(|| silo_problem(&silo.id, false, format!("{} requests wait for handlers", silo.queued)))
-}
-
-fn failures(method: &str, silos: &BTreeMap<String, RequestStats>) -> Option<ClusterProblem> {
-    let mut all = RequestStats::default();
-    silos.values().for_each(|interval| all.add(interval));
-    let (failed, answered) = (all.failed.values().sum::<u64>(), all.answered());
-    let share = failed as f64 / (failed + answered).max(1) as f64;
-    let (code, _) = all.failed.iter().max_by_key(|(_, count)| **count)?;
-    let text = || {
-        format!(
-            "{method} fails in {:.0} % of {} requests, mostly with {code}",
-            100.0 * share,
-            failed + answered
-        )
-    };
-    (failed + answered >= MIN_ERROR_RATE_SAMPLES && share >= ERROR_RATE_THRESHOLD).then(|| ClusterProblem {
-        silo: None,
-        is_unhealthy: false,
-        text: text(),
-    })
 }
 
 #[cfg(test)]
@@ -179,43 +200,58 @@ mod tests {
     }
 
     /// Statistics of a method with a mean latency of `ms`.
-    fn taking(ms: f64, failed: u64) -> RequestStats {
-        let failed = [("TIMEOUT".to_owned(), failed)].into();
-        let report =
-            MethodReport { answered: vec![100], seconds: ms / 10.0, failed, ..MethodReport::default() };
+    fn taking(ms: f64) -> RequestStats {
+        let report = MethodReport { answered: vec![100], seconds: ms / 10.0, ..MethodReport::default() };
         RequestStats::between(None, &report, 1.0)
     }
 
-    fn texts(problems: Vec<ClusterProblem>) -> Vec<String> {
-        problems.into_iter().map(|it| format!("{}: {}", it.silo.unwrap_or_default(), it.text)).collect()
+    fn event(kind: &str, subject: &str, text: &str) -> EventSummary {
+        let [silo, kind, subject, text] = ["a", kind, subject, text].map(str::to_owned);
+        EventSummary { time: 0.0, silo, kind, subject, text, count: 1 }
     }
 
-    #[test]
-    fn a_healthy_cluster_has_no_problems() {
-        let silos = ["a", "b", "c"].map(silo);
-        let views = ["a", "b", "c"].map(|id| (id.to_owned(), 7)).into();
-        let methods =
-            [("Cart/add".to_owned(), ["a", "b", "c"].map(|id| (id.to_owned(), taking(2.0, 1))).into())];
-        assert_eq!(find(&BTreeSet::new(), &silos, &views, &StatsByMethod::new(), &methods.into(), &[]), []);
+    /// Evidence of these silos alone.
+    fn of(silos: &[SiloSummary]) -> Evidence<'_> {
+        static NO_SILOS: BTreeSet<String> = BTreeSet::new();
+        static NO_METHODS: StatsByMethod = StatsByMethod::new();
+        Evidence {
+            time: 1.0,
+            silos,
+            events: &[],
+            actors: &[],
+            differing: &NO_SILOS,
+            recent: &NO_METHODS,
+            failing: &[],
+        }
+    }
+
+    fn texts(evidence: &Evidence<'_>) -> Vec<String> {
+        evidence
+            .problems()
+            .into_iter()
+            .map(|it| format!("{}: {}", it.silo.unwrap_or_default(), it.text))
+            .collect()
+    }
+
+    fn hot_actor() -> ActorSummary {
+        let [actor_type, actor_id, silo] = ["Cart", "ann", "b"].map(str::to_owned);
+        ActorSummary { actor_type, actor_id, silo, rate: 50.0, busy: 0.99, waiting: 3 }
     }
 
     #[test]
     fn a_silo_that_is_cut_off_slow_or_has_a_hot_actor_is_named() {
         let mut silos = ["a", "b", "c"].map(silo);
+        assert_eq!(of(&silos).problems(), []);
         silos[0].error = Some("TIMEOUT: no reply".to_owned());
         silos[1].sees = 2;
-        let views = [("b".to_owned(), 5), ("c".to_owned(), 7), ("d".to_owned(), 7)].into();
-        let times = [("a", 2.0), ("b", 2.5), ("c", 80.0)].map(|(id, ms)| (id.to_owned(), taking(ms, 0)));
-        let methods = [("Cart/add".to_owned(), times.into())].into();
-        let hot = ActorSummary {
-            actor_type: "Cart".to_owned(),
-            actor_id: "ann".to_owned(),
-            silo: "b".to_owned(),
-            rate: 50.0,
-            busy: 0.99,
-            waiting: 3,
+        let times = [("a", 2.0), ("b", 2.5), ("c", 80.0)].map(|(id, ms)| (id.to_owned(), taking(ms)));
+        let evidence = Evidence {
+            events: &["c", "z"].map(|id| event("lost", id, "")),
+            actors: &[hot_actor()],
+            differing: &["b".to_owned()].into(),
+            recent: &[("Cart/add".to_owned(), times.into())].into(),
+            ..of(&silos)
         };
-        let lost = ["c", "z"].map(str::to_owned).into();
         let expected = [
             "z: disappeared without a stop",
             "a: does not answer: TIMEOUT: no reply",
@@ -223,7 +259,26 @@ mod tests {
             "c: is slow: Cart/add takes 80 ms, on others 2.5 ms",
             "b: the actor Cart/ann is busy 99 % of the time",
         ];
-        assert_eq!(texts(find(&lost, &silos, &views, &StatsByMethod::new(), &methods, &[hot])), expected);
+        assert_eq!(texts(&evidence), expected);
+    }
+
+    #[test]
+    fn a_cause_hides_its_effects() {
+        let blocked = Failing { activity: "loop".to_owned(), ..Failing::default() };
+        let silos = ["a", "b"].map(silo);
+        let evidence = Evidence {
+            events: &[event("lost", "z", ""), event("unreachable", "z", "runs, but")],
+            actors: &[hot_actor()],
+            failing: &[("b".to_owned(), blocked)],
+            ..of(&silos)
+        };
+        assert_eq!(texts(&evidence), ["z: runs, but", "b: / blocks the event loop in its method "]);
+    }
+
+    #[test]
+    fn many_silos_with_the_same_problem_share_a_line() {
+        let silos = ["a", "b", "c", "d"].map(|id| SiloSummary { health: "isolated".to_owned(), ..silo(id) });
+        assert_eq!(texts(&of(&silos)), [": each of 4 silos, such as a, is isolated"]);
     }
 
     #[test]
@@ -244,34 +299,10 @@ mod tests {
 
     #[test]
     fn a_queue_does_not_make_a_silo_slow() {
-        let mut queued = taking(80.0, 0);
+        let mut queued = taking(80.0);
         queued.wait_ms = 78.5;
-        let times = [("a".to_owned(), taking(2.0, 0)), ("b".to_owned(), queued)];
-        let methods = [("Cart/add".to_owned(), times.into())].into();
-        assert_eq!(
-            find(
-                &BTreeSet::new(),
-                &["a", "b"].map(silo),
-                &BTreeMap::new(),
-                &StatsByMethod::new(),
-                &methods,
-                &[]
-            ),
-            []
-        );
-    }
-
-    #[test]
-    fn a_method_that_often_fails_is_named() {
-        let methods = [("Cart/add".to_owned(), [("a".to_owned(), taking(1.0, 25))].into())].into();
-        let problems = texts(find(
-            &BTreeSet::new(),
-            &[silo("a")],
-            &BTreeMap::new(),
-            &methods,
-            &StatsByMethod::new(),
-            &[],
-        ));
-        assert_eq!(problems, [": Cart/add fails in 20 % of 125 requests, mostly with TIMEOUT"]);
+        let times = [("a".to_owned(), taking(2.0)), ("b".to_owned(), queued)];
+        let recent = &[("Cart/add".to_owned(), times.into())].into();
+        assert_eq!(Evidence { recent, ..of(&["a", "b"].map(silo)) }.problems(), []);
     }
 }

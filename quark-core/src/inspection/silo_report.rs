@@ -6,11 +6,13 @@ use std::time::SystemTime;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use super::history::{History, Sample};
 use crate::caller::Caller;
 use crate::membership::View;
-use crate::metrics::Backlog;
+use crate::metrics::{Backlog, QueueBacklog};
 use crate::routing::exported_metrics::{HandlerState, handler_states, ring_shares};
-use crate::types::error::ErrorKind;
+use crate::routing::router::Router;
+use crate::telemetry::failures::Failing;
 use crate::types::health::Health;
 
 /// The maximum number of actors in each ranking of a report: by request rate and by utilization.
@@ -38,12 +40,27 @@ pub(super) struct SiloReport {
     pub(super) links: usize,
     /// The silo's shares of the rings, by actor type.
     pub(super) shares: BTreeMap<String, f64>,
-    pub(super) types: Vec<TypeReport>,
-    pub(super) methods: Vec<MethodReport>,
+    #[serde(flatten)]
+    pub(super) counts: Counts,
+    /// The counts of some seconds ago.
+    pub(super) baseline: Counts,
+    /// The last minutes, the newest first.
+    pub(super) history: Vec<Sample>,
+    /// What fails at the moment; `None` from earlier versions.
+    pub(super) failing: Option<Vec<Failing>>,
     pub(super) busy_actors: Vec<BusyActor>,
     pub(super) events: Vec<EventReport>,
     /// The stored messages in the partitions that the silo reads, by actor type.
     pub(super) messages: BTreeMap<String, Backlog>,
+    pub(super) queues: Vec<QueueBacklog>,
+}
+
+/// The requests of a silo since its start.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(super) struct Counts {
+    pub(super) types: Vec<TypeReport>,
+    pub(super) methods: Vec<MethodReport>,
 }
 
 /// The requests of an actor type.
@@ -86,7 +103,7 @@ pub(super) struct MethodReport {
     pub(super) answered: Vec<u64>,
     /// Their total duration in seconds.
     pub(super) seconds: f64,
-    /// The number of errors by code.
+    /// The number of errors and refusals by code.
     pub(super) failed: BTreeMap<String, u64>,
 }
 
@@ -109,20 +126,16 @@ pub(super) struct EventReport {
     /// In Unix seconds.
     pub(super) time: f64,
     pub(super) kind: String,
-    /// The id of a silo that disappeared, if `kind` is `lost`.
+    /// The id of a silo, if `kind` is `lost` or `unreachable`.
     pub(super) subject: String,
     pub(super) text: String,
     pub(super) count: u64,
 }
 
-impl SiloReport {
-    /// Describes the silo of this caller.
-    pub(super) fn of(caller: &Caller, started: SystemTime) -> Self {
-        let router = &caller.0;
-        let (engine, health, view) = (router.engine(), caller.health(), caller.view());
-        let metrics = engine.metrics();
+impl Counts {
+    pub(super) fn of(router: &Router) -> Self {
         let mut methods = BTreeMap::<String, MethodReport>::new();
-        metrics.served.each(|names, error, histogram| {
+        router.engine().metrics().served.each(|names, ending, histogram| {
             let (counts, seconds) = histogram.read();
             let count: u64 = counts.iter().sum();
             if count == 0 {
@@ -132,11 +145,22 @@ impl SiloReport {
                 .map_or_else(|| "_OTHER".to_owned(), |(actor_type, method)| format!("{actor_type}/{method}"));
             let method =
                 methods.entry(name.clone()).or_insert(MethodReport { name, ..MethodReport::default() });
-            match error.map(ErrorKind::code) {
+            match ending.code() {
                 None => (method.answered, method.seconds) = (counts, seconds),
                 Some(code) => *method.failed.entry(code.to_owned()).or_default() += count,
             }
         });
+        let types = handler_states(router).into_iter().map(TypeReport::from).collect();
+        Self { types, methods: methods.into_values().collect() }
+    }
+}
+
+impl SiloReport {
+    /// Describes the silo of this caller.
+    pub(super) fn of(caller: &Caller, started: SystemTime, history: &History) -> Self {
+        let router = &caller.0;
+        let (engine, health, view) = (router.engine(), caller.health(), caller.view());
+        let metrics = engine.metrics();
         let busy_actors = metrics.hot_actors.busiest(MAX_ACTORS, Instant::now());
         let busy_actors = busy_actors.into_iter().map(|((actor_type, actor_id), rate, busy)| BusyActor {
             actor_type: actor_type.into(),
@@ -144,7 +168,8 @@ impl SiloReport {
             rate,
             busy,
         });
-        let events = metrics.events.last(MAX_EVENTS).into_iter().map(|event| EventReport {
+        let events = [metrics.events.last(MAX_EVENTS), router.membership().evictions().last(0)].concat();
+        let events = events.into_iter().map(|event| EventReport {
             time: unix_seconds(event.time),
             kind: event.kind.to_owned(),
             subject: event.subject,
@@ -152,7 +177,7 @@ impl SiloReport {
             count: event.count,
         });
         let handlers = router.inbox().handlers();
-        let handlers = handlers.iter().flat_map(|handlers| handlers.named());
+        let handlers = || handlers.iter().flat_map(|handlers| handlers.named());
         Self {
             started: unix_seconds(started),
             uptime: started.elapsed().unwrap_or_default().as_secs_f64(),
@@ -167,11 +192,14 @@ impl SiloReport {
             pending_calls: engine.calls().len(),
             links: engine.link_count(),
             shares: ring_shares(router).into_iter().collect(),
-            types: handler_states(router).into_iter().map(TypeReport::from).collect(),
-            methods: methods.into_values().collect(),
+            counts: Counts::of(router),
+            baseline: history.baseline().clone(),
+            history: history.samples(),
+            failing: Some(metrics.failures.current(&metrics.served)),
             busy_actors: busy_actors.collect(),
             events: events.collect(),
-            messages: handlers.flat_map(|(_, entry)| entry.handler.backlogs()).collect(),
+            messages: handlers().flat_map(|(_, entry)| entry.handler.backlogs()).collect(),
+            queues: handlers().flat_map(|(_, entry)| entry.handler.queue_backlogs()).collect(),
         }
     }
 }

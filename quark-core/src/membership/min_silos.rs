@@ -2,8 +2,10 @@
 //! contained that many silos for the first time.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::weight_and_drain::SiloUpdate;
 use super::{Membership, MembershipUrl, Provider, View, ViewPublisher};
@@ -11,6 +13,10 @@ use crate::silo_info::{SiloInfo, SiloStatus};
 use crate::telemetry::MEMBERSHIP;
 use crate::types::backoff::Backoff;
 use crate::types::error::{Error, Result};
+
+/// The wait after which a silo warns of it, and the time between two warnings. A short wait is normal when silos start together.
+const WARN_AFTER: Duration = Duration::from_secs(10);
+const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// Rejects a `min_silos` that a `static://` list is too short to reach.
 pub(super) fn check_attainable(min_silos: usize, url: &MembershipUrl) -> Result<()> {
@@ -67,13 +73,20 @@ fn report_waiting(min_silos: usize, available: usize, views: &ViewPublisher) -> 
 /// Waits for the other silos, then makes the local silo active.
 async fn activate_with_min_silos(min_silos: usize, views: ViewPublisher, provider: Weak<dyn Provider>) {
     let mut receiver = views.views.subscribe();
+    let mut warn_at = Instant::now() + WARN_AFTER;
     loop {
         let available = available_silos(&receiver.borrow_and_update());
         if !report_waiting(min_silos, available, &views) {
             break;
         }
-        if receiver.changed().await.is_err() {
-            return;
+        match tokio::time::timeout_at(warn_at, receiver.changed()).await {
+            Ok(Ok(())) => {}
+            Ok(Err(_)) => return,
+            Err(_) => {
+                tracing::warn!(target: MEMBERSHIP, min_silos, sees = available,
+                    "this silo serves nothing until it sees min_silos silos; start the others, or lower min_silos");
+                warn_at = Instant::now() + WARN_EVERY;
+            }
         }
     }
     let mut backoff = Backoff::for_stores();

@@ -52,7 +52,8 @@ use self::redis::redis_membership;
 use crate::metrics::Durations;
 use crate::process::fork::RunningGuard;
 use crate::silo_info::SiloInfo;
-use crate::silo_info::probe_result::Prober;
+use crate::silo_info::probe_result::{Probe, Prober};
+use crate::telemetry::events::EventLog;
 use crate::types::error::{Error, ErrorKind, Result};
 use crate::types::health::Health;
 use crate::types::names::{SiloId, check_zone_and_labels};
@@ -276,6 +277,21 @@ impl Membership {
     /// Sets or clears a problem with one of this silo's actor types. The problem appears in the health.
     pub(crate) fn set_actor_problem(&self, actor_type: &str, reason: Option<String>) {
         self.views.set_actor_problem(actor_type, reason);
+    }
+
+    /// Sets or clears the reason why others cannot reach the local silo. It appears in the health.
+    pub(crate) fn set_unreachable(&self, reason: Option<String>) {
+        self.views.set_unreachable(reason);
+    }
+
+    /// The silos that the local one has evicted.
+    pub(crate) fn evictions(&self) -> &EventLog {
+        self.views.evictions()
+    }
+
+    /// Returns true if a silo answers at its endpoint within `limit`. This has no effect on the membership.
+    pub(crate) async fn reaches(&self, from: &SiloId, silo: &SiloInfo, limit: Duration) -> bool {
+        self.prober.probe(from, silo, limit).await == Probe::Answered
     }
 
     /// Returns a receiver that is notified of changes to the health.

@@ -106,7 +106,7 @@ impl Monitor {
     }
 
     /// Logs the eviction of a silo and its reason, unless the silo was shutting down anyway.
-    pub(super) fn log_eviction(&self, silo: &SiloInfo) {
+    pub(super) fn log_eviction(&self, silo: &SiloInfo, views: &super::ViewPublisher) {
         let SiloInfo { silo_id, endpoint, incarnation, .. } = silo;
         let why = match self.detector.listens_at(silo) {
             _ if silo.status == SiloStatus::ShuttingDown => return,
@@ -114,6 +114,8 @@ impl Monitor {
             false => "it does not answer",
         };
         tracing::warn!(target: MEMBERSHIP, silo = %silo_id, %endpoint, incarnation, "silo evicted: {why}");
+        // Only the evicting silo knows this: the others may see a clean stop in the same way.
+        views.evictions().lost(silo_id.as_str());
     }
 
     /// Handles the eviction of the local silo.

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use super::serving_lease::Lease;
 use super::{MembershipEvent, View};
 use crate::silo_info::SiloInfo;
+use crate::telemetry::events::EventLog;
 use crate::types::health::Health;
 
 /// Delay before an unresponsive silo degrades the health. Most such silos are evicted sooner.
@@ -27,6 +28,7 @@ pub(crate) struct ViewPublisher {
     inputs: Arc<Mutex<HealthInputs>>,
     pub(super) lease: Arc<Lease>,
     pub(super) incarnation: Arc<AtomicU64>,
+    evictions: Arc<EventLog>,
 }
 
 /// The inputs from which the health is computed.
@@ -35,6 +37,8 @@ struct HealthInputs {
     provider: Health,
     /// The reason why the local silo does not serve yet, and the start of the wait.
     waiting: Option<(String, SystemTime)>,
+    /// The reason why others cannot reach the local silo.
+    unreachable: Option<(String, SystemTime)>,
     /// Problems of the program's own actors, by type.
     actors: BTreeMap<String, (String, SystemTime)>,
 }
@@ -47,6 +51,7 @@ impl Default for ViewPublisher {
             inputs: Arc::default(),
             lease: Arc::default(),
             incarnation: Arc::default(),
+            evictions: Arc::default(),
         }
     }
 }
@@ -54,6 +59,11 @@ impl Default for ViewPublisher {
 impl ViewPublisher {
     pub(crate) fn current(&self) -> Arc<View> {
         self.views.borrow().clone()
+    }
+
+    /// The silos that the local one has evicted.
+    pub(super) fn evictions(&self) -> &EventLog {
+        &self.evictions
     }
 
     /// The lease under which the local silo serves.
@@ -87,6 +97,14 @@ impl ViewPublisher {
         });
     }
 
+    /// Sets or clears the reason why others cannot reach the local silo.
+    pub(super) fn set_unreachable(&self, reason: Option<String>) {
+        self.update_health(|inputs| {
+            let since = inputs.unreachable.take().map_or_else(SystemTime::now, |(_, since)| since);
+            inputs.unreachable = reason.map(|reason| (reason, since));
+        });
+    }
+
     /// Sets or clears the problem of an actor type.
     pub(super) fn set_actor_problem(&self, actor_type: &str, reason: Option<String>) {
         self.update_health(|inputs| {
@@ -108,6 +126,8 @@ impl ViewPublisher {
             (Health::Healthy, None, Some(problem)) => degraded("actors", problem),
             (health, ..) => health.clone(),
         };
+        let unreachable = inputs.unreachable.as_ref().filter(|_| !health.is_isolated());
+        let health = unreachable.map_or(health, |problem| degraded("advertise", problem));
         self.health.send_if_modified(|current| {
             let is_new = *current != health;
             if is_new {

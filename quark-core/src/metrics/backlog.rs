@@ -1,4 +1,4 @@
-//! The count of the stored messages of an actor type.
+//! The counts of the stored messages of an actor type, and of a single queue.
 
 use serde::{Deserialize, Serialize};
 
@@ -24,5 +24,31 @@ impl Backlog {
         self.waiting_for_update += other.waiting_for_update;
         self.set_aside += other.set_aside;
         self.age = self.age.max(other.age);
+    }
+}
+
+/// The stored messages of one queue. Not a stable interface.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct QueueBacklog {
+    /// The receiver, as in `Cart/ann`.
+    pub actor: String,
+    /// The actor that has sent them, if they have a single one.
+    pub sender: Option<String>,
+    /// `waiting`, `jobs` or `aside`.
+    pub status: String,
+    /// Their number.
+    pub length: u64,
+    /// The age of the first one, in seconds.
+    pub age: f64,
+}
+
+impl QueueBacklog {
+    /// Keeps the queues that matter most to an operator: those set aside, then the oldest, with jobs last.
+    pub fn keep_most_urgent(queues: &mut Vec<Self>, most: usize) {
+        let rank = |queue: &Self| (queue.status != "aside", queue.status == "jobs");
+        queues.sort_by(|one, other| rank(one).cmp(&rank(other)).then(other.age.total_cmp(&one.age)));
+        queues.truncate(most);
     }
 }

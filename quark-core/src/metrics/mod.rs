@@ -9,9 +9,9 @@ mod histogram;
 mod prometheus;
 
 #[doc(hidden)]
-pub use self::backlog::Backlog;
+pub use self::backlog::{Backlog, QueueBacklog};
 pub use self::durations::Durations;
-pub(crate) use self::durations::{HistogramSlot, OperationName, Stopwatch};
+pub(crate) use self::durations::{Ending, HistogramSlot, OperationName, Stopwatch};
 pub use self::histogram::{BOUNDS, Histogram};
 pub use self::prometheus::{CONTENT_TYPE, to_text};
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::metrics::{Histogram, HistogramSlot, OperationName};
+use crate::metrics::{Ending, Histogram, HistogramSlot, OperationName};
 use crate::requests::handler_limits::{HandlerCapacity, HandlerLoad, LoadShare, Overload};
 use crate::telemetry::SiloMetrics;
 use crate::telemetry::hot_actors::ActorName;
 use crate::telemetry::spans::{self, Span, SpanKind};
 use crate::types::envelope::Envelope;
-use crate::types::error::{Error, ErrorKind};
+use crate::types::error::Error;
 use crate::types::names::INTERNAL_PREFIX;
 
 /// The requests of one handler. Admitting and running them write to different cache lines, to avoid false sharing.
@@ -133,15 +133,7 @@ impl Admission {
         if let Some(span) = self.details.as_mut().and_then(|details| details.span.take()) {
             span.end(error);
         }
-        if let Some(error) = error {
-            let metrics = &self.activity.metrics;
-            let new = self.details.as_ref().and_then(|details| details.names.as_ref());
-            let names = new.or_else(|| self.method.and_then(|method| metrics.served.names(method)));
-            if let Some((actor_type, method)) = names {
-                metrics.events.failed(actor_type, method, error);
-            }
-        }
-        self.record(error.map(Error::kind));
+        self.record(error);
     }
 
     /// Undoes the admission of a request that goes to another silo.
@@ -159,11 +151,15 @@ impl Admission {
         now - self.arrived
     }
 
-    fn record(&mut self, error: Option<ErrorKind>) {
+    fn record(&mut self, error: Option<&Error>) {
         let Some(method) = self.method.take() else { return };
         let (now, metrics) = (Instant::now(), &self.activity.metrics);
         let names = self.details.as_ref().and_then(|details| details.names.as_ref());
-        metrics.served.end(method, names, error, self.since_arrival(now));
+        let ending = Ending::of(error);
+        let slot = metrics.served.end(method, names, ending, self.since_arrival(now));
+        if let Some(error) = error.filter(|_| ending.is_failure()) {
+            metrics.request_failed(slot, names, error);
+        }
         if let Some(AdmissionDetails { actor: Some(actor), started, .. }) = self.details.as_deref() {
             let busy = started.map(|started| now.saturating_duration_since(started)).unwrap_or_default();
             metrics.hot_actors.record(actor.clone(), busy, now);

@@ -95,7 +95,7 @@ fn panicked(panic: Box<dyn Any + Send>) -> Result<Bytes> {
         Err(panic) => panic.downcast_ref::<&str>().copied().unwrap_or("(no message)").to_owned(),
     };
     let message = format!("the handler panicked: {text}");
-    tracing::error!(target: HANDLER, %message, "handler panicked");
+    tracing::error!(target: HANDLER, message = %crate::types::error::one_line(&message), "handler panicked");
     Err(Error::new(ErrorKind::HandlerFailed, message))
 }
 

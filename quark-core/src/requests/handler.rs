@@ -6,7 +6,7 @@ use std::pin::Pin;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use crate::metrics::{Backlog, MetricSet};
+use crate::metrics::{Backlog, MetricSet, QueueBacklog};
 use crate::requests::request::Request;
 use crate::types::envelope::Text;
 
@@ -32,6 +32,19 @@ pub trait Handler: Send + Sync + 'static {
     #[doc(hidden)]
     fn backlogs(&self) -> BTreeMap<String, Backlog> {
         BTreeMap::new()
+    }
+
+    /// Returns the most urgent of the queues that [`backlogs`](Self::backlogs) counts. Not a stable interface.
+    #[doc(hidden)]
+    fn queue_backlogs(&self) -> Vec<QueueBacklog> {
+        Vec::new()
+    }
+
+    /// Finds out all that concerns an actor, live or not, as a JSON object. Its members `state`, `stacks` and `error`, at any
+    /// depth, may hold the program's values. Not a stable interface.
+    #[doc(hidden)]
+    fn actor_details(&self, _actor_id: &str) -> Option<BoxFuture<'static, String>> {
+        None
     }
 
     /// Describes an actor and its requests for inspection, as a JSON object; `None` if it is not live.

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::requests::admission::Admission;
 use crate::requests::answers_in_parts::PartsTable;
+use crate::requests::handler::BoxFuture;
 use crate::requests::handler_limits::{HandlerCapacity, Overload};
 use crate::requests::handler_table::{HandlerTable, Handlers};
 use crate::requests::request::Request;
@@ -74,6 +75,15 @@ impl Inbox {
     /// Returns the handler's description of an actor.
     pub(crate) fn describe_actor(&self, actor_type: &str, actor_id: &str) -> Option<String> {
         self.handlers.load().as_ref()?.of(actor_type)?.handler.describe_actor(actor_id)
+    }
+
+    /// Returns the handler's details of an actor.
+    pub(crate) fn actor_details(
+        &self,
+        actor_type: &str,
+        actor_id: &str,
+    ) -> Option<BoxFuture<'static, String>> {
+        self.handlers.load().as_ref()?.of(actor_type)?.handler.actor_details(actor_id)
     }
 
     /// Passes a request that has arrived at `now` to its handler.

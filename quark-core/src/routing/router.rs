@@ -170,7 +170,7 @@ impl Router {
         }
         let (actor_type, actor_id) = (&envelope.actor_type, &envelope.actor_id);
         let chosen = self.placements.place(actor_type, actor_id, &routes.view, self.engine.local());
-        let chosen = chosen.map_err(|error| self.explain_waiting(error))?;
+        let chosen = chosen.map_err(|error| self.explain_waiting(error, &routes.view, actor_type))?;
         envelope.view_version = routes.view.version();
         envelope.anywhere = !self.placements.is_by_ring(actor_type);
         if *chosen == *self.engine.local() {
@@ -206,16 +206,21 @@ impl Router {
         }
     }
 
-    /// Extends the message of `NO_SILO` if this silo still waits for `min_silos`.
-    fn explain_waiting(&self, error: Error) -> Error {
-        match self.membership.health() {
-            Health::Degraded { part, reason, .. }
-                if part == "min_silos" && error.kind() == ErrorKind::NoSilo =>
-            {
-                Error::new(ErrorKind::NoSilo, format!("{} yet: {reason}", error.message()))
-            }
-            _ => error,
+    /// Extends the message of `NO_SILO` if this silo, or one with the type, still waits for `min_silos`.
+    fn explain_waiting(&self, error: Error, view: &View, actor_type: &str) -> Error {
+        if error.kind() != ErrorKind::NoSilo {
+            return error;
         }
+        let mut joining = view.silos().filter(|silo| silo.status == SiloStatus::Joining);
+        let waiting = joining.find(|silo| {
+            silo.actor_types.as_ref().is_none_or(|types| types.iter().any(|name| name == actor_type))
+        });
+        let reason = match (self.membership.health(), waiting) {
+            (Health::Degraded { part, reason, .. }, _) if part == "min_silos" => reason,
+            (_, Some(silo)) => format!("silo {} waits for other silos before it serves", silo.silo_id),
+            _ => return error,
+        };
+        Error::new(ErrorKind::NoSilo, format!("{} yet: {reason} (min_silos)", error.message()))
     }
 
     /// The destination of a request whose caller has chosen the silo, which may be leaving.
@@ -554,7 +559,7 @@ impl Router {
         let before = self.routes.swap(Arc::new(Routes::new(view.clone(), self.engine.local())));
         for event in view.events_since(&before.view) {
             if before.view.version() > 0 {
-                self.record_event(&event);
+                self.engine.metrics().events.add("membership", event.to_string());
             }
             match event {
                 MembershipEvent::Joined(info) | MembershipEvent::Updated(info) => {
@@ -568,16 +573,6 @@ impl Router {
         }
         self.update_ownership();
         self.followed.send_replace(view.version());
-    }
-
-    fn record_event(&self, event: &MembershipEvent) {
-        let events = &self.engine.metrics().events;
-        match event {
-            MembershipEvent::Left(info) if info.status != SiloStatus::ShuttingDown => {
-                events.lost(info.silo_id.as_str());
-            }
-            _ => events.add("membership", event.to_string()),
-        }
     }
 
     /// Applies new views until the membership ends.
@@ -624,6 +619,13 @@ impl Router {
     /// Returns true if this silo serves the actors it owns.
     fn serves(&self) -> bool {
         self.engine.is_running() && !self.leaving.load(Ordering::Acquire) && self.membership.may_serve()
+    }
+
+    /// Returns true if this silo is on the ring by which it routes, and serves.
+    pub(crate) fn is_ready(&self) -> bool {
+        let view = self.view();
+        self.serves()
+            && view.silo(self.engine.local().as_str()).is_some_and(|own| own.status == SiloStatus::Active)
     }
 
     /// Returns true if this silo owns an actor and serves it.

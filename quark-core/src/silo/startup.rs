@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::builder::SiloBuilder;
 use super::{Silo, same_storage};
 use crate::caller::Caller;
-use crate::inspection::{self, HttpServer, Inspector};
+use crate::inspection::{self, AddressCheck, HttpServer, Inspector};
 use crate::membership::{Membership, MembershipConfig, Role};
 use crate::requests::answers_in_parts::{self, PartsHandler, PartsTable};
 use crate::requests::handler_limits::HandlerCapacity;
@@ -71,6 +71,7 @@ impl SiloBuilder {
         info.zone = config.zone;
         info.labels = config.labels;
         info.transports = config.transport.transport;
+        let address_check = config.advertise.is_some().then(|| AddressCheck::begin(&router));
         let http = serve_http(&router, config.http.as_ref()).await?;
         router.inbox().start(&tokio::runtime::Handle::current());
         join(&router, Role::Member(info)).await?;
@@ -80,6 +81,10 @@ impl SiloBuilder {
             return Err(error);
         }
         guard.disarm();
+        engine.spawn(inspector.keep_history());
+        if let Some(check) = address_check {
+            engine.spawn(check.run(Caller(router.clone()), endpoint.clone()));
+        }
         tracing::info!(target: SILO, silo = %router.engine().local(), %endpoint, "started");
         let caller = Caller(router);
         self.before_requests.into_iter().for_each(|work| work(&caller));

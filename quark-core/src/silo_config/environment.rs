@@ -100,14 +100,13 @@ pub fn settings_from_env() -> Result<Vec<(&'static str, Setting)>> {
 
 impl SiloConfig {
     /// Creates a configuration from environment variables such as `QUARK_SILO_ID` and `QUARK_MEMBERSHIP`;
-    /// docs/CONFIGURATION.md lists them. Other settings have their defaults.
+    /// docs/CONFIGURATION.md lists them. Other settings have their defaults, and a missing id is generated.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` naming the variable that is missing or cannot be used.
+    /// `INVALID_ARGUMENT` naming the variable that cannot be used.
     pub fn from_env() -> Result<Self> {
         let mut config = Self::new(SiloId::new_client());
-        config.silo_id =
-            config.read_env()?.ok_or_else(|| Error::invalid("QUARK_SILO_ID", "", "is missing"))?;
+        config.silo_id = config.read_env()?.unwrap_or_else(SiloId::generate);
         Ok(config)
     }
 

@@ -4,11 +4,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use super::events::EventLog;
+use super::failures::RecentFailures;
 use super::hot_actors::HotActors;
 use super::spans::Tracer;
 use super::unawaited::UnawaitedFailures;
-use crate::metrics::Durations;
-use crate::types::error::ErrorKind;
+use crate::metrics::{Durations, HistogramSlot};
+use crate::types::envelope::Text;
+use crate::types::error::{Error, ErrorKind};
+use crate::types::names::INTERNAL_PREFIX;
 
 /// Measurements of a silo or client. `routing::exported_metrics` reads them.
 #[derive(Default)]
@@ -20,6 +23,7 @@ pub(crate) struct SiloMetrics {
     pub(crate) hot_actors: HotActors,
     pub(crate) events: EventLog,
     pub(crate) unawaited: UnawaitedFailures,
+    pub(crate) failures: RecentFailures,
     pub(crate) traffic: Traffic,
     /// Records spans, if the program has set a tracer.
     pub(crate) tracer: OnceLock<Arc<dyn Tracer>>,
@@ -36,6 +40,27 @@ pub(crate) struct Traffic {
 }
 
 impl SiloMetrics {
+    /// Records the failure of a request that was counted in this slot of [`served`](Self::served).
+    #[cold]
+    pub(crate) fn request_failed(&self, slot: HistogramSlot, new: Option<&(Text, Text)>, error: &Error) {
+        if let Some((actor_type, method)) = new.or_else(|| self.served.names(slot)) {
+            self.events.failed(actor_type, method, error);
+        }
+        self.failures.call_failed(slot, &self.served, error);
+    }
+
+    /// Counts a request that has reached no handler.
+    pub(crate) fn request_turned_away(&self, actor_type: &Text, method: &Text, error: &Error) {
+        self.served.refused(actor_type, method, error.kind());
+        self.events.failed(actor_type, "", error);
+        // The other reasons concern the route, which the caller chooses again.
+        if error.kind() == ErrorKind::Overloaded && !method.starts_with(INTERNAL_PREFIX) {
+            let slot =
+                Some(self.served.slot_for(actor_type, method)).filter(|slot| *slot != HistogramSlot::New);
+            self.failures.call_failed(slot.unwrap_or(HistogramSlot::Other), &self.served, error);
+        }
+    }
+
     pub(crate) fn link_broke(&self, error: ErrorKind) {
         let errors = ErrorKind::ALL.iter().zip(&self.link_errors);
         for (_, count) in errors.filter(|(kind, _)| **kind == error) {

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
+use crate::types::endpoint::Endpoint;
 use crate::types::error::Error;
 
 /// The maximum number of events that are kept.
@@ -17,9 +18,9 @@ const MAX_TEXT: usize = 300;
 pub(crate) struct Event {
     /// The time of the last occurrence.
     pub(crate) time: SystemTime,
-    /// `membership`, `health`, `error`, or `lost` for a silo that disappeared.
+    /// `membership`, `health`, `error`, `lost` for a silo that disappeared, or `unreachable`.
     pub(crate) kind: &'static str,
-    /// The deduplication key; for `lost`, the id of the silo.
+    /// The deduplication key; for `lost` and `unreachable`, the id of the silo.
     pub(crate) subject: String,
     pub(crate) text: String,
     pub(crate) count: u64,
@@ -43,6 +44,14 @@ impl EventLog {
     /// Records that a silo disappeared without announcing its leave.
     pub(crate) fn lost(&self, silo: &str) {
         self.merge("lost", silo.to_owned(), format!("silo {silo} disappeared without a stop"));
+    }
+
+    /// Records that a silo runs, but cannot be reached at its endpoint.
+    pub(crate) fn unreachable(&self, silo: &str, endpoint: &Endpoint) {
+        let text = format!(
+            "runs, but cannot be reached at {endpoint}: its advertise is wrong, or the port is blocked"
+        );
+        self.merge("unreachable", silo.to_owned(), text);
     }
 
     /// Adds the failure of a request.
@@ -78,14 +87,15 @@ impl EventLog {
         events.push_back(Event { time: now, kind, subject, text, count: 1 });
     }
 
-    /// Returns up to `most` events, newest first, plus all `lost` events.
+    /// Returns up to `most` events, newest first, plus all about silos that are lost or unreachable.
     pub(crate) fn last(&self, most: usize) -> Vec<Event> {
         let mut events: Vec<_> = self.0.lock().expect("no panic while locked").iter().cloned().collect();
         events.sort_by_key(|event| std::cmp::Reverse(event.time));
         let mut others = 0;
         events.retain(|event| {
-            others += usize::from(event.kind != "lost");
-            event.kind == "lost" || others <= most
+            let is_kept = matches!(event.kind, "lost" | "unreachable");
+            others += usize::from(!is_kept);
+            is_kept || others <= most
         });
         events
     }

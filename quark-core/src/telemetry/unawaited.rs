@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
 
 use super::logging::{HANDLER, LogThrottle};
+use crate::metrics::Ending;
 use crate::types::envelope::Text;
-use crate::types::error::Error;
+use crate::types::error::{self, Error};
 use crate::types::names::INTERNAL_PREFIX;
 
 /// The maximum number of kinds of failure with names of their own. Names come from callers, who could invent any number.
@@ -26,13 +28,25 @@ impl UnawaitedFailures {
     }
 
     /// Counts a failure, and logs it unless its kind was logged a moment ago.
-    #[cold]
     pub(crate) fn report(&self, actor_type: &str, actor_id: &str, method: &str, error: &Error) {
+        self.report_attempt((actor_type, actor_id, method), error, None, None);
+    }
+
+    /// Same as [`report`](Self::report), with the number of the attempt and the time until the next one, where they are known.
+    #[cold]
+    pub(crate) fn report_attempt(
+        &self,
+        (actor_type, actor_id, method): (&str, &str, &str),
+        error: &Error,
+        attempt: Option<u32>,
+        pause: Option<Duration>,
+    ) {
         // Quark's own one-way requests are hints, whose loss does no harm.
         if actor_type.starts_with(INTERNAL_PREFIX) || method.starts_with(INTERNAL_PREFIX) {
             return;
         }
-        let (actor_type, method, code) = (one_line(actor_type), one_line(method), error.kind().code());
+        let code = Ending::of(Some(error)).code().unwrap_or_default();
+        let (actor_type, method) = (one_line(actor_type), one_line(method));
         let named = (Some((actor_type.clone(), method.clone())), code);
         let mut kinds = self.lock();
         let kind = if kinds.len() < MAX_NAMED || kinds.contains_key(&named) { named } else { (None, code) };
@@ -42,7 +56,8 @@ impl UnawaitedFailures {
         drop(kinds);
         if let Some(others) = allowed {
             let (actor_id, error) = (one_line(actor_id), one_line(&error.to_string()));
-            tracing::warn!(target: HANDLER, %actor_type, %actor_id, %method, %error, others, "a call that nobody waits for failed");
+            let next_attempt_in = pause.map(tracing::field::debug);
+            tracing::warn!(target: HANDLER, %actor_type, %actor_id, %method, %error, attempt, next_attempt_in, others, "a call that nobody waits for failed");
         }
     }
 
@@ -52,9 +67,9 @@ impl UnawaitedFailures {
     }
 }
 
-/// Shortens a text and blanks its control characters: the names of a refused request may be unchecked.
+/// Shortens a text and escapes its control characters: the names of a refused request may be unchecked.
 fn one_line(text: &str) -> Text {
-    text.chars().take(MAX_TEXT).map(|c| if c.is_control() { ' ' } else { c }).collect()
+    error::one_line(&text.chars().take(MAX_TEXT).collect::<String>()).into()
 }
 
 #[cfg(test)]
@@ -69,6 +84,6 @@ mod tests {
         failures.report("T", "2", "m\n0", &not_running());
         let counts = failures.counts();
         assert_eq!((counts.len(), &counts[0]), (MAX_NAMED + 1, &((None, "NOT_RUNNING"), 150)));
-        assert_eq!(counts[1], ((Some(("T".into(), "m 0".into())), "NOT_RUNNING"), 2));
+        assert_eq!(counts[1], ((Some(("T".into(), "m\\n0".into())), "NOT_RUNNING"), 2));
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::metrics::Stopwatch;
+use crate::metrics::{Ending, Stopwatch};
 use crate::telemetry::SiloMetrics;
 use crate::telemetry::spans::{self, Span, SpanKind};
 use crate::types::envelope::Envelope;
@@ -69,7 +69,7 @@ impl Completion {
             }
         }
         if let Some(stopwatch) = &mut self.stopwatch {
-            stopwatch.end(error_of(&result), ended());
+            stopwatch.end(ending_of(&result), ended());
         }
         match self.recipient {
             // The receiver is gone if the caller gave up.
@@ -86,7 +86,7 @@ impl Completion {
             span.end(Some(error));
         }
         if let Some(mut stopwatch) = self.stopwatch {
-            stopwatch.end(Some(error.kind()), Instant::now());
+            stopwatch.end(Ending::Error(error.kind()), Instant::now());
         }
     }
 }
@@ -97,14 +97,26 @@ pub(crate) fn begin_call_span(metrics: &SiloMetrics, request: &mut Envelope) -> 
     spans::begin(&**tracer, SpanKind::Client, request)
 }
 
-fn error_of(result: &Result<PooledEnvelope>) -> Option<ErrorKind> {
+fn ending_of(result: &Result<PooledEnvelope>) -> Ending {
     match result {
-        Err(error) => Some(error.kind()),
-        Ok(response) => response.is_error.then(|| {
+        Err(error) => Ending::Error(error.kind()),
+        Ok(response) if !response.is_error => Ending::Succeeded,
+        Ok(response) => {
             let known = i32::try_from(response.error_code).ok().and_then(ErrorKind::from_number);
-            known.unwrap_or(ErrorKind::HandlerFailed)
-        }),
+            match known.unwrap_or(ErrorKind::HandlerFailed) {
+                ErrorKind::HandlerFailed if names_refusal(&response.response_payload) => Ending::Refused,
+                kind => Ending::Error(kind),
+            }
+        }
     }
+}
+
+/// Returns true for the data of a refusal with a name, in the form that all languages share.
+#[cold]
+fn names_refusal(data: &[u8]) -> bool {
+    type Members<'a> = std::collections::BTreeMap<&'a str, serde::de::IgnoredAny>;
+    serde_json::from_slice::<Members<'_>>(data)
+        .is_ok_and(|members| members.contains_key("type") && members.contains_key("fields"))
 }
 
 /// Receives the results of calls that were made together, exactly one for each call. Runs on the thread that

@@ -732,8 +732,7 @@ impl Engine {
     /// Counts a request that reaches no handler.
     pub(crate) fn count_refused(&self, request: &Request, error: &Error) {
         let (envelope, metrics) = (request.envelope(), self.metrics());
-        metrics.served.refused(&envelope.actor_type, &envelope.method_name, error.kind());
-        metrics.events.failed(&envelope.actor_type, "", error);
+        metrics.request_turned_away(&envelope.actor_type, &envelope.method_name, error);
     }
 
     /// Refuses a request before it reaches a handler.

@@ -9,6 +9,7 @@ use std::num::NonZero;
 
 use bytes::Bytes;
 
+pub use self::truncation_and_redaction::one_line;
 pub(crate) use self::truncation_and_redaction::{shortened, truncated};
 
 /// `Result` with Quark's [`Error`].
@@ -162,7 +163,7 @@ impl fmt::Display for Delivered {
 #[derive(Clone, PartialEq, Eq)]
 pub struct Error(Box<ErrorInner>);
 
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Eq)]
 struct ErrorInner {
     kind: ErrorKind,
     message: String,
@@ -170,6 +171,16 @@ struct ErrorInner {
     retryable: bool,
     view_version: Option<NonZero<u64>>,
     data: Bytes,
+    is_refusal: bool,
+}
+
+impl PartialEq for ErrorInner {
+    /// Compares what a caller gets. The mark of a refusal stays in its silo.
+    fn eq(&self, other: &Self) -> bool {
+        (self.kind, self.delivered, self.retryable, self.view_version)
+            == (other.kind, other.delivered, other.retryable, other.view_version)
+            && (&self.message, &self.data) == (&other.message, &other.data)
+    }
 }
 
 impl Error {
@@ -184,6 +195,7 @@ impl Error {
             retryable: kind.usually_retryable(),
             view_version: None,
             data: Bytes::new(),
+            is_refusal: false,
         }))
     }
 
@@ -220,6 +232,18 @@ impl Error {
     pub fn with_data(mut self, data: impl Into<Bytes>) -> Self {
         self.0.data = data.into();
         self
+    }
+
+    /// Marks the answer of an actor that declines a request on purpose, so that its silo counts no failure.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn marked_as_refusal(mut self) -> Self {
+        self.0.is_refusal = self.kind() == ErrorKind::HandlerFailed;
+        self
+    }
+
+    pub(crate) fn is_refusal(&self) -> bool {
+        self.0.is_refusal
     }
 
     /// Returns the machine-readable data; usually empty.

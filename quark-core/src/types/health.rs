@@ -12,7 +12,7 @@ pub enum Health {
     /// The silo or client works with its last known state, because something that it depends on has failed.
     Degraded {
         /// The failing part: `membership store`, `gossip`, `silos` if some do not answer, `min_silos` if too
-        /// few have joined, or `actors` if some take too long.
+        /// few have joined, `advertise` if others cannot reach the silo, or `actors` if some take too long.
         part: String,
         /// The reason.
         reason: String,

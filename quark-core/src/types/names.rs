@@ -44,6 +44,17 @@ impl SiloId {
         Self(format!("client:{}", uuid::Uuid::new_v4()).into())
     }
 
+    /// Generates an id for a silo from the name of the machine, the id of the process and a random part: `web-4711-9f3a`.
+    #[must_use]
+    pub fn generate() -> Self {
+        let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        let name: String = machine.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '-').collect();
+        let name = if name.is_empty() { "silo" } else { &name };
+        // Containers may share both the name and the number.
+        let random = uuid::Uuid::new_v4().as_fields().1;
+        Self(format!("{name}-{}-{random:04x}", std::process::id()).into())
+    }
+
     /// The id used for peers that do not announce themselves.
     pub(crate) fn plain() -> Self {
         Self("plain".into())

@@ -4,7 +4,7 @@ import asyncio
 from types import TracebackType
 from typing import Any, AsyncIterator, Iterable, List, Literal, Optional, Tuple, Type, Union, overload
 
-from . import _event_loop, _handlers, _logging, _process
+from . import _event_loop, _handlers, _logging, _process, _signals
 from ._shared_api import Base, ClientBase, MembershipBase, Self, SiloBase, TransportBase, results_or_raise
 from ._errors import NotRunningError, QuarkError
 from ._handlers import current
@@ -153,7 +153,7 @@ class _AsyncMethods(Base):
         first part.
         """
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
-        return AsyncParts(lambda: self._native.call_parts(message, timeout, current.get()), bytes)
+        return AsyncParts(lambda: self._call_parts(message, timeout), bytes)
 
     @overload
     async def call_many(
@@ -242,6 +242,20 @@ class Silo(SiloBase, _AsyncMethods):
     Stop every silo: one that is garbage-collected while running disappears as in a crash, with a
     ``ResourceWarning``.
     """
+
+    async def ready(self, timeout: Optional[Seconds] = None) -> None:
+        """Waits until the silo serves, which it does not before it has seen ``min_silos``, or while it is isolated.
+
+        After two seconds, a warning in the log says what it waits for. Raises ``NotRunningError`` if the silo stops, or if the
+        process gets SIGTERM or SIGINT, whose handlers run first; ``QuarkTimeoutError`` after ``timeout`` seconds.
+        """
+        future, handle = self._native.ready(_event_loop.bridge(), timeout)
+        loop = asyncio.get_running_loop()
+        try:
+            with _signals.interrupting(lambda error: loop.call_soon_threadsafe(lambda: future.done() or future.set_exception(error))):
+                await future
+        finally:
+            handle.cancel()
 
     def ownership(self, actor_type: Optional[str] = None) -> AsyncIterator[OwnershipChange]:
         """Yields the ranges of an actor type's ring that this silo gains and loses, until it is stopped.

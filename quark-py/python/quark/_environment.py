@@ -10,9 +10,8 @@ from ._types import Tls
 def silo_options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:
     """Returns the constructor arguments for ``Silo.from_env``."""
     found = _options(given, names)
-    for name in ("silo_id", "membership"):
-        if name not in found:
-            raise InvalidArgumentError(f"{name} is missing, and QUARK_{name.upper()} is not set")
+    if "membership" not in found:
+        raise InvalidArgumentError("membership is missing, and QUARK_MEMBERSHIP is not set")
     if not found.get("actors") and "storage" not in given:
         found.pop("storage", None)  # QUARK_STORAGE may be set for other programs on this machine.
     return found

@@ -26,6 +26,8 @@ Handler = Callable[[Request], Any]
 Self = TypeVar("Self", bound="Base")
 SiloT = TypeVar("SiloT", bound="SiloBase")
 ClientT = TypeVar("ClientT", bound="ClientBase")
+#: The default of `silo_id`. None is refused, because an unset variable gives it.
+_GENERATED: Any = ...
 
 
 def _import_proxy() -> Callable[..., Any]:
@@ -50,6 +52,9 @@ class Base:
     ) -> _quark.Parts:
         """Calls a method of an actor that answers in parts."""
         message = (actor_type, actor_id, method, payload, None, None, None, encoding)
+        return self._call_parts(message, timeout)
+
+    def _call_parts(self, message: Any, timeout: Optional[Seconds]) -> _quark.Parts:
         return self._native.call_parts(message, timeout, _handlers.current.get())
 
     @overload
@@ -176,7 +181,7 @@ class SiloBase(Base):
 
     def __init__(
         self,
-        silo_id: str,
+        silo_id: str = _GENERATED,
         *,
         membership: str,
         handler: Optional[Handler] = None,
@@ -222,7 +227,7 @@ class SiloBase(Base):
         Durations are in seconds, sizes in bytes.
 
         Args:
-            silo_id: Unique in the cluster.
+            silo_id: Unique in the cluster. By default, it is made of the machine's name, the process id and a random part.
             membership: The URL to find other silos: ``redis://…``, ``gossip://…``, ``static://…`` or ``memory://…``.
             handler: Handles requests for all actor types without a handler of their own.
             handlers: Handlers by actor type. Without ``handler``, the silo owns only these types and its ``actors``.
@@ -250,7 +255,7 @@ class SiloBase(Base):
             virtual_nodes: Points on the ring, the silo's weight.
             min_silos: The silo owns and serves nothing until it has seen this many silos, including itself. Until then,
                 calls to actors without an owner raise :class:`quark.NoSiloError`, and ``health`` is ``degraded``.
-                :meth:`start` does not wait for them.
+                :meth:`start` does not wait for them, :meth:`ready` does.
             default_timeout: The timeout of calls that specify none (default 30).
             max_payload: The maximum payload of requests and replies (default 4 MiB).
             inbox_capacity: The maximum number of queued and running requests per handler (default 65,536). More raise

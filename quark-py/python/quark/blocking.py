@@ -126,7 +126,7 @@ class _BlockingMethods(Base):
     ) -> "BlockingParts[bytes]":
         """Calls an actor that answers in parts: ``for part in silo.call_stream(…)``; see :meth:`quark.Silo.call_stream`."""
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
-        return BlockingParts(lambda: self._native.call_parts(message, timeout, current.get()), bytes)
+        return BlockingParts(lambda: self._call_parts(message, timeout), bytes)
 
     @overload
     def call_many(
@@ -197,6 +197,16 @@ def _changes(
 
 class Silo(SiloBase, _BlockingMethods):
     """A member of the cluster; see :class:`quark.Silo`."""
+
+    def ready(self, timeout: Optional[Seconds] = None) -> None:
+        """Blocks until the silo serves; see :meth:`quark.Silo.ready`."""
+        from . import _signals
+
+        def interrupt(error: Exception) -> None:
+            raise error
+
+        with _signals.interrupting(interrupt):
+            self._native.ready(None, timeout)
 
     def ownership(self, actor_type: Optional[str] = None) -> Iterator[OwnershipChange]:
         """Yields the ranges of the ring that this silo gains and loses, and blocks between changes; see

@@ -21,7 +21,7 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 from . import _handlers, _parts, blocking
 from ._errors import QuarkError
 from ._metrics import BOUNDS, Durations, Metric
-from ._quark import Request, __version__
+from ._quark import HelperThread, Request, __version__
 
 if TYPE_CHECKING:
     from ._messages import Letter
@@ -39,18 +39,20 @@ _replaced: List[Tuple[Any, str, Any]] = []
 def instrument(tracer_provider: Optional[TracerProvider] = None) -> None:
     """Records a span for each call and each ``enqueue``, and for each request that a handler or an actor handles.
 
-    Applies to silos that are created afterwards, and to all calls except :meth:`quark.Silo.call_many`,
-    :meth:`quark.Silo.send` and calls answered in parts. New spans are children of the current span. If there is none, the
+    Applies to silos that are created afterwards, and to all calls except :meth:`quark.Silo.call_many` and
+    :meth:`quark.Silo.send`. New spans are children of the current span. If there is none, the
     tracer provider decides whether to sample a new trace. Has no effect the second time.
     """
     if _replaced:
         return
-    from . import _actor_lifecycle, _asyncio_api, _messages
+    from . import _actor_lifecycle, _asyncio_api, _messages, _shared_api
 
     tracer = trace.get_tracer("quark", __version__, tracer_provider)
     for methods in (_asyncio_api._AsyncMethods, blocking._BlockingMethods):
         for name in ("call", "notify"):
             _replace(methods, name, _traced_call(tracer, getattr(methods, name)))
+    _replace(_shared_api.Base, "_call_parts", _traced_parts(tracer, _shared_api.Base._call_parts))
+    helper = HelperThread()
     wrap, runner = _handlers.wrap, _actor_lifecycle.Runner
     begin, end, fail, reject = runner.begin, runner.end, runner.fail, runner.reject
 
@@ -62,9 +64,12 @@ def instrument(tracer_provider: Optional[TracerProvider] = None) -> None:
             _begin_request(tracer, job.request)
         return begin(self, job)
 
-    def end_traced(self: Any, *arguments: Any) -> Any:
-        following = end(self, *arguments)  # Raises if the reply or the state cannot be encoded.
-        _end_request(None)
+    def end_traced(self: Any, job: Any, *arguments: Any) -> Any:
+        following = end(self, job, *arguments)  # Raises if the reply or the state cannot be encoded.
+        span = _served.get()
+        if span is not None and job.request is not None:  # The answer follows the save, which may fail.
+            _served.set(None)
+            job.request._after_answer(helper, functools.partial(_end, span))
         return following
 
     def fail_traced(self: Any, job: Any, actor: Any, method: Any, error: BaseException, *others: Any, **named: Any) -> Any:
@@ -143,6 +148,57 @@ def _traced_call(tracer: Tracer, original: Callable[..., Any]) -> Callable[..., 
     return call if inspect.iscoroutinefunction(original) else call_blocking
 
 
+def _traced_parts(tracer: Tracer, original: Callable[..., Any]) -> Callable[..., Any]:
+    def call_parts(self: Any, message: Any, timeout: Any) -> Any:
+        actor_type, actor_id, method, payload, correlation_id, traceparent, _, encoding = message
+        if traceparent is not None:  # The program has its own span.
+            return original(self, message, timeout)
+        span = tracer.start_span(f"{actor_type}/{method}", kind=SpanKind.CLIENT, attributes=_attributes(actor_type, method))
+        headers: Dict[str, str] = {}
+        _PROPAGATOR.inject(headers, trace.set_span_in_context(span))
+        traced = (actor_type, actor_id, method, payload, correlation_id, headers.get("traceparent"), headers.get("tracestate"), encoding)
+        try:
+            return _TracedParts(original(self, traced, timeout), span)
+        except BaseException as error:
+            _end(span, error)
+            raise
+
+    return call_parts
+
+
+class _TracedParts:
+    """The parts of an answer. Their span ends after the last one, or when the caller stops reading."""
+
+    def __init__(self, parts: Any, span: Span) -> None:
+        self._parts = parts
+        self._span: Optional[Span] = span
+
+    def next(self, bridge: Any) -> Any:
+        try:
+            ready = self._parts.next(bridge)
+        except BaseException as error:
+            self._end(error)
+            raise
+        if bridge is not None:
+            ready[0].add_done_callback(self._arrived)
+        elif not ready:
+            self._end(None)
+        return ready
+
+    def _arrived(self, ready: Any) -> None:
+        error = None if ready.cancelled() else ready.exception()
+        if ready.cancelled() or error is not None or not ready.result():
+            self._end(error)
+
+    def _end(self, error: Optional[BaseException]) -> None:
+        span, self._span = self._span, None
+        if span is not None:
+            _end(span, error)
+
+    def __del__(self) -> None:
+        self._end(None)
+
+
 def _begin_request(tracer: Tracer, request: Request) -> None:
     """Starts the span of a request and makes it current for the rest of the running context."""
     caller = _PROPAGATOR.extract({"traceparent": request.traceparent, "tracestate": request.tracestate})
@@ -162,9 +218,13 @@ def _end_request(error: Optional[BaseException]) -> None:
     span = _served.get()
     if span is not None:
         _served.set(None)
-        if error is not None:
-            _fail(span, error)
-        span.end()
+        _end(span, error)
+
+
+def _end(span: Span, error: Optional[BaseException]) -> None:
+    if error is not None:
+        _fail(span, error)
+    span.end()
 
 
 def _traced_handler(tracer: Tracer, handler: Callable[[Request], Any]) -> Callable[[Request], Any]:

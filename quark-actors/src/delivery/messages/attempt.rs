@@ -216,13 +216,18 @@ impl Attempt {
         self.note.claim.is_some().then(|| self.update(progress(&released, self.due())))
     }
 
+    /// Returns the time until the next attempt, if this one fails.
+    pub(crate) fn next_pause(&self) -> Duration {
+        pause(self.note.attempts.saturating_add(1))
+    }
+
     /// Returns the rows that have it repeated later; `None` if it is to be given up.
     pub(crate) fn failed(&self, error: &Error, now: SystemTime, give_up_after: Duration) -> Option<Rows> {
         let mut note = self.note_of(error);
         if from_millis(*note.first_failure.get_or_insert(to_millis(now))) + give_up_after <= now {
             return None;
         }
-        let progress = progress(&note, whole_millis(now + pause(note.attempts)));
+        let progress = progress(&note, whole_millis(now + self.next_pause()));
         Some(match self.queue == Queue::OUTSIDE {
             true => self.moved_with(Queue::alone(self.id()), progress),
             false => self.update(progress),
@@ -247,9 +252,9 @@ impl Attempt {
     pub(crate) fn report_given_up(&self, error: &Error) {
         let (ActorKey { actor_type, actor_id }, method, id) = (&self.actor, self.method(), self.id());
         if self.body.as_ref().is_some_and(|body| body.on_error.is_some()) {
-            tracing::debug!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, %error, "a message is replaced by its on_error");
+            tracing::debug!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error = %host::one_line(error), "a message is replaced by its on_error");
         } else {
-            tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, %error, "a message is set aside; see `quark messages list`");
+            tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error = %host::one_line(error), "a message is set aside; see `quark messages list`");
         }
     }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use quark_core::metrics::{Backlog, Instrument, InstrumentKind, MetricSet};
+use quark_core::metrics::{Backlog, Instrument, InstrumentKind, MetricSet, QueueBacklog};
 use quark_core::{Caller, Handler, Request, Result, SiloBuilder};
 use tokio::runtime::Handle;
 
@@ -18,8 +18,8 @@ use super::intake::{self, ENQUEUE};
 use crate::clock::{Alarm, Clock, ReminderPoller};
 use crate::operation::OperationOptions;
 use crate::persist::StoreLink;
-use crate::storage::PARTITIONS;
 use crate::storage::queues::{Queue, QueueSummary};
+use crate::storage::{ActorKey, PARTITIONS};
 
 /// The actor type whose ring distributes the partitions.
 pub(super) const TYPE: &str = "quark.messages";
@@ -29,6 +29,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The number of queues that are read, and woken, at a time.
 const PAGE: usize = 500;
+/// The number of queues that inspection tools get by name.
+const MAX_NAMED: usize = 20;
 
 const WAITING: Instrument = Instrument {
     name: "quark.messages.waiting",
@@ -91,8 +93,26 @@ fn backlog_of(queue: &QueueSummary, now: SystemTime, is_outdated: bool) -> Backl
     }
 }
 
+fn named(queue: &QueueSummary, now: SystemTime) -> QueueBacklog {
+    let name = |actor: &ActorKey| format!("{}/{}", actor.actor_type, actor.actor_id);
+    QueueBacklog {
+        actor: name(&queue.actor),
+        sender: queue.queue.sender().as_ref().map(name),
+        status: queue.queue.status().to_owned(),
+        length: queue.length,
+        age: now.duration_since(queue.sent).unwrap_or_default().as_secs_f64(),
+    }
+}
+
 /// By actor type.
 type Backlogs = BTreeMap<String, Backlog>;
+
+/// What a look has found.
+#[derive(Default)]
+struct Count {
+    types: Backlogs,
+    most_urgent: Vec<QueueBacklog>,
+}
 
 struct Reader {
     link: StoreLink,
@@ -100,7 +120,7 @@ struct Reader {
     caller: OnceLock<Caller>,
     runtime: OnceLock<Handle>,
     /// As of the last look, for each lane of the store.
-    backlogs: Mutex<BTreeMap<u64, Backlogs>>,
+    backlogs: Mutex<BTreeMap<u64, Count>>,
 }
 
 impl ReminderPoller for Reader {
@@ -113,7 +133,7 @@ impl ReminderPoller for Reader {
 }
 
 impl Reader {
-    fn backlogs(&self) -> MutexGuard<'_, BTreeMap<u64, Backlogs>> {
+    fn backlogs(&self) -> MutexGuard<'_, BTreeMap<u64, Count>> {
         self.backlogs.lock().expect("no panic while locked")
     }
 
@@ -158,13 +178,8 @@ impl Reader {
     }
 
     /// In a routine look, the silos of the actors know of the retries that are not due soon.
-    async fn look_through(
-        &self,
-        caller: &Caller,
-        partitions: Vec<u16>,
-        is_routine: bool,
-    ) -> Result<Backlogs> {
-        let (mut backlogs, mut after) = (Backlogs::new(), None);
+    async fn look_through(&self, caller: &Caller, partitions: Vec<u16>, is_routine: bool) -> Result<Count> {
+        let (mut backlogs, mut after) = (Count::default(), None);
         loop {
             let page = self.link.list_queues(partitions.clone(), after, PAGE).await?;
             let Some(last) = page.last() else { return Ok(backlogs) };
@@ -183,8 +198,10 @@ impl Reader {
             let outdated: BTreeSet<_> = join_all(calls).await.into_iter().flatten().collect();
             for queue in &page {
                 let backlog = backlog_of(queue, now, outdated.contains(&queue.actor));
-                backlogs.entry(queue.actor.actor_type.to_string()).or_default().add(&backlog);
+                backlogs.types.entry(queue.actor.actor_type.to_string()).or_default().add(&backlog);
+                backlogs.most_urgent.push(named(queue, now));
             }
+            QueueBacklog::keep_most_urgent(&mut backlogs.most_urgent, MAX_NAMED);
             if page.len() < PAGE {
                 return Ok(backlogs);
             }
@@ -221,10 +238,14 @@ impl Handler for ReaderHandler {
 
     fn backlogs(&self) -> Backlogs {
         let mut all = Backlogs::new();
-        for (actor_type, backlog) in self.0.backlogs().values().flatten() {
+        for (actor_type, backlog) in self.0.backlogs().values().flat_map(|count| &count.types) {
             all.entry(actor_type.clone()).or_default().add(backlog);
         }
         all
+    }
+
+    fn queue_backlogs(&self) -> Vec<QueueBacklog> {
+        self.0.backlogs().values().flat_map(|count| count.most_urgent.clone()).collect()
     }
 
     fn collect_metrics(&self, metrics: &mut MetricSet) {

@@ -36,3 +36,18 @@ pub(crate) fn truncated(message: &str) -> Text {
     const LIMIT: usize = 16 * 1024;
     message[..message.floor_char_boundary(LIMIT)].into()
 }
+
+/// Returns a text with escapes for the characters that would end its line, or steer a terminal.
+#[doc(hidden)]
+#[must_use]
+pub fn one_line(text: &(impl fmt::Display + ?Sized)) -> String {
+    let mut line = String::new();
+    for c in text.to_string().chars() {
+        if c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
+            line.extend(c.escape_default());
+        } else {
+            line.push(c);
+        }
+    }
+    line
+}

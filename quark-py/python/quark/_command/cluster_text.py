@@ -30,7 +30,7 @@ def silos(report: Report, with_rates: bool) -> List[str]:
         else:
             row += [duration(silo["uptime"]) if is_known else "-", silo["version"] or "older", silo["endpoint"]]
         rows.append(row)
-    return output.table([[output.printable(cell) for cell in row] for row in rows])
+    return output.table([[output.printable(cell) for cell in row] for row in rows], names=(0,))
 
 
 def fitting_silos(report: Report, with_rates: bool, most: int) -> List[str]:
@@ -39,7 +39,7 @@ def fitting_silos(report: Report, with_rates: bool, most: int) -> List[str]:
     if len(lines) <= most:
         return lines
     named = {problem["silo"] for problem in report["problems"]}
-    rows = sorted(zip(report["silos"], lines[1:]), key=lambda row: row[0]["id"] not in named)
+    rows = sorted(zip(report["silos"], lines[1:]), key=lambda row: (row[0]["id"] not in named, row[0]["health"] == "healthy"))
     return [lines[0], *(row for _, row in rows[: most - 2]), f"and {len(rows) - most + 2} other silos"]
 
 
@@ -54,7 +54,7 @@ def methods(report: Report, most: int) -> List[str]:
     for method in report["methods"][:most]:
         errors = ", ".join(sorted(method["errors"], key=lambda code: -float(method["errors"][code])))
         rows.append([output.printable(method["name"]), *rates(method["requests"]), errors])
-    return output.table(rows) if len(rows) > 1 else []
+    return output.table(rows, names=(0,)) if len(rows) > 1 else []
 
 
 def actors(report: Report, most: int) -> List[str]:
@@ -64,7 +64,7 @@ def actors(report: Report, most: int) -> List[str]:
         name = output.printable(f"{actor['actor_type']}/{actor['actor_id']}")
         cells = [number(actor["rate"]), f"{actor['busy']:.0%}", f"{actor['waiting']:,}"]
         rows.append([name, output.printable(actor["silo"]), *cells])
-    return output.table(rows) if len(rows) > 1 else []
+    return output.table(rows, names=(0, 1)) if len(rows) > 1 else []
 
 
 def events(report: Report, most: int) -> List[str]:

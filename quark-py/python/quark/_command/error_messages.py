@@ -68,6 +68,8 @@ def _membership(options: Options) -> str:
     scheme, _, rest = (options.membership or "").partition("://")
     if scheme != "gossip":
         servers = rest.rpartition("@")[2].partition("/")[0]
+        if options.command in ("status", "top"):
+            return f"is Redis running at {servers}? meanwhile, --via HOST:PORT asks the HTTP server of a silo"
         return f"is Redis running at {servers}? gossip needs no server: --membership gossip://127.0.0.1:0"
     seeds = [part[len("seed=") :] for part in rest.partition("?")[2].split("&") if part.startswith("seed=")]
     if not seeds:
@@ -97,7 +99,7 @@ _HINTS: List[Tuple[Type[BaseException], Callable[[Options], str]]] = [
     (errors.NotOwnerError, lambda options: "the cluster is changing; try again"),
     (errors.MembershipUnavailableError, _membership),
     (errors.UnauthenticatedError, lambda options: "check --tls-authority, --tls-certificate and --tls-key"),
-    (errors.IdInUseError, lambda options: "take another: quark silo ID"),
+    (errors.IdInUseError, lambda options: "take another: quark " + ("run --id ID" if options.command == "run" else "silo ID")),
     (errors.AddressInUseError, lambda options: "port 0 lets the system choose"),
     (errors.IsolatedError, lambda options: "the owner is cut off from the others; try again later"),
     (errors.IncompatibleError, lambda options: "does --cluster name the cluster of these silos?"),

@@ -1,7 +1,7 @@
 """Runs a command and converts errors to one-line messages and exit codes."""
 
 import sys
-from typing import Optional, Sequence
+from typing import Callable, Optional, Sequence
 
 from .._errors import InvalidArgumentError
 from . import error_messages, output
@@ -17,17 +17,22 @@ BROKEN_PIPE = 141
 
 def run(argv: Optional[Sequence[str]]) -> int:
     """Runs a command and returns its exit code."""
+    return run_with(lambda: parse(sys.argv[1:] if argv is None else argv))
+
+
+def run_with(parsed: Callable[[], Options]) -> int:
+    """Same as `run`, with a function that provides the options."""
     output.prepare()
     options: Optional[Options] = None
     try:
         try:
-            options = parse(sys.argv[1:] if argv is None else argv)
+            options = parsed()
             output.direct_log(getattr(options, "verbose", 0))
             return options.run(options)
         finally:
             sys.stdout.flush()
-    except SystemExit as ended:  # Raised by argparse after printing the help.
-        return OK if ended.code is None else int(ended.code)
+    except SystemExit as ended:  # Raised by argparse after printing the help, or by the program of `quark run`.
+        return _say(ended.code, FAILED) if isinstance(ended.code, str) else ended.code or OK
     except UsageError as error:
         return _say(f"{error} (hint: {error.program} --help)", USAGE)
     except KeyboardInterrupt:

@@ -98,7 +98,7 @@ def _list(options: Options, messages: _quark.Messages) -> int:
     else:
         rows = itertools.chain([_HEADINGS], map(_row, found))
         while block := list(itertools.islice(rows, _BLOCK)):
-            print("\n".join(output.table(block)))
+            print("\n".join(output.table(block, names=(0, 1, 3, 4, 8))))
     if messages.left_out():
         output.warn(f"{messages.left_out():,} more are behind these (hint: --all lists them)")
     return 0

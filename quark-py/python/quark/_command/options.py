@@ -40,6 +40,11 @@ class Options(argparse.Namespace):
     allow_plaintext: bool
     quiet: bool
 
+    reload: bool
+    workers: int
+    drain: float
+    via: Optional[str]
+
     actor_type: str
     actor_id: str
     method: str
@@ -73,9 +78,15 @@ class Options(argparse.Namespace):
     tls_key: Optional[str]
 
     def url(self) -> str:
-        """Returns the membership URL, which is required."""
+        """Returns the membership URL, which is required unless ``quark run`` runs in this folder."""
         if not self.membership:
-            raise self.refused("--membership URL is missing, and QUARK_MEMBERSHIP is not set")
+            from . import local_cluster
+
+            runs = local_cluster.runs()
+            if not runs:
+                raise self.refused("--membership URL is missing, and QUARK_MEMBERSHIP is not set; no `quark run` runs in this folder")
+            self.cluster = runs[0].cluster if self.cluster == "quark" else self.cluster
+            self.membership = local_cluster.membership(runs)
         return self.membership
 
     def tls(self) -> Optional[Tls]:
@@ -93,8 +104,9 @@ class Options(argparse.Namespace):
 
     def client(self, kind: "Type[Client]", **others: Any) -> "Client":
         """Creates a client for the cluster."""
+        url = self.url()  # May change the cluster.
         return kind(
-            membership=self.url(),
+            membership=url,
             cluster=self.cluster,
             start_timeout=self.start_timeout,
             tls=self.tls(),
@@ -131,7 +143,7 @@ Exit codes: 0 success, 1 failure, 2 invalid usage, 130 interrupted."""
 
 
 #: Each is a module of this package.
-COMMANDS = ("silo", "call", "actors", "status", "top", "web", "state", "messages", "ring", "certs", "version")
+COMMANDS = ("run", "silo", "call", "actors", "status", "top", "web", "state", "messages", "ring", "certs", "version")
 
 
 def _command(name: str) -> Any:
@@ -155,7 +167,7 @@ def parse(argv: Sequence[str]) -> Options:
         parser.set_defaults(command=name, run=command.run)
         return _unmarked(parser.parse_intermixed_args(_marked(argv[1:]), Options()))
     about = "".join(f"\n  quark {name:8} {_command(name).HELP}" for name in COMMANDS)
-    parser = Parser("quark", f"Runs silos, calls actors and shows the members of a Quark cluster.\n{about}", EPILOG)
+    parser = Parser("quark", f"Runs actors, calls them and looks into a Quark cluster.\n{about}", EPILOG)
     parser.add_argument("--version", action="version", version=_command("version").text(), help="the same as quark version")
     parser.add_argument("command", metavar="COMMAND", choices=list(COMMANDS), help="described by quark COMMAND --help")
     return parser.parse_args(argv, Options())

@@ -10,6 +10,8 @@ from typing import List, Sequence, TextIO
 
 #: Bars from one eighth to eight eighths of a character.
 _BLOCKS = "▏▎▍▌▋▊▉█"
+#: The width below which no column of names is shortened.
+_SHORTEST_NAME = 12
 
 
 def prepare() -> None:
@@ -84,10 +86,23 @@ def fitting(text: str) -> str:
     return padded(text, columns()).rstrip() if sys.stdout.isatty() else text.rstrip()
 
 
-def table(rows: Sequence[Sequence[str]]) -> List[str]:
-    """Returns the lines of a table."""
+def table(rows: Sequence[Sequence[str]], names: Sequence[int] = ()) -> List[str]:
+    """Returns the lines of a table. If it is too wide for the terminal, the columns `names` give way to the others."""
     widths = [max(map(width, column)) for column in zip(*rows)]
+    excess = sum(widths) + 2 * (len(widths) - 1) - columns() if names and sys.stdout.isatty() else 0
+    for _ in range(excess):
+        widest = max(names, key=widths.__getitem__)
+        widths[widest] -= widths[widest] > _SHORTEST_NAME
+    rows = [[_shortened(cell, size) for cell, size in zip(row, widths)] for row in rows]
     return [fitting("  ".join(map(padded, row, widths))) for row in rows]
+
+
+def _shortened(name: str, columns: int) -> str:
+    """Leaves out the middle of a name that is too wide, because names often differ only at their ends."""
+    if width(name) <= columns:
+        return name
+    end = name[-(columns // 4) :]
+    return padded(name, columns - width(end)).rstrip() + end
 
 
 def has_blocks(stream: TextIO) -> bool:

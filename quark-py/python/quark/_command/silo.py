@@ -50,6 +50,10 @@ def add_options(sub: argparse.ArgumentParser) -> None:
 
 def run(options: Options) -> int:
     """Runs a silo until it is told to leave."""
+    name = options.silo_id or ""
+    module = name.partition(":")[0]
+    if os.path.isfile(f"{module}.py") or os.path.isfile(f"{module}/__init__.py") or module.endswith(".py"):
+        output.warn(f"this is an echo silo with the id {name} (hint: `quark run {name}` runs the actors of that module)")
     return asyncio.run(_SiloProcess(options).run())
 
 

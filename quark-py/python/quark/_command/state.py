@@ -77,12 +77,12 @@ def run(options: Options) -> int:
             raise options.refused(output.printable(str(error))) from None
     elif options.action == "list":
         rows = [_row(record) for record in records(store, *options.words)]
-        print("\n".join(output.table([("TYPE", "ID", "BYTES", "SCHEMA", "WRITTEN", "BY"), *rows])))
+        print("\n".join(output.table([("TYPE", "ID", "BYTES", "SCHEMA", "WRITTEN", "BY"), *rows], names=(0, 1, 5))))
     elif options.action == "export":
         _export(options, store)
     elif options.action == "reminders":
         rows = [_reminder_row(reminder) for reminder in reminders(store, *options.words)]
-        print("\n".join(output.table([("TYPE", "ID", "NAME", "DUE", "EVERY", "PROBLEM"), *rows])))
+        print("\n".join(output.table([("TYPE", "ID", "NAME", "DUE", "EVERY", "PROBLEM"), *rows], names=(0, 1, 2, 5))))
     elif options.action == "retry":
         if not store.retry(*options.words):
             raise options.refused(output.printable(f"{'/'.join(options.words[:2])} has no reminder {options.words[2]}"))

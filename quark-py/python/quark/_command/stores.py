@@ -4,7 +4,7 @@ import argparse
 import os
 
 from .. import _quark
-from . import output
+from . import local_cluster, output
 from .options import Options
 
 
@@ -19,7 +19,11 @@ def add_option(sub: argparse.ArgumentParser) -> None:
 
 
 def opened(options: Options, may_be_new: bool = False) -> _quark.Store:
-    """Opens the store, which is required."""
+    """Opens the store, which is required unless ``quark run`` has one in this folder."""
+    if options.storage is None and not _quark.variable("QUARK_MEMBERSHIP"):
+        options.storage = local_cluster.storage()
+        if options.cluster == "quark":
+            options.cluster = next((run.cluster for run in local_cluster.runs()), options.cluster)
     if options.storage is None:
         raise options.refused("--storage URL is missing, and QUARK_STORAGE is not set")
     if options.storage.startswith("memory:"):

@@ -1,15 +1,13 @@
 """The command ``quark top``."""
 
 import argparse
-import json
 import shutil
 import sys
 import time
 from typing import List
 
-from ..blocking import Client
-from . import cluster_text
-from .options import Options, add_cluster, seconds
+from . import cluster_text, observer
+from .options import Options, seconds
 
 HELP = "watch a cluster: problems, silos, methods, busy actors and events"
 DESCRIPTION = """\
@@ -22,20 +20,19 @@ FIRST = 1.0
 
 def add_options(sub: argparse.ArgumentParser) -> None:
     """Adds the arguments of the command."""
-    add_cluster(sub)
+    observer.add_options(sub)
     sub.add_argument("--interval", metavar="S", type=seconds, default=2.0, help="seconds between two looks (default: 2)")
     sub.add_argument("--once", action="store_true", help="print one report, after a second")
 
 
 def run(options: Options) -> int:
     """Polls the cluster and shows it."""
-    options.check_discovery()
     is_screen = sys.stdout.isatty() and not options.once
-    with options.client(Client) as client:
-        client._native.look(None)
+    with observer.connected(options) as look:
+        look(None)
         time.sleep(FIRST)
         while True:
-            report = json.loads(client._native.look(None))
+            report = look(None)
             lines = shutil.get_terminal_size((80, 24)).lines - 1 if is_screen else 60
             text = cluster_text.joined(_parts(report, lines))
             # Clears the screen.
@@ -50,7 +47,10 @@ def _parts(report: cluster_text.Report, lines: int) -> List[List[str]]:
     problems = cluster_text.problems(report)
     title = f"cluster {report['cluster']}, {time.strftime('%H:%M:%S', time.localtime(report['time']))}"
     state = ":" if problems else ": no problems" if report["silos"] else ": no silos"
-    head = [title + state, *problems[: max(lines // 4, 3)]]
+    most = max(lines // 4, 3)
+    head = [title + state, *problems[:most]]
+    if len(problems) > most:
+        head.append(f"and {len(problems) - most} more, which `quark status` shows")
     silos = cluster_text.fitting_silos(report, with_rates=True, most=max(lines // 3, 5))
     left = max(lines - len(head) - len(silos) - 6, 9) // 3
     return [

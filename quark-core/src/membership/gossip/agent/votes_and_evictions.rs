@@ -49,7 +49,7 @@ impl GossipAgent {
                 }
                 Action::WithdrawVote(silo) => drop(self.suspects.remove(&instance(&silo))),
                 Action::Evict(silo) => {
-                    self.monitor.log_eviction(&silo);
+                    self.monitor.log_eviction(&silo, &self.views);
                     has_news |= self.evicted.insert(instance(&silo), self.monitor.now()).is_none();
                     if self.evicted.len() > MAX_INSTANCES_PER_KEY {
                         let oldest = self

@@ -59,7 +59,7 @@ impl<V: StoreBackend> RedisAgent<V> {
                 let is_leaving =
                     matches!(row, SiloRow::Readable(row) if row.status == SiloStatus::ShuttingDown);
                 if !is_leaving && counter <= silo.incarnation {
-                    self.monitor.log_eviction(&silo);
+                    self.monitor.log_eviction(&silo, &self.views);
                 }
                 self.await_store(store.end_incarnation(&silo)).await?;
             }

@@ -1,0 +1,121 @@
+"""`quark run`, and the commands that find it in its folder."""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import time
+from pathlib import Path
+from typing import Any, Callable, ContextManager, Dict
+
+import pytest
+
+from command_for_tests import ENVIRONMENT, Child, child, printed, run, wrong
+from support import LIMIT
+
+SHOP = """\
+import quark
+
+class Cart(quark.Actor[int]):
+    async def add(self) -> int:
+        self.state += 1
+        return self.state
+"""
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "shop.py").write_text(SHOP)
+    return tmp_path
+
+
+def running(*arguments: str, **variables: str) -> ContextManager[Child]:
+    return child("run", *arguments, stderr=subprocess.STDOUT, env={**ENVIRONMENT, **variables})
+
+
+def status_when(holds: Callable[[Dict[str, Any]], bool]) -> Dict[str, Any]:
+    deadline = time.monotonic() + LIMIT
+    while not holds(report := json.loads(run("status", "--json").stdout)):
+        assert time.monotonic() < deadline, report
+    return dict(report)
+
+
+def test_a_file_with_a_class_answers_calls_and_keeps_its_states() -> None:
+    with running("shop") as first:
+        first.wait_for(r"^running Cart; states are in \.quark/states\.db$")
+        assert printed("call", "Cart", "ann", "add") == "1\n"
+        assert first.end(signal.SIGTERM) == 0
+        assert re.search(r"INFO quark\.silo: stopped", first.text)
+    assert printed("state", "show", "Cart", "ann") == "1\n"
+    with running("./shop.py:Cart") as second:
+        second.wait_for("^running Cart")
+        assert printed("call", "Cart", "ann", "add") == "2\n"
+    assert "no `quark run` runs in this folder" in wrong("call", "Cart", "ann", "add", code=2), "it was killed"
+
+
+def test_a_reload_keeps_the_states_and_outlasts_a_mistake(folder: Path) -> None:
+    with running("shop", "--reload") as service:
+        service.wait_for("^running Cart")
+        assert printed("call", "Cart", "ann", "add") == "1\n"
+        (folder / "shop.py").write_text(SHOP + "oops(\n")
+        service.wait_for(r"SyntaxError[^$]*waiting for a change")
+        (folder / "shop.py").write_text(SHOP.replace("+= 1", "+= 5"))
+        service.wait_for(r"waiting for a change[\s\S]*^running Cart")
+        assert printed("call", "Cart", "ann", "add") == "6\n"
+        assert service.end(signal.SIGINT) == 0
+
+
+def test_workers_are_one_cluster_are_restarted_and_end_with_their_supervisor(folder: Path) -> None:
+    (folder / "shop.py").write_text(f"{SHOP}\n    def pid(self) -> int:\n        import os\n        return os.getpid()\n")
+    with running("shop", "--workers", "2", "--id", "shop") as service:
+        service.wait_for("^running Cart")
+        assert printed("call", "Cart", "ann", "add") == "1\n"
+        os.kill(int(printed("call", "Cart", "ann", "pid")), signal.SIGKILL)
+        service.wait_for(r"has ended with the code -9, and starts again[\s\S]*quark\.silo: started")
+        report = status_when(lambda report: len(report["silos"]) == 2 and not report["problems"])
+        assert [silo["id"] for silo in report["silos"]] == ["shop-1", "shop-2"]
+        assert printed("call", "Cart", "ann", "add") == "2\n"
+        service.process.kill()
+        service.wait_for(r"quark\.silo: stopped[\s\S]*quark\.silo: stopped")
+
+
+def test_only_the_classes_that_a_module_defines_run(folder: Path) -> None:
+    (folder / "orders.py").write_text(
+        "import quark\nfrom shop import Cart\nclass Base(quark.Actor): pass\n"
+        "class Order(Base):\n    def place(self): raise ValueError('a\\nINFO b \\x1b[31m')\n"
+    )
+    with running("orders") as service:
+        service.wait_for(r"Cart is only imported, and does not run here; add shop:Cart[\s\S]*^running Order;")
+        wrong("call", "Order", "7", "place")
+        service.wait_for(r"^    INFO b \\x1b\[31m$")
+
+
+def test_a_silo_that_waits_for_others_says_so_and_stops_on_a_signal() -> None:
+    with running("shop", QUARK_MIN_SILOS="2") as service:
+        service.wait_for("WARNING quark.silo: the program waits until its silo serves .* waits for 2 silos")
+        assert "(min_silos)" in wrong("call", "Cart", "ann", "add")
+        assert service.end(signal.SIGTERM) == 0
+
+
+@pytest.mark.parametrize(
+    ("target", "source", "problem"),
+    [
+        ("shops", "", "there is no module shops"),
+        ("shop:Basket", "", "shop has no 'Basket'; it has Cart"),
+        ("other", "from shop import Cart", "defines no subclass of quark.Actor .* quark run shop:Cart"),
+        ("other:app", "app = 3", "other:app must be a subclass"),
+        ("other", SHOP + "    def __init__(self, prices): ...", r"functools.partial\(Cart, …\), and run that as MODULE:NAME"),
+    ],
+)
+def test_a_wrong_target_is_named(folder: Path, target: str, source: str, problem: str) -> None:
+    (folder / "other.py").write_text(source)
+    assert re.search(problem, wrong("run", target, code=2))
+
+
+def test_an_error_in_the_import_ends_all_workers_with_its_traceback(folder: Path) -> None:
+    (folder / "shop.py").write_text("import missing_library\n")
+    ended = run("run", "shop", "--workers", "2")
+    assert ended.returncode == 1
+    assert 'shop.py", line 1' in ended.stderr and "missing_library" in ended.stderr and "importlib" not in ended.stderr

@@ -1,0 +1,87 @@
+"""The command ``quark run``.
+
+It turns its options into the variables of each silo. `service` runs one silo with the actors that `discovery` finds: in this
+process, or in one that `supervisor` starts and restarts.
+"""
+
+import argparse
+import contextlib
+import os
+from typing import Dict
+
+from ..._quark import new_silo_id, variable
+from .. import local_cluster, output
+from ..options import Options, add_cluster, count, seconds
+
+HELP = "run the actors of a module"
+DESCRIPTION = """\
+Runs a silo with the actors of a program until Ctrl-C or SIGTERM, then leaves the cluster.
+
+  quark run shop            the actor classes that the module or package defines, or lists in __all__
+  quark run shop.py         the same for a file
+  quark run shop:Cart       one class; the name may also be that of a functools.partial, or of a list
+
+Settings come from the options and from the variables of Silo.from_env. Without a membership, the silo keeps the states in
+.quark/states.db, and other commands in this folder find it."""
+
+#: The options that stand for a variable.
+_SETTINGS = (
+    "silo_id", "membership", "cluster", "storage", "listen", "advertise", "http", "tls_authority", "tls_certificate", "tls_key"
+)
+
+
+def add_options(sub: argparse.ArgumentParser) -> None:
+    """Adds the arguments of the command."""
+    sub.add_argument("words", metavar="MODULE", nargs="+", help="a module, a file, or MODULE:NAME")
+    sub.add_argument("--reload", action="store_true", help="restart when a Python file changes")
+    sub.add_argument("--workers", metavar="N", type=count, default=1, help="run N silos, each in a process (default: 1)")
+    sub.add_argument("--drain", metavar="S", type=seconds, default=10.0, help="the time for a stop, in seconds (default: 10)")
+    for option, name, value, text in (
+        ("--id", "silo_id", "ID", "the silo's id (default: generated)"),
+        ("--storage", "storage", "URL", "the store for the states, as in sqlite:PATH or redis://HOST"),
+        ("--listen", "listen", "HOST:PORT", "(default: 127.0.0.1:0)"),
+        ("--advertise", "advertise", "HOST:PORT", "the endpoint that others dial (default: --listen)"),
+        ("--http", "http", "HOST:PORT", "serve probes, metrics and the cluster's page there"),
+    ):
+        sub.add_argument(option, metavar=value, dest=name, default=variable(f"QUARK_{name.upper()}"), help=text)
+    add_cluster(sub)
+
+
+def run(options: Options) -> int:
+    """Runs the silos until they are told to leave."""
+    from .service import Service, set_up_log
+    from .supervisor import Supervisor
+
+    shared = {name: getattr(options, name) for name in _SETTINGS if getattr(options, name) is not None}
+    if options.allow_plaintext:
+        shared["allow_plaintext"] = "true"
+    service = Service(options.words, options.drain, options.start_timeout, options.verbose)
+    is_supervised = options.reload or options.workers > 1
+    with contextlib.ExitStack() as stack:
+        if options.membership is None:
+            shared["storage"] = options.storage or local_cluster.new_storage()
+            urls = stack.enter_context(local_cluster.joined(options.cluster, options.workers, shared["storage"]))
+        else:
+            urls = [options.membership] * options.workers
+            if options.storage is None:
+                output.warn("states are lost when the last silo stops, or one crashes (hint: --storage URL keeps them)")
+        if is_supervised:  # A worker that restarts keeps its id.
+            shared.setdefault("silo_id", new_silo_id())
+        silos = [_variables(options, {**shared, "membership": url}, index) for index, url in enumerate(urls)]
+        if is_supervised:
+            set_up_log(options.verbose)
+            return Supervisor(service, silos, options.reload).run()
+        os.environ.update(silos[0])
+        return service.run_alone()
+
+
+def _variables(options: Options, settings: Dict[str, str], index: int) -> Dict[str, str]:
+    """Returns the variables of a silo. Workers have numbered ids, and consecutive ports."""
+    if options.workers > 1:
+        settings["silo_id"] += f"-{index + 1}"
+        settings["min_silos"] = variable("QUARK_MIN_SILOS") or str(options.workers // 2 + 1)
+        for name in ("listen", "advertise", "http"):
+            host, _, port = settings.get(name, "").rpartition(":")
+            if port.isdecimal() and int(port):
+                settings[name] = f"{host}:{int(port) + index}"
+    return {f"QUARK_{name.upper()}": value for name, value in settings.items()}

@@ -1,0 +1,111 @@
+"""Imports a program's modules, and finds their actors."""
+
+import functools
+import importlib
+import inspect
+import logging
+import os
+import sys
+from types import ModuleType
+from typing import Any, List, Sequence
+
+from ..._actor_encoding import methods_of
+from ..._actors import Actor
+from .. import output
+from ..options import UsageError
+
+
+class ProgramError(Exception):
+    """The program has raised an exception during its import, which is the cause."""
+
+
+def actors(targets: Sequence[str]) -> List[Any]:
+    """Returns the classes and partials that these modules, files and ``MODULE:NAME`` stand for."""
+    sys.path.insert(0, os.getcwd())
+    found: List[Any] = []
+    modules = []
+    for target in targets:
+        place, colon, name = target.partition(":")
+        module = _import(place)
+        found += [actor for actor in (_named(module, name) if colon else _defined(module)) if actor not in found]
+        modules += [] if colon else [module]
+    kinds = list(map(_class_of, found))
+    for kind in {kind for module in modules for kind in _classes(module)}:
+        if not any(issubclass(run, kind) for run in kinds):
+            text = "%s is only imported, and does not run here; add %s:%s to the command if it should"
+            logging.getLogger("quark.run").warning(text, kind.__name__, kind.__module__, kind.__name__)
+    return found
+
+
+def _refused(problem: str) -> UsageError:
+    return UsageError(output.printable(problem), "quark run")
+
+
+def _import(place: str) -> ModuleType:
+    is_path = place.endswith(".py") or os.sep in place
+    name = place
+    if is_path:
+        if not os.path.exists(place):
+            raise _refused(f"there is no file {place}")
+        name = _make_importable(os.path.abspath(place))
+    if not all(name.split(".")):
+        raise _refused(f"MODULE {place!r}: must be a module, a file or MODULE:NAME, as in shop, shop.py and shop:Cart")
+    try:
+        module = importlib.import_module(name)
+    except Exception as error:
+        if isinstance(error, ModuleNotFoundError) and f"{name}.".startswith(f"{error.name}."):
+            raise _refused(f"there is no module {name}, neither in {os.getcwd()} nor installed") from None
+        raise ProgramError(f"{place} cannot be imported") from error
+    meant = place if is_path else f"{name}.py"
+    if os.path.isfile(meant) and not os.path.isdir(name):
+        origin = getattr(module, "__file__", None)
+        if origin is None or not os.path.samefile(origin, meant):
+            raise _refused(f"Python has another module of the name {name}; rename {meant}")
+    return module
+
+
+def _make_importable(path: str) -> str:
+    """Puts the folder above a file's package on the search path, and returns the name of its module."""
+    folder, name = os.path.split(path.removesuffix(".py").removesuffix(f"{os.sep}__init__"))
+    while os.path.exists(os.path.join(folder, "__init__.py")) and os.path.basename(folder):
+        folder, name = os.path.dirname(folder), f"{os.path.basename(folder)}.{name}"
+    sys.path.insert(0, folder)
+    return name
+
+
+def _class_of(actor: Any) -> Any:
+    return actor.func if isinstance(actor, functools.partial) else actor
+
+
+def _is_actor(value: Any) -> bool:
+    kind = _class_of(value)
+    return isinstance(kind, type) and issubclass(kind, Actor) and kind is not Actor
+
+
+def _classes(module: ModuleType) -> List[Any]:
+    """Returns the actor classes in a module, except those that can only be bases."""
+    public = [value for name, value in vars(module).items() if not name.startswith("_") and isinstance(value, type)]
+    return [kind for kind in public if _is_actor(kind) and not inspect.isabstract(kind) and methods_of(kind).callable]
+
+
+def _defined(module: ModuleType) -> List[Any]:
+    """Returns the classes of a module itself. It may import others only to call them."""
+    exported = [getattr(module, name, None) for name in getattr(module, "__all__", ())]
+    classes = _classes(module)
+    own = [kind for kind in classes if kind in exported or f"{kind.__module__}.".startswith(f"{module.__name__}.")]
+    if not own:
+        imported = [f"{kind.__module__}:{kind.__name__}" for kind in classes]
+        hint = f"; to run those that it imports: quark run {' '.join(imported)}" if imported else ""
+        raise _refused(f"{module.__name__} defines no subclass of quark.Actor with a public method{hint}")
+    return own
+
+
+def _named(module: ModuleType, name: str) -> List[Any]:
+    if not hasattr(module, name):
+        there = ", ".join(kind.__name__ for kind in _classes(module)) or "no actors"
+        raise _refused(f"{module.__name__} has no {name!r}; it has {there}")
+    value = getattr(module, name)
+    named = list(value) if isinstance(value, (list, tuple)) else [value]
+    if not named or not all(map(_is_actor, named)):
+        raise _refused(f"{module.__name__}:{name} must be a subclass of quark.Actor, a functools.partial of one, or a list of them")
+    return named

@@ -1,0 +1,154 @@
+"""One silo with a program's actors, from its import to its stop. Its settings are environment variables."""
+
+import asyncio
+import contextlib
+import logging
+import os
+import signal
+import socket
+import sys
+import time
+import traceback
+from types import FrameType
+from typing import Any, Callable, List, NamedTuple, Optional
+
+from ..._asyncio_api import Silo
+from ..._errors import NotRunningError
+from ..._quark import variable
+from .. import local_cluster, output, suggestions
+from ..options import UsageError
+from ..silo import SIGNAL_DEBOUNCE
+from . import discovery
+
+#: What a silo tells its supervisor, in the words of systemd.
+STARTED, STOPPING = "READY=1", "STOPPING=1"
+
+log = logging.getLogger("quark.run")
+
+
+class Service(NamedTuple):
+    """What all silos of a run have in common."""
+
+    targets: List[str]
+    drain: float
+    start_timeout: Optional[float]
+    verbose: int
+
+    def run_alone(self) -> int:
+        """Runs the silo in this process. Returns the exit code."""
+        return self.run(tell_systemd, None, greets=True)
+
+    def run(self, tell: Callable[[str], object], supervisor: Optional[socket.socket], greets: bool, name: str = "") -> int:
+        """Runs the silo until a signal, or until the other end of `supervisor` is closed. `name` begins its lines in the log."""
+        handler = set_up_log(self.verbose, name)
+        try:
+            # Otherwise the program's own `basicConfig` would have no effect.
+            logging.root.removeHandler(handler)
+            actors = discovery.actors(self.targets)
+        except discovery.ProgramError as error:
+            _print_program_error(error)
+            return 1
+        finally:
+            if not logging.root.handlers:
+                logging.root.addHandler(handler)
+        return asyncio.run(_Life(self, actors, tell, greets).run(supervisor))
+
+
+class _Life:
+    """A silo from its start to its stop."""
+
+    def __init__(self, service: Service, actors: List[Any], tell: Callable[[str], object], greets: bool) -> None:
+        self._service, self._tell, self._greets = service, tell, greets
+        self._types = [getattr(actor, "func", actor).type_name for actor in actors]
+        self._signalled_at: Optional[float] = None
+        try:
+            self._silo = Silo.from_env(actors=actors, start_timeout=service.start_timeout)
+        except TypeError as error:
+            hint = ", and run that as MODULE:NAME" if "functools.partial" in str(error) else ""
+            raise UsageError(output.printable(f"{error}{hint}"), "quark run") from error
+
+    async def run(self, supervisor: Optional[socket.socket]) -> int:
+        loop, leave = asyncio.get_running_loop(), asyncio.Event()
+        for number in (signal.SIGINT, signal.SIGTERM):
+            loop.add_signal_handler(number, leave.set)
+            signal.signal(number, self._signalled)  # Runs even while a method blocks the loop.
+        if supervisor is not None:
+            loop.add_reader(supervisor, leave.set)
+        starting, leaving = asyncio.ensure_future(self._start()), asyncio.ensure_future(leave.wait())
+        try:
+            await asyncio.wait([starting, leaving], return_when=asyncio.FIRST_COMPLETED)
+            if starting.done():
+                starting.result()
+                await leaving
+            self._tell(STOPPING)
+        finally:
+            if supervisor is not None:
+                loop.remove_reader(supervisor)
+            starting.cancel()
+            leaving.cancel()
+            await self._silo.stop(self._service.drain)
+        return 0
+
+    async def _start(self) -> None:
+        await self._silo.start()
+        # Before the silo serves, because the next one may be started only after this.
+        self._tell(STARTED)
+        with contextlib.suppress(NotRunningError):
+            await self._silo.ready()
+            if self._greets:
+                print("\n".join(map(output.printable, self._greeting())), flush=True)
+
+    def _greeting(self) -> List[str]:
+        storage = variable("QUARK_STORAGE") or "memory"
+        place = storage.removeprefix("sqlite:") if storage.startswith("sqlite:") else storage.partition(":")[0]
+        lines = [f"running {', '.join(self._types)}; states are in {place}"]
+        if self._silo.http_endpoint:
+            lines.append(f"the page is at http://{self._silo.http_endpoint}")
+        if local_cluster.runs():
+            quark = suggestions.program()
+            lines.append(f"in another terminal in this folder: {quark} actors, {quark} call {self._types[0]} ID METHOD, {quark} top")
+        return lines
+
+    def _signalled(self, number: int, frame: Optional[FrameType]) -> None:
+        if self._signalled_at is None:
+            self._signalled_at = time.monotonic()
+        elif time.monotonic() - self._signalled_at > SIGNAL_DEBOUNCE:
+            os._exit(128 + number)
+
+
+def _print_program_error(error: discovery.ProgramError) -> None:
+    """Prints the traceback from the program's first frame on."""
+    cause: Any = error.__cause__
+    trace = cause.__traceback__
+    while trace is not None and trace.tb_frame.f_globals.get("__package__") in (__package__, "importlib"):
+        trace = trace.tb_next
+    traceback.print_exception(type(cause), cause, trace)
+    print(f"quark: {output.printable(str(error))}", file=sys.stderr, flush=True)
+
+
+class _Lines(logging.Formatter):
+    """Indents all lines of a record but the first, and escapes control characters: no text can pass for a record."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        return "\n    ".join(map(output.printable, super().format(record).split("\n")))
+
+
+def set_up_log(verbose: int, name: str = "") -> logging.Handler:
+    """Sends the log of Quark and of the program to stderr."""
+    handler = logging.StreamHandler(sys.stderr)
+    prefix = f"{name} " if name else ""
+    handler.setFormatter(_Lines(f"%(asctime)s {prefix}%(levelname)s %(name)s: %(message)s", "%Y-%m-%d %H:%M:%S"))
+    logging.root.addHandler(handler)
+    logging.root.setLevel(logging.INFO)
+    own = logging.getLogger("quark")
+    own.handlers[:], own.propagate = [], True
+    own.setLevel(logging.DEBUG if verbose else logging.NOTSET)
+    return handler
+
+
+def tell_systemd(state: str) -> None:
+    """Does nothing unless systemd has started this process with ``Type=notify``."""
+    address = os.environ.get("NOTIFY_SOCKET")
+    if address:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as to:
+            to.sendto(state.encode(), address.replace("@", "\0", 1) if address.startswith("@") else address)

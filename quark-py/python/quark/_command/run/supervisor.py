@@ -1,0 +1,132 @@
+"""Runs silos in processes of their own, and restarts them after a crash or a change of the program."""
+
+import contextlib
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import time
+from types import FrameType
+from typing import Dict, List, Optional
+
+from ..silo import SIGNAL_DEBOUNCE
+from .service import STARTED, STOPPING, Service, log, tell_systemd
+from .sources import Sources
+
+#: Seconds between two looks at the workers.
+_POLL = 0.05
+#: Seconds before a worker that has ended is started again.
+_RESTART_PAUSE = 1.0
+#: Seconds beyond the drain time after which a worker that does not stop is killed.
+_GRACE = 5.0
+#: With `-c`, a file in the folder could replace a module of Python before Quark is imported.
+_WORKER = f"import sys; sys.path[:] = filter(None, sys.path); from {__package__}.worker import main; sys.exit(main())"
+
+
+class _Worker:
+    """The process of one silo."""
+
+    def __init__(self, service: Service, variables: Dict[str, str], greets: bool, name: str) -> None:
+        self._socket, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+        self._socket.setblocking(False)
+        self._has_started = False
+        self._ended_at: Optional[float] = None
+        with theirs:
+            line = [sys.executable, "-c", _WORKER, json.dumps([sys.argv[0], theirs.fileno(), service, greets, name])]
+            # In a session of its own, so that only the supervisor gets Ctrl-C.
+            self.process = subprocess.Popen(line, env={**os.environ, **variables}, pass_fds=[theirs.fileno()], start_new_session=True)
+
+    def has_started(self) -> bool:
+        with contextlib.suppress(OSError):
+            self._has_started = self._has_started or self._socket.recv(100) == STARTED.encode()
+        return self._has_started
+
+    def ended_for(self) -> Optional[float]:
+        """Returns the seconds since its end was noticed; None while it runs."""
+        if self._ended_at is None and self.process.poll() is not None:
+            self._ended_at = time.monotonic()
+        return None if self._ended_at is None else time.monotonic() - self._ended_at
+
+    def stop(self) -> None:
+        self._socket.close()
+
+
+class Supervisor:
+    """Keeps one worker for each set of variables running."""
+
+    def __init__(self, service: Service, silos: List[Dict[str, str]], reloads: bool) -> None:
+        self._service = service
+        # Python takes a cached module for current if size and second of its file are the same.
+        self._silos = [{**silo, "PYTHONDONTWRITEBYTECODE": "1"} if reloads else silo for silo in silos]
+        self._sources = Sources(service.targets) if reloads else None
+        self._workers: List[_Worker] = []
+        self._signalled_at: Optional[float] = None
+
+    def run(self) -> int:
+        """Returns the exit code: after a signal, or if the first start fails without ``--reload``."""
+        for number in (signal.SIGINT, signal.SIGTERM):
+            signal.signal(number, self._signalled)
+        try:
+            while self._signalled_at is None:
+                failure = self._serve()
+                self._stop_all()
+                if failure is not None and self._sources is None:
+                    return failure
+                if failure is not None:
+                    log.error("the program does not start; waiting for a change")
+                    while not self._is_interrupted():
+                        time.sleep(_POLL)
+            return 0
+        finally:
+            for worker in self._workers:
+                worker.process.kill()
+
+    def _serve(self) -> Optional[int]:
+        """Runs the workers until a signal or a change. Returns an exit code if one of them does not start."""
+        self._workers = [self._start(index, greets=index == 0) for index in range(len(self._silos))]
+        is_up = False
+        while not self._is_interrupted():
+            for index, worker in enumerate(self._workers):
+                ended_for = worker.ended_for()
+                if ended_for is not None and not is_up and not worker.has_started():
+                    return max(worker.process.returncode, 1)
+                if ended_for is not None and ended_for >= _RESTART_PAUSE:
+                    log.warning("worker %d has ended with the code %d, and starts again", index + 1, worker.process.returncode)
+                    worker.stop()
+                    self._workers[index] = self._start(index, greets=False)
+            if not is_up and all(worker.has_started() for worker in self._workers):
+                is_up = True
+                tell_systemd(STARTED)
+            time.sleep(_POLL)
+        if self._signalled_at is not None:
+            tell_systemd(STOPPING)
+        return None
+
+    def _start(self, index: int, greets: bool) -> _Worker:
+        return _Worker(self._service, self._silos[index], greets, f"[{index + 1}]" if len(self._silos) > 1 else "")
+
+    def _is_interrupted(self) -> bool:
+        changed = self._sources and self._sources.changed()
+        if changed:
+            log.info("%s has changed; restarting", changed)
+        return bool(changed) or self._signalled_at is not None
+
+    def _stop_all(self) -> None:
+        deadline = time.monotonic() + self._service.drain + _GRACE
+        for worker in self._workers:
+            worker.stop()
+        for number, worker in enumerate(self._workers, 1):
+            try:
+                worker.process.wait(max(deadline - time.monotonic(), 0))
+            except subprocess.TimeoutExpired:
+                log.error("worker %d does not stop, and is killed", number)
+                worker.process.kill()
+                worker.process.wait()
+
+    def _signalled(self, number: int, frame: Optional[FrameType]) -> None:
+        if self._signalled_at is None:
+            self._signalled_at = time.monotonic()
+        elif time.monotonic() - self._signalled_at > SIGNAL_DEBOUNCE:
+            raise SystemExit(128 + number)

@@ -1,0 +1,29 @@
+"""The process of one silo under a supervisor. It stops when the supervisor closes their socket, or is killed."""
+
+import contextlib
+import json
+import os
+import socket
+import sys
+
+from .. import exit_codes
+from ..options import Options
+from .service import Service
+
+
+def main() -> int:
+    """Runs the silo, and returns the exit code."""
+    membership, cluster = os.environ["QUARK_MEMBERSHIP"], os.environ["QUARK_CLUSTER"]
+    return exit_codes.run_with(lambda: Options(command="run", run=_run, membership=membership, cluster=cluster))
+
+
+def _run(options: Options) -> int:
+    sys.argv[0], descriptor, service, greets, name = json.loads(sys.argv.pop())
+    with socket.socket(fileno=descriptor) as supervisor:
+        supervisor.set_inheritable(False)
+
+        def tell(state: str) -> None:
+            with contextlib.suppress(OSError):
+                supervisor.send(state.encode())
+
+        return Service(*service).run(tell, supervisor, greets, name)
