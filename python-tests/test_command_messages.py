@@ -146,8 +146,7 @@ def test_messages_for_a_type_that_nobody_runs_are_named_by_each_command(tmp_path
         stored = run("call", "Typo", "1", "book", "--enqueue", env=bank.both)
         assert stored.returncode == 0 and "waits until a silo runs the type Typo" in stored.stderr
     exported = run("state", "export", env=bank.store)
-    assert exported.returncode == 0 and "the store has messages, and the export has neither" in exported.stderr
-    assert "the store has messages" in run("state", "import", input=exported.stdout, env=bank.store).stderr
+    assert exported.returncode == 0 and '"type":"Typo"' in exported.stdout
     assert "the actor has messages" in run("state", "delete", "Typo", "1", env=bank.store).stderr
     assert printed("state", "delete", "Account", "ann", env=bank.store) == ""
     with silo_on(storage) as silo:  # It counts the messages when it starts.

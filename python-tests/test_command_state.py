@@ -1,9 +1,12 @@
 """`quark state`, beside a silo that uses the same store."""
 
+import asyncio
 import json
 import re
+import subprocess
+import sys
 from pathlib import Path
-from typing import Any, Dict, Iterator, List
+from typing import Any, Dict, Iterator, List, Tuple
 
 import pytest
 
@@ -11,6 +14,7 @@ import quark
 from quark.testing import Cluster
 
 from command_for_tests import CLUSTER, printed, run, wrong
+from support import until
 
 
 class Cart(quark.Actor[Dict[str, int]]):
@@ -122,6 +126,65 @@ def test_reminders_are_listed_and_moved_and_those_that_were_set_aside_can_go_on(
     assert "Sender/1 has no reminder send" in wrong("state", "retry", "Sender", "1", "send", "--storage", url, code=2)
 
 
+class Shop(quark.Actor[int]):
+    sales = quark.Log[Dict[str, int]]()
+    stock = quark.Map[Tuple[str, int], int]()
+
+    def sell(self, count: int) -> int:
+        for number in range(count):
+            self.sales.append({"number": number})
+            self.stock["ü\0", number] = number
+        self.sales.trim(before=1)
+        self.enqueue(self.silo.actor(Cart, "ann").add, "apple", count)
+        self.enqueue(self.silo.actor(Cart, "ann").add, "apple", 1)
+        return self.sales.end
+
+    def close(self) -> None:
+        self.delete()
+
+    def look(self) -> Any:
+        return self.sales.start, self.sales.blocking.last(1), self.stock.blocking.items(limit=1, reverse=True)
+
+
+def test_a_whole_cluster_moves_to_another_kind_of_store(url: str, redis_url: str, cluster_name: str):
+    def start(storage: str, *actors: Any) -> quark.blocking.Silo:
+        return quark.blocking.Silo("a", membership=f"memory://{cluster_name}", cluster=cluster_name, actors=actors, storage=storage)
+
+    old, new = (["--storage", storage, "--cluster", cluster_name] for storage in (url, redis_url))
+    with start(url, Shop) as silo:
+        assert silo.actor(Shop, "1", idempotency_key="order 17").sell(2500) == 2500
+    shown = run("state", "show", "Shop", "1", *old)
+    assert (shown.stdout, shown.stderr) == ("0\n", "log sales: 2499 entries from position 1\nmap stock\n")
+    assert states("show", "Shop", "1", "sales", *old).splitlines()[:2] == [
+        '{"type":"Shop","id":"1","log":"sales","start":1}',
+        '{"type":"Shop","id":"1","log":"sales","position":1,"encoding":"json","schema":1,"value":{"number":1}}',
+    ]
+    assert re.search(r"Shop +1 +sell +order 17 +\d{4}-", states("keys", *old))
+    lines = states("export", *old)
+    # An import that was interrupted goes on where it has stopped.
+    assert states("import", *new, input="".join(lines.splitlines(True)[:3000])) == "3000 imported\n"
+    assert states("import", *new, input=lines) == "2005 imported, 3000 kept (--replace overwrites)\n"
+    assert states("import", "--replace", *new, input=lines) == "5005 imported\n"
+    assert states("export", *new) == lines
+    with start(redis_url, Shop, Cart) as silo:
+        assert silo.actor(Shop, "1", idempotency_key="order 17").sell(2500) == 2500
+        assert silo.actor(Shop, "1").look() == [1, [{"number": 2499}], [[["ü\0", 2499], 2499]]]
+        asyncio.run(until("the messages have arrived", lambda: silo.actor(Cart, "ann").add("apple", 0) == 2501))
+    gap = '{"type":"Shop","id":"1","log":"sales","position":2501,"encoding":"json","schema":1,"value":{}}'
+    assert "line 1: position=2501: the log sales goes on at 2500" in wrong("state", "import", *new, input=gap, code=2)
+
+
+def test_a_log_is_followed_until_its_actor_is_deleted(url: str):
+    with quark.blocking.Silo("a", membership="gossip://127.0.0.1:0", cluster=CLUSTER, actors=[Shop], storage=url) as silo:
+        silo.actor(Shop, "1").sell(3)
+        at = ["--membership", f"gossip://127.0.0.1:0?seed={silo.silos()[0].labels['quark.gossip']}", "--cluster", CLUSTER]
+        assert "the log sales now begins at 1" in wrong("follow", "Shop", "1", "sales", "--start", "0", *at, code=2)
+        with subprocess.Popen([sys.executable, "-m", "quark", "follow", "Shop", "1", "sales", "--last", "1", *at], stdout=subprocess.PIPE) as command:
+            assert command.stdout.readline() == b'{"position":2,"value":{"number":2}}\n'
+            silo.actor(Shop, "1").close()
+            assert command.wait(60) == 0 and command.stdout.read() == b""
+
+
 def test_the_store_may_be_a_redis(redis_url: str, cluster_name: str):
     at = ["--storage", redis_url, "--cluster", cluster_name]
     line = '{"type":"Cart","id":"ann","encoding":"json","schema":2,"state":null}\n'
@@ -134,7 +197,7 @@ def test_the_store_may_be_a_redis(redis_url: str, cluster_name: str):
     "words, says",
     [
         ("list", "--storage URL is missing, and QUARK_STORAGE is not set"),
-        ("show Cart --storage sqlite:x.db", "show takes TYPE ID after it"),
+        ("show Cart --storage sqlite:x.db", r"show takes TYPE ID \[NAME\] after it"),
         ("list Cart ann --storage sqlite:x.db", "list takes at most TYPE after it"),
         ("retry Cart ann --storage sqlite:x.db", "retry takes TYPE ID NAME after it"),
         ("list --storage memory://x", "memory:// is within one process"),

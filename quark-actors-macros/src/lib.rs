@@ -236,6 +236,12 @@ fn expand(
         #[derive(Clone)]
         pub struct #reference(::quark_actors::ActorRef);
 
+        impl ::std::convert::AsRef<::quark_actors::ActorRef> for #reference {
+            fn as_ref(&self) -> &::quark_actors::ActorRef {
+                &self.0
+            }
+        }
+
         impl #this {
             #[doc = #documentation]
             pub fn at(

@@ -9,9 +9,11 @@ pub use crate::actor::Failure;
 pub use crate::delivery::DueCall;
 #[doc(hidden)]
 pub use crate::directory::{Blocker, Insight, Stack};
-pub use crate::directory::{Host, Job, SILENCE_TIMEOUT, Turns, Work};
+pub use crate::directory::{Collections, Host, Job, SILENCE_TIMEOUT, Turns, Work};
+pub use crate::following::{Follower, Start, StateListing};
 pub use crate::options::{Options, Supervisor};
 pub use crate::persist::StoredState;
+pub use crate::shelves::{Item, KeyPart, MapKey, MapRange};
 pub use crate::simulated_network::SimulatedNetwork;
 use crate::storage::{self, StorageUrl, Store, StoreOptions};
 pub use crate::turn_changes::{Then, TurnChanges};

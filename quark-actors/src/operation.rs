@@ -70,7 +70,7 @@ pub(crate) fn digest(bytes: &[u8]) -> u128 {
     u128::from_be_bytes(Md5::digest(bytes).into())
 }
 
-/// The settings of an actor type for keys, messages and jobs.
+/// The settings of an actor type for keys, messages, jobs and collections.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct OperationOptions {
@@ -84,6 +84,10 @@ pub struct OperationOptions {
     pub jobs: Vec<Text>,
     /// The parameters of each method. Without them, the same arguments in another spelling count as other arguments of a key.
     pub parameters: Vec<(Text, Vec<Parameter>)>,
+    /// The type has logs or maps, so a silo without a store for them does not start.
+    pub has_collections: bool,
+    /// The logs that others may follow. Without this list, they may follow all whose names have no leading `_`.
+    pub logs: Option<Vec<Text>>,
 }
 
 /// A parameter of a method whose arguments are JSON or MessagePack.
@@ -105,6 +109,8 @@ impl Default for OperationOptions {
             max_jobs: 100,
             jobs: Vec::new(),
             parameters: Vec::new(),
+            has_collections: false,
+            logs: None,
         }
     }
 }

@@ -1,11 +1,13 @@
-//! The messages and keys of one commit, and the conditions under which it may be stored.
+//! The messages, keys and items of one commit, and the conditions under which it may be stored.
 
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use prost::Message as _;
 use quark_core::{Error, ErrorKind, Result};
 
 use crate::letter::{Addressed, Body};
+use crate::shelves::ItemChanges;
 use crate::storage::ActorKey;
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::queues::{MessageId, Queue, StoredMessage};
@@ -22,30 +24,48 @@ pub(crate) struct Rows(Option<Box<Lists>>);
 struct Lists {
     conditions: Vec<Condition>,
     changes: Vec<RowChange>,
+    items: Option<Arc<ItemChanges>>,
     /// The size of the messages that were [enqueued](Rows::enqueue).
     bytes: usize,
 }
 
 impl Rows {
     pub(crate) fn new(conditions: Vec<Condition>, changes: Vec<RowChange>) -> Self {
-        Self(Some(Box::new(Lists { conditions, changes, bytes: 0 })))
+        Self(Some(Box::new(Lists { conditions, changes, items: None, bytes: 0 })))
     }
 
     /// Returns true if nothing changes. Conditions alone need no commit.
     pub(crate) fn is_empty(&self) -> bool {
-        self.changes().is_empty()
+        self.changes().is_empty() && self.items().is_none()
     }
 
     pub(crate) fn has_conditions(&self) -> bool {
         self.0.as_ref().is_some_and(|lists| !lists.conditions.is_empty())
     }
 
+    /// Returns the changes of messages and keys.
     pub(crate) fn changes(&self) -> &[RowChange] {
         self.0.as_ref().map_or(&[], |lists| &lists.changes)
     }
 
     pub(crate) fn push(&mut self, change: RowChange) {
         self.0.get_or_insert_default().changes.push(change);
+    }
+
+    pub(crate) fn items(&self) -> Option<&Arc<ItemChanges>> {
+        self.0.as_ref()?.items.as_ref()
+    }
+
+    /// Adds changes of collections that apply after these rows.
+    pub(crate) fn add_items(&mut self, later: ItemChanges) {
+        match &mut self.0.get_or_insert_default().items {
+            Some(items) => Arc::make_mut(items).append(later),
+            none => *none = Some(Arc::new(later)),
+        }
+    }
+
+    pub(crate) fn drop_items(&mut self) {
+        self.0.iter_mut().for_each(|lists| lists.items = None);
     }
 
     /// Adds rows that apply after these.
@@ -55,6 +75,7 @@ impl Rows {
             lists.conditions.append(&mut later.conditions);
             lists.changes.append(&mut later.changes);
             lists.bytes += later.bytes;
+            later.items.into_iter().for_each(|items| self.add_items(Arc::unwrap_or_clone(items)));
         }
     }
 
@@ -111,6 +132,7 @@ impl Rows {
     pub(crate) fn keep_messages_to_others(&mut self, actor_type: &str, actor_id: &str) {
         let is_other = |to: &ActorKey| &*to.actor_type != actor_type || &*to.actor_id != actor_id;
         if let Some(lists) = &mut self.0 {
+            lists.items = None;
             lists.changes.retain(|change| matches!(change, RowChange::Append { to, .. } if is_other(to)));
         }
     }
@@ -137,7 +159,7 @@ impl Rows {
 
     /// Returns the parts of a commit that is sent at this time.
     pub(crate) fn into_commit(self, now: SystemTime) -> (Vec<Condition>, Vec<RowChange>) {
-        let Lists { conditions, mut changes, .. } = self.0.map(|lists| *lists).unwrap_or_default();
+        let Lists { conditions, mut changes, items, .. } = self.0.map(|lists| *lists).unwrap_or_default();
         for change in &mut changes {
             if let RowChange::Append { message, .. } = change
                 && message.sent == SystemTime::UNIX_EPOCH
@@ -145,6 +167,7 @@ impl Rows {
                 message.sent = now;
             }
         }
+        changes.extend(items.map(|items| RowChange::Items(Arc::unwrap_or_clone(items).into_write())));
         (conditions, changes)
     }
 }

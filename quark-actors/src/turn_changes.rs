@@ -1,11 +1,13 @@
-//! The side effects that a turn requests: timers, reminders, messages and deactivation. They apply only if the turn succeeds.
+//! The side effects that a turn requests: timers, reminders, messages, collections and deactivation. They apply only if the turn succeeds.
 
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use quark_core::{Error, MAX_TIMEOUT, Result, Text};
 
 use crate::rows::Rows;
 use crate::schedule::{ReminderOp, Schedule};
+use crate::shelves::{Edits, Index};
 
 /// The settings of a timer. A [`Duration`] converts to a timer with that interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +71,8 @@ pub struct TurnChanges {
     timers: Vec<(Text, Option<Timer>)>,
     reminders: Vec<ReminderOp>,
     rows: Rows,
+    /// Shared with the turn's handles of collections.
+    edits: OnceLock<Arc<Mutex<Edits>>>,
     /// This is the last turn of its job.
     ends_job: bool,
 }
@@ -79,8 +83,41 @@ type Parts = (Option<Then>, Vec<(Text, Option<Timer>)>, Vec<ReminderOp>, Rows);
 impl TurnChanges {
     /// Takes the changes that are stored, and leaves those that wait for the end of the turn.
     pub(crate) fn take_stored(&mut self) -> Self {
+        self.take_edits();
         let (reminders, rows) = (std::mem::take(&mut self.reminders), std::mem::take(&mut self.rows));
         Self { reminders, rows, ..Self::default() }
+    }
+
+    /// Returns the turn's changes of collections. They begin with `index`.
+    pub(crate) fn edits(&self, index: impl FnOnce() -> Index) -> Arc<Mutex<Edits>> {
+        self.edits.get_or_init(|| Arc::new(Mutex::new(Edits::new(index())))).clone()
+    }
+
+    /// Returns these changes if the turn has used a collection.
+    pub(crate) fn used_edits(&self) -> Option<MutexGuard<'_, Edits>> {
+        self.edits.get().map(|edits| edits.lock().expect("no panic while locked"))
+    }
+
+    fn take_edits(&mut self) {
+        let taken = self.used_edits().and_then(|mut edits| edits.take());
+        taken.into_iter().for_each(|items| self.rows.add_items(items));
+    }
+
+    /// Returns the function to call when all that was [taken](Self::take_stored) is stored.
+    pub(crate) fn confirmation(&self) -> impl FnOnce() + use<> {
+        let taken = self.edits.get().cloned().zip(self.used_edits().map(|edits| edits.index().version()));
+        move || {
+            taken
+                .into_iter()
+                .for_each(|(edits, version)| edits.lock().expect("no panic while locked").confirm(version))
+        }
+    }
+
+    /// Returns the error of the turn's last read of a collection that the store has failed. A turn that fails with it should pass it
+    /// on unchanged, so that a call with a key is repeated.
+    #[must_use]
+    pub fn read_error(&self) -> Option<Error> {
+        self.used_edits()?.read_error().cloned()
     }
 
     pub(crate) fn then(&self) -> Option<Then> {
@@ -103,7 +140,8 @@ impl TurnChanges {
         self.ends_job
     }
 
-    pub(crate) fn into_parts(self) -> Parts {
+    pub(crate) fn into_parts(mut self) -> Parts {
+        self.take_edits();
         (self.then, self.timers, self.reminders, self.rows)
     }
 
@@ -140,10 +178,12 @@ impl TurnChanges {
         Ok(())
     }
 
-    /// Returns true if reminders or messages were changed and not stored yet.
+    /// Returns true if reminders, messages or collections were changed and not stored yet.
     #[must_use]
     pub fn has_reminders(&self) -> bool {
-        !self.reminders.is_empty() || !self.rows.is_empty()
+        !self.reminders.is_empty()
+            || !self.rows.is_empty()
+            || self.used_edits().is_some_and(|edits| edits.has_changes())
     }
 
     /// Cancels the reminder with this name, if there is one.

@@ -60,6 +60,11 @@ impl ActorRef {
         self
     }
 
+    /// Returns the silo or client, the type and id of the actor, and the time limit.
+    pub(crate) fn address(&self) -> (&Caller, (Text, Text), Option<Duration>) {
+        (&self.caller, (self.actor_type.clone(), self.id.clone()), self.timeout)
+    }
+
     fn prepare(&self, method: &str, arguments: &impl Serialize) -> Result<Call> {
         let actor = (self.actor_type.clone(), self.id.clone());
         let call = self.caller.call(actor, method, encode_arguments(arguments)?).encoding(JSON);
@@ -106,6 +111,12 @@ impl ActorRef {
     pub async fn notify(&self, method: &str, arguments: impl Serialize) -> Result<()> {
         let call = self.prepare(method, &arguments)?;
         call.one_way().await
+    }
+}
+
+impl AsRef<Self> for ActorRef {
+    fn as_ref(&self) -> &Self {
+        self
     }
 }
 

@@ -69,15 +69,15 @@ const LAYERS: &[&[&str]] = &[
 
 /// The same for `quark-actors`.
 const ACTOR_LAYERS: &[&[&str]] = &[
-    &["messages"],
+    &["messages", "collections"],
     &["rust_actors"],
     &["host"],
     &["directory", "simulated_network"],
-    &["handover", "delivery"],
+    &["handover", "delivery", "following"],
     &["actor"],
     &["persist", "turn_changes", "options"],
     &["rows"],
-    &["schedule", "letter", "operation"],
+    &["schedule", "letter", "operation", "shelves"],
     &["storage", "typed_calls", "refusal"],
     &["clock", "codec"],
 ];

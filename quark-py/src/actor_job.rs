@@ -18,6 +18,7 @@ use crate::args;
 use crate::async_or_blocking::{ResultSink, ReturnValue, begin};
 use crate::asyncio_bridge::{Bridge, CancelHandle, LoopEvent};
 use crate::call_envelopes::CallArguments;
+use crate::collections::Collections;
 use crate::errors::OrRaise as _;
 use crate::inherited_context::{self, CallOrigin, Scope};
 use crate::operations::{self, Receipt};
@@ -406,6 +407,11 @@ impl Job {
             Some(first) => job.on_error(changes, first.get().0, letter).map(|()| None),
             None => job.enqueue(changes, letter).map(|id| Some(Receipt(id))),
         })
+    }
+
+    /// Returns the actor's logs and maps.
+    fn collections(&self, py: Python<'_>) -> PyResult<Collections> {
+        self.change(py, |job, changes| Ok(Collections(job.collections(changes))))
     }
 
     fn cancel_jobs(&self, py: Python<'_>) -> PyResult<()> {

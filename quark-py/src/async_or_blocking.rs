@@ -28,7 +28,10 @@ pub(crate) enum ReturnValue {
     Many(Vec<Result<Bytes>>),
     Envelope(Box<quark_core::Envelope>),
     Silos(Arc<View>),
+    Other(Conversion),
 }
+
+type Conversion = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
 
 impl ReturnValue {
     fn into_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
@@ -49,6 +52,7 @@ impl ReturnValue {
             }
             Self::Envelope(envelope) => Py::new(py, Envelope::from(*envelope))?.into_any(),
             Self::Silos(view) => version_and_silos(py, &view)?.unbind(),
+            Self::Other(convert) => convert(py)?,
         })
     }
 }

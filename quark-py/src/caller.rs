@@ -5,13 +5,16 @@ use std::sync::{Arc, Mutex, OnceLock};
 use bytes::Bytes;
 use pyo3::prelude::*;
 use pyo3::types::{PyList, PyTuple};
+use quark_actors::host::{Follower, Start, StateListing};
 use quark_actors::messages;
+use quark_actors::storage::ActorKey;
 use quark_core::{Caller as CoreCaller, ClusterWatch, Error, ErrorKind, Health, SiloId, host};
 
 use crate::args;
 use crate::async_or_blocking::{BlockingCalls, ResultSink, ReturnValue, begin, begin_calls, run, run_calls};
 use crate::asyncio_bridge::{Bridge, CancelHandle};
 use crate::call_envelopes::{self, CallArguments};
+use crate::collections::{Pages, Source};
 use crate::envelope::Envelope;
 use crate::errors::{OrRaise as _, raise};
 use crate::inherited_context::{self, CallOrigin};
@@ -164,6 +167,38 @@ impl Caller {
         }
         let stored = async move { enqueuing.await.map(|()| ReturnValue::Nothing) };
         run(py, bridge, inherited_context::run_in(context, || host::inheriting(stored)))
+    }
+
+    /// Follows a log from a position, or else from its last entries.
+    fn follow(
+        &self,
+        actor_type: &Bound<'_, PyAny>,
+        actor_id: &Bound<'_, PyAny>,
+        log: &str,
+        start: Option<u64>,
+        last: u64,
+        timeout: &Bound<'_, PyAny>,
+    ) -> PyResult<Pages> {
+        let caller = self.caller_for_calls(timeout.py(), None)?;
+        let actor = ActorKey::new(args::text("actor_type", actor_type)?, args::text("actor_id", actor_id)?);
+        let start = start.map_or(Start::Last(last), Start::At);
+        Ok(Pages::new(Source::Log(Follower::new(
+            &caller,
+            actor,
+            log,
+            start,
+            args::timeout("timeout", timeout)?,
+        ))))
+    }
+
+    /// Lists the stored states of a type.
+    fn states(&self, actor_type: &str, timeout: &Bound<'_, PyAny>) -> PyResult<Pages> {
+        let caller = self.caller_for_calls(timeout.py(), None)?;
+        Ok(Pages::new(Source::States(StateListing::new(
+            &caller,
+            actor_type,
+            args::timeout("timeout", timeout)?,
+        ))))
     }
 
     /// Calls an actor, and returns the parts of the answer. With `or_whole`, a single reply is accepted too.

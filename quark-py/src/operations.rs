@@ -54,6 +54,10 @@ pub(crate) fn options(settings: &Bound<'_, PyDict>) -> PyResult<OperationOptions
             "give_up_after" => options.give_up_after = args::time_span("give_up_after", &value)?,
             "max_jobs" => options.max_jobs = value.extract().unwrap_or(usize::MAX),
             "jobs" => options.jobs = value.extract::<Vec<String>>()?.into_iter().map(Text::from).collect(),
+            "has_collections" => options.has_collections = value.extract()?,
+            "logs" => {
+                options.logs = Some(value.extract::<Vec<String>>()?.into_iter().map(Text::from).collect())
+            }
             "parameters" => {
                 for (method, parameters) in value.extract::<Vec<(String, Parameters)>>()? {
                     options.parameters.push((method.into(), parameters.into_iter().map(parameter).collect()));

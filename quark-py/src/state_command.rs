@@ -63,6 +63,10 @@ fn reminders(store: &dyn storage::Store) -> Result<&dyn ReminderStore> {
 pub(crate) struct Store(Arc<dyn storage::Store>);
 
 impl Store {
+    pub(crate) fn inner(&self) -> Arc<dyn storage::Store> {
+        self.0.clone()
+    }
+
     pub(crate) fn messages(&self) -> StoredMessages {
         StoredMessages::of(&self.0)
     }

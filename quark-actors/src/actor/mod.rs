@@ -23,6 +23,7 @@ mod survivors;
 mod timers;
 mod view;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quark_core::host::{self, RequestScope, Turn};
@@ -45,6 +46,7 @@ use crate::options::OnFailure;
 use crate::persist::{self, Change, Finding, NewState, RecordWriter, StoredState, Task};
 use crate::rows::Rows;
 use crate::schedule::RunningReminder;
+use crate::shelves::Index;
 use crate::storage::Reminder;
 use crate::storage::commit::{Found, Outcome};
 use crate::turn_changes::{Then, Timer, TurnChanges};
@@ -1015,6 +1017,11 @@ impl<O: Clone, T> Actor<O, T> {
         self.writer.state().cloned()
     }
 
+    /// Returns the index of the collections as last stored.
+    pub(crate) fn index(&self) -> Option<Arc<Index>> {
+        self.writer.index().cloned()
+    }
+
     /// Returns the newest state that this silo knows for the interleaved methods of an object.
     pub(crate) fn state_for(&self, origin: u64) -> Option<StoredState> {
         let survivors =
@@ -1030,6 +1037,11 @@ impl<O: Clone, T> Actor<O, T> {
     /// Returns true if the object with this number takes calls.
     pub(crate) fn serves(&self, origin: u64) -> bool {
         self.origin == origin && self.is_serving()
+    }
+
+    /// Returns true until the object with this number has had its last step.
+    pub(crate) fn has_object(&self, origin: u64) -> bool {
+        self.origin == origin && self.object.is_some()
     }
 
     /// Returns true if the actor has an object, or still writes for one.

@@ -12,6 +12,7 @@ use quark_core::host::{self, Activity, CallKey, RequestScope};
 use quark_core::{Error, ErrorKind, Request, Result, Text};
 use tokio::sync::oneshot;
 
+use super::collections::Collections;
 use super::insight::Insight;
 use super::loans::Loan;
 use super::one_commit::{OneCommit, Subject};
@@ -344,6 +345,15 @@ impl<H: Host> Job<H> {
         self.saver().finish_job(changes)
     }
 
+    /// Returns the actor's logs and maps. In a turn or a hook, writes are added to `changes`.
+    #[must_use]
+    pub fn collections(&self, changes: &TurnChanges) -> Collections {
+        match &self.role {
+            Role::Interleaved(visit) => visit.collections(),
+            _ => self.saver().collections(changes),
+        }
+    }
+
     /// Checks that the actor can have reminders.
     ///
     /// # Errors
@@ -529,14 +539,20 @@ impl<H: Host> Job<H> {
                     answer(stored);
                 })
             }
-            Role::Granted(wish) => Box::new(move |stored| {
-                drop(wish);
-                answer(stored);
-            }),
+            Role::Granted(wish) => {
+                let show_collections = wish.visit().after_turn(&success.changes);
+                Box::new(move |stored| {
+                    show_collections(&stored);
+                    drop(wish);
+                    answer(stored);
+                })
+            }
             Role::Loan(wish, loan) => {
                 let is_deleted = success.changes.then() == Some(Then::Delete);
                 let shown = if is_deleted { Some(None) } else { success.state.clone().map(Some) };
+                let show_collections = wish.visit().after_turn(&success.changes);
                 let answer = Box::new(move |stored: Result<bool>| {
+                    show_collections(&stored);
                     shown.filter(|_| stored.is_ok()).into_iter().for_each(|state| wish.visit().show(state));
                     answer(stored);
                 });

@@ -18,11 +18,13 @@ use tokio::time::Instant;
 
 use super::Directory;
 use super::job::{Host, Job, Work};
+use super::saver::SaveTarget as _;
 use super::slot::{Slot, silo_ended};
 use super::visit::{Asked, Visit};
 use crate::actor::{Answer, Cancel, Claim, Failure, Success, Ticket};
 use crate::persist::StoredState;
 use crate::schedule::Schedule;
+use crate::shelves::{Index, ItemChanges};
 use crate::storage::ActorKey;
 use crate::storage::commit::RowChange;
 use crate::storage::queues::{Queue, StoredMessage};
@@ -35,6 +37,8 @@ pub(super) const SAVE: &str = "quark.loan.save";
 /// How long a borrower asks again if no owner could be reached, and the pause between its attempts.
 const PATIENCE: Duration = Duration::from_secs(60);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The interval at which it looks whether its own object has ended.
+const OBJECT_CHECK: Duration = Duration::from_millis(5);
 
 // ---- The borrower ------------------------------------------------------------------------------------------------
 
@@ -77,6 +81,7 @@ impl<H: Host> Borrowings<H> {
             step: lent.step,
             owner,
             state: Arc::new(Mutex::new(state.clone())),
+            index: lent.index.unwrap_or_default(),
             request: Mutex::new(Some(request)),
         });
         Job::borrowed(asked, loan, state).run();
@@ -99,6 +104,10 @@ pub(super) fn borrow<H: Host>(ticket: Ticket<Asked<H>>) {
     let borrowing = async move {
         let (directory, began) = (slot.directory(), Instant::now());
         let Some(caller) = directory.caller() else { return asked.refuse(silo_ended()) };
+        // While two silos run the actor, the other one would lend at once, and the object would have two turns.
+        while slot.read(|actor| actor.has_object(claim.origin)) && !directory.is_dropped() {
+            tokio::time::sleep(OBJECT_CHECK).await;
+        }
         loop {
             let loan = fastrand::u64(..);
             directory.borrowings.lock().insert(loan, Borrowing::Asked(asked));
@@ -162,6 +171,8 @@ pub(super) struct Loan<H: Host> {
     owner: SiloId,
     /// As lent, or last saved. The method's copy would not do: it is gone once the method is cancelled.
     state: Arc<Mutex<Option<StoredState>>>,
+    /// As lent.
+    index: Index,
     /// The owner's [`RUN`], until the turn has ended.
     request: Mutex<Option<Request>>,
 }
@@ -173,6 +184,10 @@ impl<H: Host> Loan<H> {
 
     pub(super) fn state(&self) -> Option<StoredState> {
         self.state.lock().expect("no panic while locked").clone()
+    }
+
+    pub(super) fn lent_index(&self) -> &Index {
+        &self.index
     }
 
     pub(super) fn slot(&self) -> &Slot<H> {
@@ -198,7 +213,7 @@ impl<H: Host> Loan<H> {
     }
 
     pub(super) fn save(self: &Arc<Self>, mut success: Success, answer: Answer) {
-        let with_messages = (!success.changes.rows().is_empty()).then(|| self.clone());
+        let with_rows = (!success.changes.rows().is_empty()).then(|| self.clone());
         let directory = self.directory();
         let Some(caller) = directory.caller() else { return answer(Err(silo_ended())) };
         let (visit, kept, state) = (self.visit.clone(), self.state.clone(), success.state.clone());
@@ -209,8 +224,8 @@ impl<H: Host> Loan<H> {
                 kept.lock().expect("no panic while locked").clone_from(&state);
                 visit.show(state);
             }
-            if let (Err(error), Some(this)) = (&saved, with_messages) {
-                // The owner may never have got them, and the state must not be stored without its messages.
+            if let (Err(error), Some(this)) = (&saved, with_rows) {
+                // The owner may never have got them, and the state must not be stored without its messages and items.
                 drop(this.failed(Failure::refusal(error.clone())));
             }
             answer(saved.map(|_| true).map_err(in_doubt));
@@ -273,7 +288,7 @@ pub(super) async fn lend<H: Host>(mut job: Job<H>) {
         slot.tell(|actor, cx| actor.lend(cx, step, claim))?;
         let loan = WireWish::decode(request.payload().clone()).unwrap_or_default().loan;
         let (state, schema) = state.map_or((None, 0), |state| (Some(state.data), state.schema));
-        let lent = WireLent { loan, step, state, schema }.encode_to_vec();
+        let lent = WireLent { loan, step, state, schema, index: Some(slot.index()) }.encode_to_vec();
         let caller = directory.caller().ok_or_else(silo_ended)?;
         let call = caller.call((directory.name().clone(), slot.id().clone()), RUN, lent);
         let call = call.to_silo(request.caller().clone()).timeout(directory.options.turn_timeout + PATIENCE);
@@ -339,6 +354,8 @@ struct WireLent {
     state: Option<Bytes>,
     #[prost(uint32, tag = "4")]
     schema: u32,
+    #[prost(message, optional, tag = "5")]
+    index: Option<Index>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -365,6 +382,8 @@ struct WireChanges {
     is_refusal: bool,
     #[prost(message, repeated, tag = "10")]
     messages: Vec<WireMessage>,
+    #[prost(bytes = "bytes", optional, tag = "11")]
+    items: Option<Bytes>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -458,6 +477,7 @@ impl WireChanges {
             timers: timers.collect(),
             reminders: reminders.collect(),
             messages: rows.changes().iter().map(WireMessage::of).collect(),
+            items: rows.items().map(|items| items.to_wire()),
             ..Self::default()
         }
     }
@@ -467,8 +487,8 @@ impl WireChanges {
     /// # Errors
     /// `PROTOCOL` or `INVALID_ARGUMENT` if the message cannot be used.
     fn read(message: Bytes) -> Result<Result<Success, Failure>> {
-        let this = Self::decode(message)
-            .map_err(|_| Error::new(ErrorKind::Protocol, "a loan's changes cannot be read"))?;
+        let unreadable = || Error::new(ErrorKind::Protocol, "a loan's changes cannot be read");
+        let this = Self::decode(message).map_err(|_| unreadable())?;
         if let Some(problem) = this.problem {
             let error = Error::new(ErrorKind::HandlerFailed, problem);
             return Ok(Err(Failure { error, changed: false, is_refusal: this.is_refusal }));
@@ -495,6 +515,9 @@ impl WireChanges {
             }
         }
         this.messages.into_iter().for_each(|message| changes.rows().push(message.into_change()));
+        if let Some(items) = this.items {
+            changes.rows().add_items(ItemChanges::from_wire(items).ok_or_else(unreadable)?);
+        }
         let state = this.state.map(|data| StoredState { data, schema: this.schema.unwrap_or_default() });
         Ok(Ok(Success { state, changes }))
     }

@@ -1,5 +1,6 @@
 //! The actors of one type in one silo: finds the actor of each request, and gives the actors what surrounds them.
 
+mod collections;
 mod concessions;
 mod deadlines;
 mod details;
@@ -31,6 +32,7 @@ use quark_core::{
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
+pub use self::collections::Collections;
 use self::concessions::Concessions;
 use self::deadlines::Deadlines;
 use self::details::Details;
@@ -49,6 +51,7 @@ use self::watchdog::Watchdog;
 use crate::actor::{Description, EndReason, Entry, Luggage, Right, Success, Ticket};
 use crate::delivery::messages::{self, intake};
 use crate::delivery::{self, REMIND};
+use crate::following::{self, Feeds};
 use crate::handover::{self, Handover, Residents, RingKey};
 use crate::letter::Body;
 use crate::operation::OperationOptions;
@@ -57,7 +60,7 @@ use crate::persist::{Policy, Signature, StoreLink};
 use crate::storage::health::StoreHealth;
 use crate::storage::measured::MeasuredStore;
 use crate::storage::queues::Queue;
-use crate::storage::{Committer, Store, no_queues};
+use crate::storage::{Committer, Store, no_items, no_queues};
 use crate::turn_changes::TurnChanges;
 
 /// The prefix of Quark's own methods.
@@ -98,6 +101,7 @@ pub(crate) struct Directory<H: Host> {
     visits: Visits<H>,
     borrowings: Borrowings<H>,
     post: Post,
+    feeds: Arc<Feeds>,
     handover: Arc<Handover>,
     concessions: Concessions,
     store_health: Arc<StoreHealth>,
@@ -138,6 +142,7 @@ impl<H: Host> ActorType<H> {
             this: this.clone(),
             deadlines: Deadlines::new(&options.clock, epoch),
             post: Post::new(&options.clock, operations.max_jobs),
+            feeds: Arc::default(),
             operations,
             options,
             policy,
@@ -174,12 +179,17 @@ impl<H: Host> ActorType<H> {
             Some(link) => messages::reader::add_to(silo, link, &this.options.clock),
             None => silo,
         };
-        let silo = match this.check_queues() {
-            Err(error) if !this.operations.jobs.is_empty() => {
-                let message = format!("{} has jobs: {}", this.name(), error.message());
+        let lacks_jobs = this.check_queues().err().filter(|_| !this.operations.jobs.is_empty());
+        let lacks_collections = this.item_store().err().filter(|_| this.operations.has_collections);
+        let silo = match lacks_jobs
+            .map(|error| ("jobs", error))
+            .or(lacks_collections.map(|error| ("logs or maps", error)))
+        {
+            Some((what, error)) => {
+                let message = format!("{} has {what}: {}", this.name(), error.message());
                 silo.storage_id(move || std::future::ready(Err(Error::new(error.kind(), &message))))
             }
-            _ => silo,
+            None => silo,
         };
         silo.before_requests(move |caller| this.begin(caller))
     }
@@ -336,6 +346,8 @@ impl<H: Host> Directory<H> {
             loans::RUN => return self.borrowings.run(request),
             loans::SAVE => return loans::save(self, request),
             intake::ENQUEUE => return self.spawn(self.strong().take_in(request)),
+            following::FOLLOW => return self.follow(request),
+            following::STATES => return self.list_states(request),
             messages::WAKE => {
                 if self.check_queues().is_ok() {
                     let kind = if request.payload() == messages::JOBS { Kind::Jobs } else { Kind::Messages };
@@ -362,6 +374,25 @@ impl<H: Host> Directory<H> {
         let _ = request.reply(reply);
     }
 
+    fn follow(&self, request: Request) {
+        let store = match self.item_store() {
+            _ if !self.is_serving() => return request.give_back(),
+            Ok(store) => store,
+            Err(error) => return request.refuse(error),
+        };
+        let of_type = (self.options.encoding.clone(), self.operations.logs.as_deref());
+        let Some(runtime) = self.runtime.get() else { return request.refuse(slot::silo_ended()) };
+        let _entered = runtime.enter();
+        runtime.spawn(self.feeds.take(request, store, of_type, self.max_payload()));
+    }
+
+    fn list_states(&self, request: Request) {
+        match self.options.store.clone() {
+            Some(store) => self.spawn(following::list_states(request, store, self.max_payload())),
+            None => request.refuse(needs_store("lists of states")),
+        }
+    }
+
     // ---- The stop ------------------------------------------------------------------------------------------------
 
     /// Ends all actors and hands them over. Turns that still run at the deadline are cut off.
@@ -369,6 +400,7 @@ impl<H: Host> Directory<H> {
         self.stage.fetch_max(DRAINING, Ordering::AcqRel);
         self.post.cancel_jobs(|_| true);
         self.handover.leave(deadline).await;
+        self.feeds.close(|_| true);
         // With nobody to take them, actors stay for their calls. A fifth of the time is left for their last writes.
         let last_calls = deadline - deadline.saturating_duration_since(Instant::now()) / 5;
         let mut kept = self.table.all(|_| true);
@@ -438,23 +470,27 @@ impl<H: Host> Directory<H> {
     }
 
     fn check_reminders(&self) -> Result<()> {
-        let problem = match &self.options.store {
-            None => "reminders need a store: give the silo storage=, such as sqlite:PATH or redis://HOST",
-            Some(_) if !self.policy.has_reminders => "this store keeps no reminders",
-            Some(_) => return Ok(()),
-        };
-        Err(Error::new(ErrorKind::InvalidArgument, format!("storage: {problem}")))
+        match &self.options.store {
+            None => Err(needs_store("reminders")),
+            Some(_) if self.policy.has_reminders => Ok(()),
+            Some(_) => Err(Error::new(ErrorKind::InvalidArgument, "storage: this store keeps no reminders")),
+        }
     }
 
     fn check_queues(&self) -> Result<()> {
         match &self.link {
-            None => {
-                let problem = "messages, jobs and keys need a store: give the silo storage=, such as sqlite:PATH or redis://HOST";
-                Err(Error::new(ErrorKind::InvalidArgument, format!("storage: {problem}")))
-            }
+            None => Err(needs_store("messages, jobs and keys")),
             Some(link) if !link.has_queues() => Err(no_queues()),
             Some(_) => Ok(()),
         }
+    }
+
+    fn item_store(&self) -> Result<Committer> {
+        self.link.as_ref().ok_or_else(|| needs_store("logs and maps"))?.item_store().ok_or_else(no_items)
+    }
+
+    fn max_payload(&self) -> usize {
+        self.caller().map_or(usize::MAX, Caller::max_payload)
     }
 
     /// Logs and counts the failure of a turn that has no caller.
@@ -539,7 +575,9 @@ impl<H: Host> Directory<H> {
 
 impl<H: Host> Residents for Directory<H> {
     fn end_all_within(&self, ranges: &HashRanges, reason: EndReason) -> Vec<RingKey> {
-        self.post.cancel_jobs(|id| ranges.contains(quark_core::hash_actor(self.name(), id)));
+        let is_within = |id: &str| ranges.contains(quark_core::hash_actor(self.name(), id));
+        self.post.cancel_jobs(|id| is_within(id));
+        self.feeds.close(is_within);
         let there = self.table.all(|slot| ranges.contains(slot.ring_key().0));
         let leaving = there.into_iter().filter(|slot| slot.tell(|actor, cx| actor.leave(cx, reason)));
         leaving.map(|slot| slot.ring_key().clone()).collect()
@@ -615,8 +653,15 @@ impl<H: Host> Drop for ActorType<H> {
         self.0.deadlines.alarm().end();
         self.0.post.alarm().end();
         self.0.post.cancel_jobs(|_| true);
+        self.0.feeds.close(|_| true);
         self.0.watchdog.clear();
     }
+}
+
+fn needs_store(what: &str) -> Error {
+    let message =
+        format!("storage: {what} need a store: give the silo storage=, such as sqlite:PATH or redis://HOST");
+    Error::new(ErrorKind::InvalidArgument, message)
 }
 
 /// Waits for a condition. Returns false at the deadline.

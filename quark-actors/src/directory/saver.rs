@@ -5,14 +5,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quark_core::{Error, ErrorKind, Result};
 
+use super::collections::Collections;
 use super::errand::Errand;
 use super::job::Host;
 use super::loans::Loan;
 use super::slot::{ActorOf, Slot, silo_ended};
 use crate::actor::Answer;
 use crate::letter::{Addressed, Letter};
+use crate::shelves::Index;
 use crate::storage::commit::RowChange;
 use crate::storage::queues::{MessageId, Queue};
+use crate::storage::{ActorKey, Committer};
 use crate::turn_changes::TurnChanges;
 
 /// Its methods are those of [`Job`](super::Job) with the same names.
@@ -38,8 +41,8 @@ impl Saver {
         if let Err(error) = self.target.check_may_save() {
             return answer(Err(error));
         }
-        let (mut changes, answer): (_, Answer) =
-            (changes.take_stored(), Box::new(|saved| answer(saved.map(drop))));
+        let (taken, confirm) = (changes.take_stored(), changes.confirmation());
+        let (mut changes, answer): (_, Answer) = (taken, Box::new(|saved| answer(saved.map(|_| confirm()))));
         let answer = match self.errand.clone() {
             Some(errand) => errand.guard(&mut changes, answer),
             None => answer,
@@ -49,6 +52,10 @@ impl Saver {
 
     pub(crate) fn check_may_save(&self) -> Result<()> {
         self.target.check_may_save()
+    }
+
+    pub(crate) fn collections(&self, changes: &TurnChanges) -> Collections {
+        Collections::of_turn(self.target.clone(), changes.edits(|| self.target.index()))
     }
 
     pub(crate) fn check_reminders(&self) -> Result<()> {
@@ -88,12 +95,19 @@ pub(super) trait SaveTarget: Send + Sync {
     fn save(self: Arc<Self>, number: u64, state: Option<Bytes>, changes: TurnChanges, answer: Answer);
     fn check_may_save(&self) -> Result<()>;
     fn place(&self) -> &dyn Place;
+    /// Returns the index of the collections as last stored.
+    fn index(&self) -> Index;
+    /// Has the actor read its record again after this turn.
+    fn distrust(self: Arc<Self>);
 }
 
 /// An actor on this silo.
 pub(super) trait Place {
     fn check_reminders(&self) -> Result<()>;
     fn has_queues(&self) -> bool;
+    fn key(&self) -> ActorKey;
+    fn item_store(&self) -> Result<Committer>;
+    fn max_state(&self) -> usize;
     /// Checks a letter of the actor. Returns it with its sender and its queue.
     fn seal(&self, letter: Letter) -> Result<(Addressed, Queue, Queue)>;
 }
@@ -105,6 +119,18 @@ impl<H: Host> Place for Slot<H> {
 
     fn has_queues(&self) -> bool {
         self.directory().check_queues().is_ok()
+    }
+
+    fn key(&self) -> ActorKey {
+        Self::key(self)
+    }
+
+    fn item_store(&self) -> Result<Committer> {
+        self.directory().item_store()
+    }
+
+    fn max_state(&self) -> usize {
+        self.directory().policy.max_state
     }
 
     fn seal(&self, letter: Letter) -> Result<(Addressed, Queue, Queue)> {
@@ -132,6 +158,14 @@ impl<H: Host> SaveTarget for Slot<H> {
     fn place(&self) -> &dyn Place {
         self
     }
+
+    fn index(&self) -> Index {
+        self.read(ActorOf::<H>::index).map(Arc::unwrap_or_clone).unwrap_or_default()
+    }
+
+    fn distrust(self: Arc<Self>) {
+        self.tell(|actor, _| actor.distrust_object());
+    }
 }
 
 impl<H: Host> SaveTarget for Loan<H> {
@@ -146,4 +180,11 @@ impl<H: Host> SaveTarget for Loan<H> {
     fn place(&self) -> &dyn Place {
         self.slot()
     }
+
+    fn index(&self) -> Index {
+        self.lent_index().clone()
+    }
+
+    /// The owner finds out by its own next read or write.
+    fn distrust(self: Arc<Self>) {}
 }

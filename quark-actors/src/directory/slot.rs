@@ -142,7 +142,7 @@ impl<H: Host> Slot<H> {
         let record = persist::Context {
             policy: &directory.policy,
             actor_id: self.id(),
-            max_payload: directory.caller().map_or(usize::MAX, quark_core::Caller::max_payload),
+            max_payload: directory.max_payload(),
         };
         let right = || -> Right { directory.right(&self.ring_key) };
         let (options, actions) = (&directory.options, Actions::new());
@@ -335,6 +335,7 @@ impl<H: Host> Slot<H> {
         let Some(caller) = self.directory.caller() else { return };
         let (wake, deletes) = (messages::waker(draft.rows()), draft.deletes());
         let cancels_job = deletes || draft.rows().cancels_jobs();
+        let (items, settles) = (draft.rows().items().cloned(), draft.settles());
         let sent = match self.directory.link() {
             Some(link) => link.commit(self.key(), caller.id().as_str().into(), draft).await,
             None => Err(silo_ended()),
@@ -346,6 +347,12 @@ impl<H: Host> Slot<H> {
         let is_stored = outcome == Ok(Outcome::Stored);
         let may_be_stored =
             is_stored || outcome.as_ref().is_err_and(|error| error.delivered() != Delivered::No);
+        match items {
+            _ if is_stored && deletes => self.directory.feeds.end(self.id()),
+            Some(items) if is_stored => self.directory.feeds.push(self.id(), &items),
+            _ if settles || !is_stored => self.directory.feeds.outdate(self.id()),
+            _ => {}
+        }
         let cancelled = if cancels_job && may_be_stored { post.job_of(self.id()) } else { None };
         // A test clock must not see a gap between the answer and the messages.
         let _work = post.alarm().work();

@@ -5,14 +5,17 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use quark_core::host::{CallKey, RequestScope};
-use quark_core::{Error, ErrorKind, PartSender, Request, Text};
+use quark_core::{Error, ErrorKind, PartSender, Request, Result, Text};
 
+use super::collections::Collections;
 use super::errand::Errand;
 use super::job::Host;
-use super::slot::{Object, Slot};
+use super::slot::{ActorOf, Object, Slot};
 use crate::actor::{Claim, Ticket};
 use crate::operation::Operation;
 use crate::persist::StoredState;
+use crate::shelves::Index;
+use crate::turn_changes::TurnChanges;
 
 /// The number of looks at an answer within the time for which it may be silent.
 const LOOKS: u32 = 10;
@@ -31,6 +34,8 @@ pub(super) struct Visit<H: Host> {
     turns: AtomicU32,
     has_asked: AtomicBool,
     purpose: Purpose,
+    /// The newest index of the collections that the method has seen.
+    index: Mutex<Option<Arc<Index>>>,
 }
 
 /// What a method runs for.
@@ -63,6 +68,7 @@ impl<H: Host> Visit<H> {
             turns: AtomicU32::new(0),
             has_asked: AtomicBool::new(false),
             purpose,
+            index: Mutex::new(slot.read(ActorOf::<H>::index)),
         });
         slot.directory().visits.add(&this);
         this
@@ -101,6 +107,27 @@ impl<H: Host> Visit<H> {
     /// Shows the method the state of its loan.
     pub(super) fn show(&self, state: Option<StoredState>) {
         self.slot.tell(|actor, _| actor.show(self.origin, state));
+    }
+
+    /// Returns the collections as they are stored.
+    pub(super) fn collections(self: &Arc<Self>) -> Collections {
+        let this = self.clone();
+        Collections::stored(self.slot.clone(), move || {
+            let own = this.slot.read(|actor| actor.serves(this.origin).then(|| actor.index()));
+            let mut seen = this.index.lock().expect("no panic while locked");
+            own.into_iter().for_each(|index| *seen = index);
+            seen.as_deref().cloned().unwrap_or_default()
+        })
+    }
+
+    /// Returns the function that shows the method the collections after one of its turns.
+    pub(super) fn after_turn(self: &Arc<Self>, changes: &TurnChanges) -> impl FnOnce(&Result<bool>) + use<H> {
+        let (this, index) = (self.clone(), changes.used_edits().map(|edits| Arc::new(edits.index().clone())));
+        move |stored| {
+            if stored.is_ok() && index.is_some() {
+                *this.index.lock().expect("no panic while locked") = index;
+            }
+        }
     }
 
     /// Returns true once the method has asked for a turn.

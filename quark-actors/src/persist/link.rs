@@ -74,7 +74,7 @@ impl StoreLink {
     }
 
     async fn dated(&self, rows: Rows) -> Result<(Vec<Condition>, Vec<RowChange>)> {
-        let now = if rows.is_empty() { SystemTime::UNIX_EPOCH } else { self.now().await?.shown };
+        let now = if rows.changes().is_empty() { SystemTime::UNIX_EPOCH } else { self.now().await?.shown };
         Ok(rows.into_commit(now))
     }
 
@@ -85,6 +85,11 @@ impl StoreLink {
 
     pub(crate) fn has_queues(&self) -> bool {
         self.committer.has_queues()
+    }
+
+    /// Returns the way to the items of collections, if the store keeps them.
+    pub(crate) fn item_store(&self) -> Option<Committer> {
+        self.committer.has_items().then(|| self.committer.clone())
     }
 
     pub(crate) fn lane(&self, partition: u16) -> u64 {

@@ -11,11 +11,13 @@
 //!    of a new tag *settles* it: afterwards it is either stored and confirmed, or can never be. An actor that leaves in doubt
 //!    tells its next owner to fence.
 //! 6. **Own tags.** A commit that finds another tag of this activation is built again on that tag. If the tag is an older one, the
-//!    store was set back, and the commit brings the whole state. Not so once the activation has written messages or keys: it
-//!    cannot bring those, so that is a conflict.
+//!    store was set back, and the commit brings the whole state. Not so once the activation has written messages, keys or
+//!    items: it cannot bring those, so that is a conflict.
 //! 7. **Conflict.** Any other tag ends the writes of the object. So does its deletion.
+//! 8. **Collections.** Their index is stored with the record, and changes of them must build on the one that was stored last.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,6 +27,7 @@ use super::Context;
 use super::tags::OwnTags;
 use crate::rows::Rows;
 use crate::schedule::ReminderOp;
+use crate::shelves::Index;
 use crate::storage::commit::{Found, Head, Outcome, StateChange};
 use crate::storage::{Reminder, Tag};
 
@@ -115,6 +118,11 @@ impl Draft {
         &self.rows
     }
 
+    /// Returns true if it only writes a tag, which may decide about earlier commits.
+    pub(crate) fn settles(&self) -> bool {
+        self.state == StateChange::Keep && self.rows.is_empty()
+    }
+
     pub(crate) fn deletes(&self) -> bool {
         self.state == StateChange::Delete
     }
@@ -156,6 +164,8 @@ struct Sent {
     tag: Option<Tag>,
     /// The state that the store has if it takes the commit.
     state: Option<StoredState>,
+    /// Likewise.
+    index: Option<Arc<Index>>,
     deletes: bool,
     has_rows: bool,
 }
@@ -164,6 +174,7 @@ struct Sent {
 struct Doubt {
     tag: Tag,
     state: Option<StoredState>,
+    index: Option<Arc<Index>>,
     deletes: bool,
     /// The tags that settle it, on top of itself and on top of anything else. So each tag stands for one content.
     if_stored: Tag,
@@ -220,6 +231,8 @@ enum Wake {
 pub(crate) struct RecordWriter<W> {
     /// The state that the next turn begins with.
     state: Option<StoredState>,
+    /// Its collections; `None` if it has had none.
+    index: Option<Arc<Index>>,
     stage: Stage,
     /// The tag that the next commit expects.
     tag: Option<Tag>,
@@ -227,7 +240,7 @@ pub(crate) struct RecordWriter<W> {
     has_record: bool,
     own_tags: OwnTags,
     is_unsaved: bool,
-    /// This activation may have written messages or keys.
+    /// This activation may have written messages, keys or items.
     has_written_rows: bool,
     /// An earlier owner has left a commit in doubt.
     must_fence: bool,
@@ -245,6 +258,7 @@ impl<W> Default for RecordWriter<W> {
     fn default() -> Self {
         Self {
             state: None,
+            index: None,
             stage: Stage::Closed,
             tag: None,
             has_record: false,
@@ -266,6 +280,11 @@ impl<W> RecordWriter<W> {
     /// Returns the state that was last stored or answered.
     pub(crate) fn state(&self) -> Option<&StoredState> {
         self.state.as_ref()
+    }
+
+    /// Returns the index of the collections as last stored.
+    pub(crate) fn index(&self) -> Option<&Arc<Index>> {
+        self.index.as_ref()
     }
 
     /// Returns true if the writer can be dropped without losing anything.
@@ -392,6 +411,13 @@ impl<W> RecordWriter<W> {
         if self.doubt().is_some() {
             return Err(Need::Settle);
         }
+        if change.rows.items().is_some_and(|items| !items.builds_on(self.index.as_deref())) {
+            let message = format!(
+                "the turn of {} is not stored: its collections have changed since it began",
+                cx.name()
+            );
+            return Ok(Err(Error::new(ErrorKind::Conflict, message)));
+        }
         let is_state_only =
             matches!(change.state, NewState::Set(_)) && !change.has_rows() && !change.rows.has_conditions();
         if cx.policy.has_store && !(is_deferrable && is_state_only) {
@@ -423,6 +449,9 @@ impl<W> RecordWriter<W> {
         }
         if !cx.policy.has_reminders || matches!(change.state, NewState::Deleted) {
             change.reminders.clear();
+        }
+        if matches!(change.state, NewState::Deleted) {
+            change.rows.drop_items();
         }
     }
 
@@ -500,7 +529,7 @@ impl<W> RecordWriter<W> {
         if self.stage == Stage::Closed && !self.has_debts() {
             // Without a store nothing was read, and this is the only copy.
             if self.own_tags.is_used() {
-                (self.state, self.own_tags) = (None, OwnTags::default());
+                (self.state, self.index, self.own_tags) = (None, None, OwnTags::default());
             }
             self.trouble.take_if(|trouble| trouble.loss.is_none());
         }
@@ -515,6 +544,7 @@ impl<W> RecordWriter<W> {
             is_background,
             tag: None,
             state: self.state.clone(),
+            index: self.index.clone(),
             deletes: false,
             has_rows: false,
         };
@@ -536,11 +566,14 @@ impl<W> RecordWriter<W> {
                 draft.reminders.clone_from(&change.reminders);
                 (draft.rows, sent.has_rows) = (change.rows.clone(), !change.rows.is_empty());
                 sent.deletes = matches!(change.state, NewState::Deleted);
+                let new_index = change.rows.items().map(|items| items.index().clone());
+                let needs_record = new_index.is_some() || !change.reminders.is_empty();
+                sent.index = new_index.or(sent.index).filter(|_| !sent.deletes);
                 sent.state = match &change.state {
                     NewState::Set(state) => Some(state.clone()),
                     NewState::Deleted => None,
-                    NewState::Same if change.reminders.is_empty() => sent.state,
-                    // Silos of format 1 delete reminders only together with a record.
+                    NewState::Same if !needs_record => sent.state,
+                    // Silos of format 1 delete reminders and collections only together with a record.
                     NewState::Same => {
                         sent.state.or_else(|| Some(cx.policy.state(cx.policy.default_state.clone())))
                     }
@@ -570,19 +603,23 @@ impl<W> RecordWriter<W> {
 
     pub(crate) fn read_ended(&mut self, cx: &Context<'_>, found: Result<Found>) {
         self.sent = None;
-        let (tag, state) = match found {
-            Ok(Found::Nothing) => (None, None),
-            Ok(Found::Mark { tag, .. }) => (Some(tag), None),
-            Ok(Found::Record(record)) if record.encoding == cx.policy.encoding => {
-                (Some(record.tag), Some(StoredState { data: record.data, schema: record.schema }))
+        let (tag, state, life) = match found {
+            Ok(Found::Nothing) => (None, None, None),
+            Ok(Found::Mark { tag, .. }) => (Some(tag), None, None),
+            Ok(Found::Record(record, life)) if record.encoding == cx.policy.encoding => {
+                (Some(record.tag), Some(StoredState { data: record.data, schema: record.schema }), life)
             }
-            Ok(Found::Record(record)) => {
+            Ok(Found::Record(record, _)) => {
                 let (found, own) = (record.encoding, &cx.policy.encoding);
                 let message = format!("the stored state has the encoding {found}, but the type has {own}");
                 return self.decide(Err(Error::new(ErrorKind::ActivationFailed, message)));
             }
             Err(error) => return self.decide(Err(error)),
         };
+        match life.map(|life| Index::of(Some(life))).transpose() {
+            Ok(index) => self.index = index.map(Arc::new),
+            Err(error) => return self.decide(Err(error)),
+        }
         (self.tag, self.has_record, self.state) = (tag, state.is_some(), state);
         (self.own_tags, self.has_written_rows) = (OwnTags::new(cx.policy.signature, tag), false);
         let is_contested = matches!(self.queue.front(), Some((Task::Open { is_contested: true }, _)));
@@ -617,7 +654,9 @@ impl<W> RecordWriter<W> {
                 let trouble = self.trouble();
                 let rows = std::mem::take(&mut trouble.rows_in_doubt);
                 match trouble.doubt.take() {
-                    Some(doubt) if doubt.if_stored == tag => self.adopt_stored(doubt.state, doubt.deletes),
+                    Some(doubt) if doubt.if_stored == tag => {
+                        self.adopt_stored(doubt.state, doubt.index, doubt.deletes)
+                    }
                     _ => {
                         let later = std::mem::replace(&mut trouble.carried_rows, rows);
                         trouble.carried_rows.append(later);
@@ -629,7 +668,7 @@ impl<W> RecordWriter<W> {
                 (self.has_record, self.is_unsaved) = (sent.state.is_some(), sent.state != self.state);
             }
             _ => {
-                self.adopt_stored(sent.state, sent.deletes);
+                self.adopt_stored(sent.state, sent.index, sent.deletes);
                 self.decide(Ok(true));
             }
         }
@@ -639,7 +678,8 @@ impl<W> RecordWriter<W> {
         self.forget_if_stored();
     }
 
-    fn adopt_stored(&mut self, state: Option<StoredState>, is_deletion: bool) {
+    fn adopt_stored(&mut self, state: Option<StoredState>, index: Option<Arc<Index>>, is_deletion: bool) {
+        self.index = index;
         (self.has_record, self.state, self.is_unsaved) = (state.is_some(), state, false);
         if is_deletion {
             self.trouble().barrier = Some(Barrier::Deleted);
@@ -652,8 +692,9 @@ impl<W> RecordWriter<W> {
             // A commit of the unsaved state needs no decision: the next one replaces it.
             (Need::Write, Some(tag)) if is_in_doubt => {
                 let (if_stored, if_not) = (self.own_tags.next(), self.own_tags.next());
-                let Sent { state, deletes, has_rows, .. } = sent;
-                self.trouble().doubt = Some(Doubt { tag, state, deletes, if_stored, if_not, is_new: true });
+                let Sent { state, index, deletes, has_rows, .. } = sent;
+                self.trouble().doubt =
+                    Some(Doubt { tag, state, index, deletes, if_stored, if_not, is_new: true });
                 self.has_written_rows |= has_rows;
             }
             (Need::Fence, _) => self.must_fence |= is_in_doubt,

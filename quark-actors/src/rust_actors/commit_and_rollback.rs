@@ -18,13 +18,6 @@ pub(super) fn end_turn<A: Actor>(
     answer: impl FnOnce(Result<Bytes>) + Send + 'static,
 ) -> Option<RustJob<A>> {
     let encoded = turn.unknown_fields.encode(&turn.state);
-    // The object of a loan may still have a turn of its own, or its last hook, to run.
-    let is_own = !job.is_loan();
-    let keep = |state, encoded| {
-        if is_own {
-            live.keep(state, encoded);
-        }
-    };
     let mut value = None;
     let (error, is_failure, encoded) = match (ended, encoded) {
         (Ok(reply), encoded) if turn.is_refused => {
@@ -39,13 +32,17 @@ pub(super) fn end_turn<A: Actor>(
         }
         (Ok(reply), Ok(encoded)) => {
             let changed = turn.saves.changed(encoded);
-            keep(turn.state, changed.clone().unwrap_or(turn.saves.before));
+            live.keep(turn.state, changed.clone().unwrap_or(turn.saves.before));
             return job.done(|stored| answer(stored.map(|()| reply)), changed, turn.changes);
         }
         (Ok(_), Err(error)) => (error, true, None),
         (Err(error), encoded) => {
             let is_failure = error.is_failure(turn.operation.as_deref());
-            (caller_error(error, turn.saves.error.as_ref()), is_failure, encoded.ok())
+            (
+                caller_error(error, turn.saves.error.as_ref().or(turn.changes.read_error().as_ref())),
+                is_failure,
+                encoded.ok(),
+            )
         }
     };
     let before = turn.saves.before;
@@ -53,7 +50,7 @@ pub(super) fn end_turn<A: Actor>(
     let restored = if is_failure || changed { decode(Some(before.clone())) } else { Ok(turn.state) };
     let failure = match restored {
         Ok(state) => {
-            keep(state, before);
+            live.keep(state, before);
             Failure { error, changed: is_failure && changed || turn.saves.is_unsure, is_refusal: !is_failure }
         }
         Err(unreadable) => Failure::new(unreadable, true),

@@ -16,7 +16,7 @@ use super::method_errors::{MethodError, caller_error, panicked};
 use super::turn::Turn;
 use super::{Live, RustHost, RustJob, Shared, answer};
 use crate::codec::encode;
-use crate::host::{Failure, TurnChanges, Turns};
+use crate::host::{Collections, Failure, TurnChanges, Turns};
 use crate::operation::{Operation, OperationKind};
 
 /// The context of an interleaved method: a copy of the last stored state, and a way to request turns.
@@ -30,6 +30,7 @@ pub struct Beside<S> {
     /// The sender for a streamed reply; an error if the caller expects a single reply.
     pub(crate) parts: Result<PartSender>,
     pub(crate) operation: Option<Operation>,
+    pub(crate) collections: Collections,
 }
 
 /// Lets an interleaved method request turns of its actor.
@@ -140,6 +141,7 @@ pub(super) async fn run_interleaved<A: Actor>(
         not_stored: not_stored.clone(),
         parts,
         operation: job.operation().cloned(),
+        collections: job.collections(&TurnChanges::default()),
     };
     let (cancel, cancelled) = oneshot::channel();
     if job.operation().is_some_and(|operation| operation.kind == OperationKind::Job) {

@@ -92,7 +92,7 @@ impl Adapter {
 impl CommitStore for Adapter {
     fn read(&self, actor: ActorKey) -> BoxFuture<'static, Result<Found>> {
         let loaded = self.0.load(actor);
-        Box::pin(async { Ok(loaded.await?.map_or(Found::Nothing, Found::Record)) })
+        Box::pin(async { Ok(loaded.await?.map_or(Found::Nothing, |record| Found::Record(record, None))) })
     }
 
     fn commit(&self, batch: Vec<Commit>, _expires: SystemTime) -> BoxFuture<'static, Vec<Result<Outcome>>> {

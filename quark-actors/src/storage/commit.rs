@@ -16,6 +16,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
 
+use super::items::{ItemStore, ItemWrite, Life};
 use super::options::check_length;
 use super::queues::{MessageId, Progress, Queue, QueueStore, StoredKey, StoredMessage};
 use super::{ActorKey, Record, ReminderChange, Tag};
@@ -37,7 +38,7 @@ pub struct Commit {
 }
 
 impl Commit {
-    /// Returns the size of the state, the messages and the keys.
+    /// Returns the size of the state and the rows.
     pub(super) fn bytes(&self) -> usize {
         let state = match self.record.as_ref().map(|change| &change.state) {
             Some(StateChange::Set { data, .. }) => data.len(),
@@ -115,7 +116,7 @@ pub enum StateChange {
         /// The state.
         data: Bytes,
     },
-    /// Deletes the state and the actor's reminders.
+    /// Deletes the state and the actor's reminders, and ends its [life](super::items).
     Delete,
 }
 
@@ -190,14 +191,17 @@ pub enum RowChange {
     },
     /// Sets a key, and replaces the one with the same name.
     Key(StoredKey),
+    /// Sets the life of the record, and changes its items. At most once in a commit.
+    Items(ItemWrite),
 }
 
 impl RowChange {
-    /// Returns the size of the message or the key.
+    /// Returns the size of the message, the key or the items.
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Self::Append { message, .. } => message.body.len(),
             Self::Key(key) => key.body.len(),
+            Self::Items(write) => write.bytes(),
             _ => 0,
         }
     }
@@ -227,8 +231,8 @@ pub enum Found {
         /// The silo that wrote it.
         silo: Text,
     },
-    /// A state.
-    Record(Record),
+    /// A state, with the life of its items.
+    Record(Record, Option<Life>),
 }
 
 impl Found {
@@ -238,7 +242,7 @@ impl Found {
         match self {
             Self::Nothing => None,
             Self::Mark { tag, silo } => Some(Head { tag: *tag, silo: silo.clone(), has_state: false }),
-            Self::Record(record) => {
+            Self::Record(record, _) => {
                 Some(Head { tag: record.tag, silo: record.silo.clone(), has_state: true })
             }
         }
@@ -248,7 +252,7 @@ impl Found {
     #[must_use]
     pub fn into_record(self) -> Option<Record> {
         match self {
-            Self::Record(record) => Some(record),
+            Self::Record(record, _) => Some(record),
             Self::Nothing | Self::Mark { .. } => None,
         }
     }
@@ -290,6 +294,11 @@ pub trait CommitStore: Send + Sync + 'static {
 
     /// Returns the part of the store that keeps messages and keys. Without it, commits have no such rows or conditions.
     fn queues(&self) -> Option<&dyn QueueStore> {
+        None
+    }
+
+    /// Returns the part of the store that keeps logs and maps. Without it, commits have no such rows.
+    fn items(&self) -> Option<&dyn ItemStore> {
         None
     }
 

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 use super::adapter::Adapter;
 use super::commit::{Commit, CommitStore, Found, Outcome, RecordChange, RowChange, StateChange, is_expired};
 use super::health::StoreHealth;
+use super::items::{ItemPage, Span};
 use super::queues::QueueStore;
 use super::{ActorKey, Store, whole_millis};
 
@@ -96,6 +97,19 @@ impl Committer {
         let read = read(self.0.store.queues().ok_or_else(no_queues)?);
         self.0
             .measured(operation, Delivered::No, read)
+            .await
+            .map_err(|error| error.with_delivered(Delivered::No))
+    }
+
+    /// Returns true if the store keeps logs and maps.
+    pub(crate) fn has_items(&self) -> bool {
+        self.0.store.items().is_some()
+    }
+
+    pub(crate) async fn read_items(&self, actor: ActorKey, span: Span) -> Result<ItemPage> {
+        let read = self.0.store.items().ok_or_else(no_items)?.read_items(actor, span);
+        self.0
+            .measured("read_items", Delivered::No, read)
             .await
             .map_err(|error| error.with_delivered(Delivered::No))
     }
@@ -260,6 +274,13 @@ pub(super) async fn send_until_decided<F: Future<Output = Result<Outcome>>>(
     Err(error.with_delivered(Delivered::Unknown).with_retryable(false))
 }
 
+/// Has a store decide about commits in any order, for tools. Not a stable interface.
+#[doc(hidden)]
+pub async fn commit_all(store: Arc<dyn Store>, commits: Vec<Commit>) -> Result<Vec<Outcome>> {
+    let committer = Committer::new(&store, Arc::default(), Arc::default());
+    futures_util::future::try_join_all(commits.into_iter().map(|commit| committer.commit(commit))).await
+}
+
 /// Returns the result of a batch of one.
 pub(super) fn only(mut results: Vec<Result<Outcome>>) -> Result<Outcome> {
     results.pop().unwrap_or_else(|| Err(no_answer()))
@@ -269,6 +290,11 @@ pub(super) fn only(mut results: Vec<Result<Outcome>>) -> Result<Outcome> {
 pub(crate) fn no_queues() -> Error {
     let message = "storage: this store keeps no messages and keys; SQLite, Redis and memory:// do";
     Error::new(ErrorKind::InvalidArgument, message)
+}
+
+/// The error of a store that keeps no logs and maps.
+pub(crate) fn no_items() -> Error {
+    Error::new(ErrorKind::InvalidArgument, "storage: this store keeps no logs and maps; those with a URL do")
 }
 
 fn no_answer() -> Error {

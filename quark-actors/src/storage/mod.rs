@@ -28,6 +28,8 @@ pub mod commit;
 mod committer;
 pub(crate) mod health;
 mod identity;
+#[doc(hidden)]
+pub mod items;
 pub(crate) mod measured;
 mod memory;
 mod names;
@@ -50,7 +52,9 @@ use std::sync::Arc;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
 
 use self::commit::CommitStore;
-pub(crate) use self::committer::{Committer, no_queues};
+#[doc(hidden)]
+pub use self::committer::commit_all;
+pub(crate) use self::committer::{Committer, no_items, no_queues};
 use self::identity::{KnownId, check_format, new_store_id};
 pub use self::memory::MemoryStore;
 pub use self::names::PARTITIONS;

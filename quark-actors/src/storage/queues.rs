@@ -200,6 +200,14 @@ pub trait QueueStore: Send + Sync {
     /// Returns a key, also one whose time is over.
     fn load_key(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<StoredKey>>>;
 
+    /// Returns up to `most` keys of all actors in a stable order, beginning after `after`. Some may have ended. A page may be
+    /// short: only an empty one marks the end.
+    fn list_keys(
+        &self,
+        after: Option<(ActorKey, StoredKey)>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<(ActorKey, StoredKey)>>>;
+
     /// Reads the queues [for turns](Queue::is_for_turns) that are due at `now`. If there are too many, none is passed over for ever:
     /// a queue whose first message has changed goes behind those that have waited. A message that is due at once is due at any `now`.
     fn due_messages(

@@ -10,6 +10,7 @@ macro_rules! ensure {
 }
 
 mod commits;
+mod items;
 mod keys;
 mod queues;
 mod reminders;

@@ -13,6 +13,7 @@ use crate::ledger::{Author, KeyId, label};
 use crate::plan::{Feature, Plan, Situation, millis, one_in, up_to};
 use crate::program::{self, Action, Saving, Step};
 use crate::run::Run;
+use crate::shelves::{self, LOG, MAP};
 use crate::state::{ChangeId, QUIET, State};
 use crate::tally::Counted;
 
@@ -99,6 +100,9 @@ impl Journal {
                 beside.send(&reply).await?;
             }
             sleep(up_to(millis(30))).await;
+            if one_in(2) {
+                shelves::check_beside(&self.run, self.actor, &beside).await;
+            }
             let (this, pending) = (self.clone(), PendingCall::for_turn(&self.run, self.actor, self.silo));
             let cause = Cause::Call(pending.id());
             let result = beside.in_turn(move |state| {
@@ -282,6 +286,7 @@ impl RunningTurn<'_> {
                     let from = Some(self.journal.silo);
                     calls::turn(self.run, self.state.silo(), from, actor, steps, millis(500)).await?;
                 }
+                Step::Read => shelves::check_turn(self.run, self.state).await?,
                 Step::Refuse => {
                     self.run.count(Feature::Refusal);
                     return Err("refused".into());
@@ -361,6 +366,32 @@ impl RunningTurn<'_> {
                 self.run.count(Feature::CancelledJobs);
                 self.state.cancel_jobs();
                 self.add(Effect::CancelsJobs);
+            }
+            Action::Append { entries } => {
+                self.run.count(Feature::Log);
+                for _ in 0..entries {
+                    LOG.append(self.state, &self.run.now()).expect("the store keeps items");
+                }
+                self.add(Effect::Appends { entries });
+            }
+            Action::Trim { keep } => {
+                self.run.count(Feature::Trim);
+                let before = LOG.positions(self.state).expect("it is a log").end.saturating_sub(keep);
+                LOG.trim(self.state, before).expect("it is within the log");
+                self.add(Effect::Trims { before });
+            }
+            Action::Put { key } => {
+                self.run.count(Feature::Map);
+                MAP.insert(self.state, &key, &self.run.now()).expect("the store keeps items");
+                self.add(Effect::Puts { key });
+            }
+            Action::Remove { key } => {
+                MAP.remove(self.state, &key).expect("the store keeps items");
+                self.add(Effect::Removes { key });
+            }
+            Action::Clear => {
+                MAP.clear(self.state).expect("the store keeps items");
+                self.add(Effect::Clears);
             }
             Action::Deactivate => {
                 self.run.count(Feature::Deactivation);

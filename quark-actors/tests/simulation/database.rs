@@ -17,6 +17,7 @@ use crate::event::{Event, Moment, SiloId, Write};
 use crate::ledger::{Mail, Queued, label};
 use crate::plan::{Fault, Situation};
 use crate::run::Run;
+use crate::shelves::Shelves;
 use crate::state::{Contents, State, StoredReminder};
 use quark_actors::storage::queues::{QueueStore as _, QueueSummary};
 
@@ -109,12 +110,21 @@ impl Database {
         if is_stored {
             let (record, reminders) = self.read(key);
             let after = contents(record.as_ref(), &reminders);
+            let shelves = Shelves::stored(&self.memory, key);
             let copies = &mut self.copies.lock().unwrap()[actor];
             match record {
                 Some(record) => copies.push((record, reminders)),
                 None => copies.clear(),
             }
-            self.run.report(Event::Written(Write { actor, silo, sent, is_late, after, mail: self.mail() }));
+            self.run.report(Event::Written(Write {
+                actor,
+                silo,
+                sent,
+                is_late,
+                after,
+                mail: self.mail(),
+                shelves,
+            }));
         } else if is_late {
             self.run.count(Situation::RefusedLateWrite);
         }

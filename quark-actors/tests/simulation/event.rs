@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use quark_actors::{EndReason, Error};
 
 use crate::ledger::{Author, KeyId, LetterId, Mail, RunId};
+use crate::shelves::Shelves;
 use crate::state::{ChangeId, Contents, State};
 
 /// The position of an event in its run. It identifies what the event begins, and tells which of two things came first.
@@ -181,6 +182,21 @@ pub(crate) enum Effect {
         is_last: bool,
     },
     CancelsJobs,
+    /// Each of these entries of the log is the change.
+    Appends {
+        entries: usize,
+    },
+    Trims {
+        before: u64,
+    },
+    /// The value is the change.
+    Puts {
+        key: u8,
+    },
+    Removes {
+        key: u8,
+    },
+    Clears,
     /// The last change of the turn of a call with a key.
     Keyed {
         key: KeyId,
@@ -209,4 +225,5 @@ pub(crate) struct Write {
     pub(crate) is_late: bool,
     pub(crate) after: Contents,
     pub(crate) mail: Mail,
+    pub(crate) shelves: Shelves,
 }

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use quark_actors::storage::commit::{Commit, CommitStore, Found, Outcome};
+use quark_actors::storage::items::{ItemPage, ItemStore, Span};
 use quark_actors::storage::queues::{
     DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
 };
@@ -197,14 +198,34 @@ impl CommitStore for Gate {
         batches_at_once
     }
 
+    fn items(&self) -> Option<&dyn ItemStore> {
+        Some(self)
+    }
+
     fn queues(&self) -> Option<&dyn QueueStore> {
         Some(self)
+    }
+}
+
+impl ItemStore for Gate {
+    fn read_items(&self, actor: ActorKey, span: Span) -> Answer<ItemPage> {
+        // Small pages, so that they end within the few items of a run.
+        let span = Span { most: pick(&[span.most, span.most.min(2)]), ..span };
+        self.ask(move |database| database.memory().read_items(actor, span))
     }
 }
 
 impl QueueStore for Gate {
     fn load_key(&self, actor: ActorKey, name: Text) -> Answer<Option<StoredKey>> {
         self.ask(|database| database.memory().load_key(actor, name))
+    }
+
+    fn list_keys(
+        &self,
+        after: Option<(ActorKey, StoredKey)>,
+        most: usize,
+    ) -> Answer<Vec<(ActorKey, StoredKey)>> {
+        self.ask(move |database| database.memory().list_keys(after, most))
     }
 
     fn due_messages(&self, actor: ActorKey, now: SystemTime, size: PageSize) -> Answer<DueMessages> {

@@ -19,6 +19,7 @@ mod process;
 mod program;
 mod rules;
 mod run;
+mod shelves;
 mod state;
 mod tally;
 
@@ -32,9 +33,10 @@ use crate::cluster::Cluster;
 use crate::event::Event;
 use crate::gate::LONGEST_DELAY;
 use crate::model::Model;
-use crate::plan::{Feature, Plan, Situation, Storage, millis, pick, up_to};
+use crate::plan::{Feature, Plan, Situation, Storage, millis, one_in, pick, up_to};
 use crate::program::{Action, Step};
 use crate::run::{Outcome, Run};
+use crate::shelves::Follower;
 use crate::tally::Tally;
 
 const SEEDS_IN_CI: u64 = 200;
@@ -54,7 +56,11 @@ async fn live(plan: Plan, is_traced: bool) -> Outcome {
     });
     let mut cluster = Cluster::start(run.clone()).await;
     let (mut next_fault, end) = (Instant::now(), Instant::now() + FAULTS);
+    let mut followers = Vec::new();
     while Instant::now() < end {
+        if run.plan().has(Feature::Follower) && followers.len() < 6 && one_in(4) {
+            followers.push(Follower::begin(&run, cluster.client()));
+        }
         for _ in 0..pick(&[1, 1, 1, 3]) {
             let (caller, from) = cluster.any_caller();
             tokio::spawn(calls::random(run.clone(), caller, from));
@@ -73,6 +79,9 @@ async fn live(plan: Plan, is_traced: bool) -> Outcome {
     run.report(Event::Calm);
     for actor in 0..run.plan().actors {
         check_that_it_works(&run, &cluster, actor).await;
+    }
+    for follower in followers {
+        follower.check_that_it_has_all().await;
     }
     cluster.stop_all().await;
     run.report(Event::Finished);

@@ -9,6 +9,7 @@ use crate::event::{
 };
 use crate::ledger::Ledger;
 use crate::plan::{Feature, Plan, Storage};
+use crate::shelves::Shelves;
 use crate::state::{ChangeId, Contents, State};
 
 pub(crate) struct Model {
@@ -52,6 +53,8 @@ pub(crate) struct Actor {
     pub(crate) deleted: Vec<(SiloId, State)>,
     /// The states that the store has deleted or lost, and when.
     former: Vec<(Moment, State)>,
+    /// The collections after each write, with its moment and the number of deletions until then.
+    pub(crate) shelves: Vec<(Moment, usize, Shelves)>,
     pub(crate) ever_stored: BTreeSet<ChangeId>,
     pub(crate) writers: BTreeSet<SiloId>,
     pub(crate) objects: Vec<ObjectId>,
@@ -419,8 +422,11 @@ impl Model {
     fn offer(&mut self, id: OfferId, turn_id: TurnId, state: State, kind: OfferKind) {
         let turn = known(&mut self.turns, turn_id);
         let mut new_changes = turn.changes.iter().filter(|change| Some(*change) > turn.offers.last());
-        let has_reminders = new_changes.any(|change| self.changes[change].effect != Effect::Entry);
-        let mut is_deferred = self.defers && kind == OfferKind::Success && !has_reminders;
+        let may_be_state_only = |effect: &Effect| {
+            matches!(effect, Effect::Entry | Effect::Trims { .. } | Effect::Removes { .. } | Effect::Clears)
+        };
+        let has_rows = new_changes.any(|change| !may_be_state_only(&self.changes[change].effect));
+        let mut is_deferred = self.defers && kind == OfferKind::Success && !has_rows;
         let mut verdict = Verdict::Unknown;
         // Nobody is told about the last hook, but the program counts on it.
         if matches!(turn.cause, Cause::Deactivation(reason) if reason != EndReason::Failed)
@@ -454,6 +460,7 @@ impl Model {
             (None, Some(_)) => actor.created = now,
             _ => {}
         }
+        actor.shelves.push((now, actor.deleted.len(), write.shelves.clone()));
     }
 }
 

@@ -56,6 +56,10 @@ listed! {
         CancelledJobs,
         GivenKey,
         MadeKey,
+        Log,
+        Trim,
+        Map,
+        Follower,
     }
 }
 
@@ -102,6 +106,11 @@ listed! {
         RepeatedJob,
         LastTurn,
         RememberedAnswer,
+        ReadInTurn,
+        ReadBeside,
+        FollowedEntry,
+        FollowedDeletion,
+        FollowedGap,
     }
 }
 
@@ -146,8 +155,20 @@ impl Plan {
             }
         }
         let operations = {
-            use Feature::{CancelledJobs, GivenKey, Job, MadeKey, Message, MessageFromOutside, OnError};
-            [Message, OnError, MessageFromOutside, Job, CancelledJobs, GivenKey, MadeKey]
+            use Feature::*;
+            [
+                Message,
+                OnError,
+                MessageFromOutside,
+                Job,
+                CancelledJobs,
+                GivenKey,
+                MadeKey,
+                Log,
+                Trim,
+                Map,
+                Follower,
+            ]
         };
         let odds = |fault| match fault {
             Fault::Join => 1,
@@ -156,7 +177,7 @@ impl Plan {
             _ => 3,
         };
         let faults: Vec<_> = Fault::ALL.iter().copied().filter(|fault| one_in(odds(*fault))).collect();
-        // The simulated store is set back for one record, without its queues.
+        // The simulated store is set back for one record, without its queues and items.
         if !matches!(storage, Storage::Commits { .. }) || faults.contains(&Fault::SetBack) {
             features.retain(|feature| !operations.contains(feature));
         }

@@ -20,6 +20,8 @@ pub(crate) enum Step {
         actor: usize,
         steps: Vec<Step>,
     },
+    /// Reads the log and the map.
+    Read,
     Refuse,
 }
 
@@ -35,6 +37,11 @@ pub(crate) enum Action {
     CancelTimer,
     Send { to: usize, is_job: bool, has_on_error: bool },
     CancelJobs,
+    Append { entries: usize },
+    Trim { keep: u64 },
+    Put { key: u8 },
+    Remove { key: u8 },
+    Clear,
     Deactivate,
     Delete,
     Panic,
@@ -109,6 +116,9 @@ fn changes(plan: &Plan) -> Vec<Step> {
         if plan.has(feature) && one_in(4) {
             steps.push(Step::Save(saving));
         }
+        if (plan.has(Feature::Log) || plan.has(Feature::Map)) && one_in(4) {
+            steps.push(Step::Read);
+        }
         if one_in(3) {
             steps.push(Step::Sleep { millis: fastrand::u64(..20) });
         }
@@ -123,7 +133,7 @@ fn change(plan: &Plan) -> Action {
         is_job,
         has_on_error: plan.has(Feature::OnError) && fastrand::bool(),
     };
-    match fastrand::u8(..24) {
+    match fastrand::u8(..32) {
         0..3 if plan.has(Feature::Reminder) => Action::Remind { name, millis, repeats: false },
         3 if plan.has(Feature::RepeatingReminder) => Action::Remind { name, millis, repeats: true },
         4 if plan.has(Feature::CancelledReminder) => Action::CancelReminder { name },
@@ -132,6 +142,11 @@ fn change(plan: &Plan) -> Action {
         7..12 if plan.has(Feature::Message) => send(false),
         12 | 13 if plan.has(Feature::Job) => send(true),
         14 if plan.has(Feature::CancelledJobs) && one_in(3) => Action::CancelJobs,
+        15..21 if plan.has(Feature::Log) => Action::Append { entries: pick(&[1, 1, 1, 2, 20]) },
+        21 if plan.has(Feature::Trim) => Action::Trim { keep: fastrand::u64(..4) },
+        22..26 if plan.has(Feature::Map) => Action::Put { key: fastrand::u8(..6) },
+        26 if plan.has(Feature::Map) => Action::Remove { key: fastrand::u8(..6) },
+        27 if plan.has(Feature::Map) && one_in(2) => Action::Clear,
         _ => Action::Add,
     }
 }

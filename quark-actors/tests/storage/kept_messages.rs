@@ -115,17 +115,22 @@ async fn files(rows: &[RowChange]) -> [String; 2] {
     for url in [sqlite_url(&folder), server.url()] {
         change(&*store(&url), &ann(), rows.to_vec()).await.unwrap();
     }
-    [statements(&Connection::open(folder.path().join("states.db")).unwrap()), commands(&server).await]
+    let file = Connection::open(folder.path().join("states.db")).unwrap();
+    [
+        statements(&file, "'queue', 'message', 'answer'", &["queue", "message", "answer"]),
+        commands(&server).await,
+    ]
 }
 
-fn statements(file: &Connection) -> String {
+/// Returns the definitions of the tables and triggers in the list `defined`, and the rows of `tables`.
+pub(crate) fn statements(file: &Connection, defined: &str, tables: &[&str]) -> String {
     let texts = |query: &str| -> Vec<String> {
         file.prepare(query).unwrap().query_map((), |row| row.get(0)).unwrap().map(Result::unwrap).collect()
     };
-    let mut all = texts(
-        "SELECT sql FROM sqlite_schema WHERE tbl_name IN ('queue', 'message', 'answer') AND sql NOT NULL",
-    );
-    for table in ["queue", "message", "answer"] {
+    let mut all = texts(&format!(
+        "SELECT sql FROM sqlite_schema WHERE (tbl_name IN ({defined}) OR name IN ({defined})) AND sql NOT NULL"
+    ));
+    for table in tables {
         let values =
             texts(&format!("SELECT 'quote(' || name || ')' FROM pragma_table_info('{table}')")).join(", ");
         all.extend(texts(&format!(
@@ -136,7 +141,7 @@ fn statements(file: &Connection) -> String {
 }
 
 /// Returns a command for each field and entry, in the syntax of `redis-cli`.
-async fn commands(server: &Server) -> String {
+pub(crate) async fn commands(server: &Server) -> String {
     let (mut keys, mut text) = (server.ask::<Vec<String>>("KEYS quark:{*").await, String::new());
     keys.sort();
     for key in keys {
@@ -152,6 +157,15 @@ async fn commands(server: &Server) -> String {
         }
     }
     text
+}
+
+/// Runs the result of [`commands`].
+pub(crate) async fn load_commands(server: &Server, commands: &str) {
+    let mut redis = raw(&server.url()).await;
+    for line in commands.lines() {
+        let arguments: Vec<_> = line.split('"').skip(1).step_by(2).map(unquoted).collect();
+        redis::cmd(&line[..4]).arg(arguments).exec_async(&mut redis).await.unwrap();
+    }
 }
 
 fn quoted(word: &[u8]) -> String {
@@ -178,11 +192,7 @@ async fn kept_messages_and_keys_are_read_written_alike_and_take_effect() {
     let (folder, server) = (Folder::new(), Server::start(&[]).await);
     std::fs::copy(testdata("format-1.db"), folder.path().join("states.db")).unwrap();
     Connection::open(folder.path().join("states.db")).unwrap().execute_batch(&kept[0]).unwrap();
-    let mut redis = raw(&server.url()).await;
-    for line in kept[1].lines() {
-        let arguments: Vec<_> = line.split('"').skip(1).step_by(2).map(unquoted).collect();
-        redis::cmd(&line[..4]).arg(arguments).exec_async(&mut redis).await.unwrap();
-    }
+    load_commands(&server, &kept[1]).await;
     let checks = [sqlite_url(&folder), server.url()].map(async |url| {
         let store = store(&url);
         assert_eq!(files(&rows(&*store).await).await, kept, "{url}");
@@ -197,10 +207,10 @@ async fn kept_messages_and_keys_are_read_written_alike_and_take_effect() {
     futures_util::future::join_all(checks).await;
 }
 
-/// Writes the files, once, if `QUARK_TEST_WRITE_FORMAT` is set. Does nothing in a regular test run.
+/// Writes the files, once, if `QUARK_TEST_WRITE_FORMAT` is `messages`. Does nothing in a regular test run.
 #[tokio::test]
 async fn write_files() {
-    if std::env::var_os("QUARK_TEST_WRITE_FORMAT").is_none() {
+    if std::env::var_os("QUARK_TEST_WRITE_FORMAT").is_none_or(|which| which != "messages") {
         return;
     }
     let store: Arc<dyn Store> = Arc::new(MemoryStore::new());

@@ -4,6 +4,7 @@
 //! the `redis-server` on the PATH.
 
 mod formats;
+mod kept_collections;
 mod kept_messages;
 mod killed;
 mod messages;

@@ -36,6 +36,7 @@ __all__ = [
     "ConflictError",
     "ConnectionLostError",
     "Enqueued",
+    "Entries",
     "Envelope",
     "Explanation",
     "HandlerFailedError",
@@ -47,6 +48,9 @@ __all__ = [
     "InternalError",
     "InvalidArgumentError",
     "IsolatedError",
+    "Log",
+    "LogGapError",
+    "Map",
     "Membership",
     "MembershipEvent",
     "MembershipUnavailableError",
@@ -66,6 +70,7 @@ __all__ = [
     "Silo",
     "SiloInfo",
     "SiloStatus",
+    "States",
     "StorageUnavailableError",
     "Tls",
     "Transport",
@@ -89,6 +94,8 @@ if TYPE_CHECKING:
     from ._actor_interleaving import interleaved, job
     from ._actors import Actor, Enqueued, call
     from ._asyncio_api import Client, Membership, Silo, Transport
+    from ._collections import Log, Map
+    from ._following import Entries, States
     from ._messages import enqueue
 else:
     # Imported on first use, because blocking programs do not need asyncio, which takes a third of an idle silo's
@@ -97,6 +104,8 @@ else:
         **dict.fromkeys(("Client", "Membership", "Silo", "Transport"), "_asyncio_api"),
         **dict.fromkeys(("Actor", "Enqueued", "call"), "_actors"),
         **dict.fromkeys(("interleaved", "job"), "_actor_interleaving"),
+        **dict.fromkeys(("Log", "Map"), "_collections"),
+        **dict.fromkeys(("Entries", "States"), "_following"),
         "enqueue": "_messages",
         "ActorError": "_actor_errors",
     }

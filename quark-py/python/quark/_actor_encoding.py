@@ -406,22 +406,22 @@ def turn_method(kind: Any, name: str) -> Method:
 _NO_FIELDS: Dict[str, Any] = {}
 
 
-class State:
-    """Creates, encodes and decodes the state of an actor class."""
+class Values:
+    """Encodes and decodes what an actor class stores: its state, or the values of a collection. `owner` and `noun` name them
+    in errors.
+    """
 
-    def __init__(self, kind: Any) -> None:
-        self._actor_type, self._codec, self._schema = kind.type_name, CODECS[kind.encoding], kind.schema
-        annotation = _state_annotation(kind)
-        try:
-            self._converter = Converter(annotation, self._codec, Role.STATE, kind, f"{kind.type_name}: the state")
-            self._create = self._converter.create
-            #: The encoded state of an actor that has none yet.
-            self.default = self._converter.write(self._create(), reports=False)
-        except Exception as error:
-            text = f"the state {name_of(annotation)} needs a default that can be stored"
-            raise TypeError(f"{kind.type_name}: {text}: {problem(error)}") from error
+    #: The encoded value of an actor that has none yet; empty unless that is a state.
+    default = b""
+
+    def __init__(self, kind: Any, annotation: Any, schema: int, owner: str, noun: str) -> None:
+        self._owner, self._noun, self._codec, self.schema = owner, noun, CODECS[kind.encoding], schema
+        self._prepare(kind, annotation)
         self._converter.check_types()
         self._has_fields = self._converter.has_fields
+
+    def _prepare(self, kind: Any, annotation: Any) -> None:
+        self._converter = Converter(annotation, self._codec, Role.STATE, kind, f"{self._owner}: the {self._noun}")
 
     def _fields(self, encoded: bytes) -> Dict[str, Any]:
         """Returns the encoded fields of a state. In place of the note stands the class that it names, or None."""
@@ -437,7 +437,7 @@ class State:
         if stored is None:
             return (*self.read(None), _NO_FIELDS)
         schema, data = stored
-        if schema != self._schema:
+        if schema != self.schema:
             data = self._upgraded(schema, data, upgrade)
         state, encoded = self.read(data)
         if not self._has_fields or encoded == data:
@@ -446,20 +446,31 @@ class State:
         unknown = {name: value for name, value in self._fields(data).items() if name not in known}
         return state, encoded, {**unknown, NOTE: known[NOTE]} if unknown else _NO_FIELDS
 
+    def value(self, stored: Tuple[int, bytes], upgrade: Callable[[int, Any], Any]) -> Any:
+        """Like `load`, for a value that is not stored again."""
+        schema, data = stored
+        return self._decoded(data if schema == self.schema else self._upgraded(schema, data, upgrade))
+
+    def _decoded(self, stored: Optional[bytes]) -> Any:
+        try:
+            return self._converter.create() if stored is None else self._converter.read(stored)
+        except Exception as error:
+            raise TypeError(f"{self._owner}: the stored {self._noun} cannot be read: {problem(error)}") from error
+
     def _upgraded(self, schema: int, data: bytes, upgrade: Callable[[int, Any], Any]) -> bytes:
         plain = self._codec.plain(data)
         # Hidden from calls such as `Basket(**data)`, unless it names a class.
         note = plain.pop(NOTE) if isinstance(plain, dict) and "class" not in plain.get(NOTE, ["class"]) else None
         converted = upgrade(schema, plain)
         if converted is None:
-            text = f"the stored state has schema {schema}, the class has {self._schema}, and upgrade() does not convert it"
-            raise TypeError(f"{self._actor_type}: {text}")
+            text = f"the stored {self._noun} has schema {schema}, the class has {self.schema}, and upgrade() does not convert it"
+            raise TypeError(f"{self._owner}: {text}")
         if note and self._has_fields and isinstance(converted, dict):
             converted = {**converted, NOTE: note}
         try:
             return self._converter.write(converted, reports=False)
         except Exception as error:
-            raise TypeError(f"{self._actor_type}: what upgrade() returned cannot be read: {problem(error)}") from error
+            raise TypeError(f"{self._owner}: what upgrade() returned cannot be read: {problem(error)}") from error
 
     def complete(self, encoded: bytes, unknown: Dict[str, Any]) -> bytes:
         """Restores the stored fields that the state's class lacks; another version of the program uses them."""
@@ -475,10 +486,7 @@ class State:
         """Returns the stored state, or the default, and its re-encoded bytes. These may differ from `stored` if another
         version of the program wrote it.
         """
-        try:
-            state = self._create() if stored is None else self._converter.read(stored)
-        except Exception as error:
-            raise TypeError(f"{self._actor_type}: the stored state cannot be read: {problem(error)}") from error
+        state = self._decoded(stored)
         encoded = self._converter.write(state, stored, reports=False)
         return state, self.default if encoded == self.default else encoded
 
@@ -487,9 +495,24 @@ class State:
         try:
             encoded = self._converter.write(state, before)
         except Exception as error:
-            text = f"{self._actor_type}: the state {shortened(state)} cannot be stored: {problem(error)}"
+            text = f"{self._owner}: the {self._noun} {shortened(state)} cannot be stored: {problem(error)}"
             raise TypeError(text) from error
         return None if encoded == before else encoded
+
+
+class State(Values):
+    """The state of an actor class, which has a default."""
+
+    def __init__(self, kind: Any) -> None:
+        super().__init__(kind, _state_annotation(kind), kind.schema, kind.type_name, "state")
+
+    def _prepare(self, kind: Any, annotation: Any) -> None:
+        try:
+            super()._prepare(kind, annotation)
+            self.default = self._converter.write(self._converter.create(), reports=False)
+        except Exception as error:
+            text = f"the state {name_of(annotation)} needs a default that can be stored"
+            raise TypeError(f"{kind.type_name}: {text}: {problem(error)}") from error
 
 
 def _state_annotation(kind: Any) -> Any:

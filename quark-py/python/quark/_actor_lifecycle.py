@@ -79,6 +79,7 @@ class Job(Protocol):
     def cancel_reminder(self, name: str) -> None: ...
     def enqueue(self, message: Any, current: Any, instead_of: Any) -> Any:
         """Adds a message to the turn, and returns its receipt. `instead_of` is that of the message whose ``on_error`` it is."""
+    def collections(self) -> _quark.Collections: ...
     def cancel_jobs(self) -> None: ...
     def finish_job(self) -> None:
         """Makes this the last turn of the `quark.job` that takes it."""
@@ -220,6 +221,7 @@ class Runner:
     def load(self, job: Job, actor: Any) -> None:
         loaded = self.state.load(job.state, actor.upgrade)
         actor._quark_state, actor._quark_stored, actor._quark_unknown = loaded
+        actor._quark_collections = None
 
     def report_lost_change(self, job: Job) -> None:
         """Logs, once for each method, that it has changed its copy of the state."""
@@ -263,7 +265,9 @@ class Runner:
         """Ends a turn. Returns the state if it has to be stored, and ``delete`` or ``deactivate`` if the actor ends."""
         end = actor._quark_end
         state = None if end == "delete" else self.state.changed(actor._quark_state, actor._quark_stored)
-        actor._quark_turn, actor._quark_end = NO_TURN, None
+        if actor._quark_collections is not None:
+            actor._quark_collections.write_changed()
+        actor._quark_turn, actor._quark_end, actor._quark_collections = NO_TURN, None, None
         if state is None:
             return None, end
         actor._quark_stored = state  # Set now: the next turn may begin on another thread before this step returns.
@@ -289,6 +293,8 @@ class Runner:
         """Yields the state if it has changed, for a block that stores it."""
         before = actor._quark_stored
         state = self.state.changed(actor._quark_state, before)
+        if actor._quark_collections is not None:
+            actor._quark_collections.write_changed()
         actor._quark_stored = None  # Remains unknown if the save fails or its wait is cancelled.
         try:
             yield None if state is None else self.state.complete(state, actor._quark_unknown)
@@ -298,7 +304,7 @@ class Runner:
 
     def undo_turn(self, actor: Any) -> bool:
         """Undoes a failed turn. Returns whether it changed the state, in which case the actor has to restart."""
-        actor._quark_turn, actor._quark_end = NO_TURN, None
+        actor._quark_turn, actor._quark_end, actor._quark_collections = NO_TURN, None, None
         if actor._quark_stored is None:
             return True
         try:

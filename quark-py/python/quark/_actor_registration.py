@@ -10,6 +10,7 @@ from ._actor_encoding import Method, State, methods_of, own_method
 from ._actor_functions import functions_of, member_of
 from ._actor_lifecycle import Hook, Runner, run_on_loop
 from ._actors import OPERATION_SETTINGS, Actor, hidden_by_actor
+from ._collections import check_collections
 from ._errors import InvalidArgumentError
 from ._proxies import is_async
 from ._values.converter import warn
@@ -89,6 +90,7 @@ def _native_actor(
     options.update(_operation_settings(kind, bool(jobs)))
     options["jobs"] = [job.name for job in jobs]
     options["parameters"] = [(method.name, method.spellings()) for method in methods.values()]
+    options["has_collections"], options["logs"] = check_collections(kind)
     options["default_state"] = state.default
     options["interleaved"] = [method.name for method in methods.values() if method.is_interleaved]
     options["methods"] = [(method.name, method.signature_text) for method in methods.values()]

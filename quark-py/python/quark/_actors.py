@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
     from ._actor_lifecycle import Runner
     from ._asyncio_api import Silo
+    from ._collections import InStep
     from .blocking import Silo as BlockingSilo
 
     _Encoding = Literal["json", "msgpack", "raw"]
@@ -66,7 +67,9 @@ class Actor(Generic[StateT]):
     Wherever seconds are given, a ``timedelta`` works too.
     """
 
-    __slots__ = ("id", "_quark_runner", "_quark_turn", "_quark_state", "_quark_stored", "_quark_unknown", "_quark_end")
+    __slots__ = (
+        "id", "_quark_runner", "_quark_turn", "_quark_state", "_quark_stored", "_quark_unknown", "_quark_end", "_quark_collections"
+    )
 
     #: The actor's id.
     id: str
@@ -78,6 +81,8 @@ class Actor(Generic[StateT]):
     #: The fields of the stored state that its class does not have.
     _quark_unknown: Dict[str, Any]
     _quark_end: Optional[str]
+    #: None until the running turn uses a log or a map.
+    _quark_collections: "Optional[InStep]"
 
     #: The name of the class for other programs. Its Python name unless set; subclasses do not inherit it.
     type_name: ClassVar[str] = "Actor"
@@ -266,7 +271,9 @@ class Actor(Generic[StateT]):
         self._quark_end = self._quark_end or "deactivate"
 
     def delete(self) -> None:
-        """Deactivates the actor after this turn, and deletes its state, its reminders, its jobs and its messages to itself."""
+        """Deactivates the actor after this turn, and deletes its state, logs and maps, its reminders,
+        its jobs and its messages to itself.
+        """
         self._quark_require_turn("delete() works")
         self._quark_end = "delete"
 

@@ -16,6 +16,7 @@ __all__ = [
     "InternalError",
     "InvalidArgumentError",
     "IsolatedError",
+    "LogGapError",
     "MembershipUnavailableError",
     "NoHandlerError",
     "NoSiloError",
@@ -83,6 +84,20 @@ def _restore(
 
 class InvalidArgumentError(QuarkError, ValueError):
     """An argument is invalid; the message names it and its value."""
+
+
+class LogGapError(InvalidArgumentError):
+    """A log does not go on at a position: it is trimmed or beyond the end, the actor was deleted and has begun again, or the store
+    has lost entries.
+
+    Attributes:
+        begins: The position at which the log begins now.
+    """
+
+    begins = 0
+
+    def __reduce__(self) -> Tuple[Any, ...]:
+        return (*super().__reduce__(), {"begins": self.begins})
 
 
 class NotRunningError(QuarkError):
@@ -230,6 +245,7 @@ _IN_ORDER = (
 )
 
 _BY_CODE: Dict[int, Type[QuarkError]] = {}
+_LOG_BEGINS = b"quark.log-begins="
 
 for _code, (_name, _description, _delivered, _retryable) in sorted(_quark.error_kinds().items()):
     _class = _IN_ORDER[_code - 1]
@@ -250,4 +266,8 @@ def error_from_code(
         from ._actor_errors import received
 
         return received(message, data, delivered=delivered, retryable=retryable)
+    if data is not None and code == InvalidArgumentError.code and data.startswith(_LOG_BEGINS):
+        gap = LogGapError(message, delivered=delivered, retryable=retryable)
+        gap.begins = int(data[len(_LOG_BEGINS) :])
+        return gap
     return _restore(_BY_CODE[code], message, delivered, retryable, view_version)

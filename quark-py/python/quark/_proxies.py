@@ -6,7 +6,9 @@ from typing import TYPE_CHECKING, Any, Callable, Dict, Mapping, NamedTuple, Opti
 
 from ._actor_encoding import Method, cached, checked, methods_of, payload_encoder, untyped
 from ._actors import Actor
+from ._collections import Log, collections_of, values_of
 from ._errors import InvalidArgumentError
+from ._following import Decode, Entries, as_plain, follow, typed
 from ._parts import AsyncParts, BlockingParts
 from ._types import Seconds
 from ._values.codecs import CODECS, Codec
@@ -158,6 +160,37 @@ class _UntypedMethod(functools.partial):  # type: ignore[type-arg]
         function = _untyped_function(_parts_function, proxy._type, self.func.__name__, proxy._codec, is_async(proxy._caller))
         return functools.partial(function, proxy)
 
+    def follow(self, *, start: Optional[int] = None, last: Optional[int] = None) -> Entries[Any]:
+        """Follows the log of this name: ``async for position, line in room.lines.follow(start=0)``."""
+        return _FollowedLog(self.args[0], self.func.__name__, as_plain).follow(start=start, last=last)
+
+
+class _FollowedLog:
+    """The log of a proxy."""
+
+    def __init__(self, proxy: _Proxy, name: str, decode: Decode) -> None:
+        self._proxy, self._name, self._decode = proxy, name, decode
+
+    def follow(self, *, start: Optional[int] = None, last: Optional[int] = None) -> Entries[Any]:
+        """See :meth:`Log.follow`."""
+        proxy = self._proxy
+        return follow(proxy._caller, (proxy._type, proxy._id), self._name, start, last, proxy._timeout, self._decode)
+
+    def __getattr__(self, name: str) -> Any:
+        raise AttributeError(f"through a proxy, a log has only follow(), not {name}; give the actor a method for that")
+
+
+def _collection(kind: Any, declared: Any) -> property:
+    """Returns what a proxy has in place of a log or a map."""
+    if not isinstance(declared, Log):
+        return _left_out(f"{declared!r}: only its actor can use it; give the actor a method for that")
+
+    def load(position: int, item: Any) -> Any:
+        return values_of(declared, kind).value(item, declared._upgrade)
+
+    decode = typed(repr(declared), kind.encoding, load)
+    return property(lambda proxy: _FollowedLog(proxy, declared._name, decode))
+
 
 def _new_untyped_function(make: Any, actor_type: str, name: str, codec: Codec, has_async_calls: bool) -> Any:
     full_name = f"{actor_type}.{name}"
@@ -179,6 +212,7 @@ def _proxy_class(actor: Any, caller: Any) -> Type[_Proxy]:
     """Returns the class of the proxies for an actor class and a class of silos or clients."""
     names: "dict[str, Any]" = {"__slots__": (), "__doc__": actor.__doc__, "_methods": methods_of(actor).callable}
     names.update({name: _left_out(reason) for name, reason in methods_of(actor).left_out.items()})
+    names.update({name: _collection(actor, declared) for name, declared in collections_of(actor).items() if name[0] != "_"})
     for name, method in methods_of(actor).callable.items():
         make = _parts_function if method.has_parts else _function
         function = make(method.full_name, name, method.codec, method.payload, method.result, _has_async_calls(caller))

@@ -16,7 +16,8 @@ from ._types import _health, Credentials, Explanation, Health, Seconds, SiloInfo
 if TYPE_CHECKING:
     from functools import partial
 
-    from ._actors import Actor, _Encoding
+    from ._actors import Actor, StateT, _Encoding
+    from ._following import States
     from ._metrics import Metric
     from ._proxies import ActorT
     from .storage import Store
@@ -104,6 +105,23 @@ class Base:
         ``retry`` does the same with a new key for each call. Both need a silo with ``storage=``.
         """
         return _proxy_function()(self, actor, actor_id, timeout, one_way, encoding, idempotency_key, retry)
+
+    @overload
+    def states(self, actor: "Type[Actor[StateT]]", *, timeout: Optional[Seconds] = None) -> "States[StateT]": ...
+
+    @overload
+    def states(self, actor: str, *, timeout: Optional[Seconds] = None) -> "States[Any]": ...
+
+    def states(self, actor: Any, *, timeout: Optional[Seconds] = None) -> "States[Any]":
+        """Lists the stored states of a class, or of the type with this name, without starting the actors:
+        ``async for id, state in silo.states(Device)``, or ``for`` with a blocking silo or client.
+
+        The states are read in pages, each within ``timeout``, so the list is no snapshot. A silo must run the type, with
+        ``storage=``.
+        """
+        from ._following import states
+
+        return states(self, actor, timeout)
 
     def owner(self, actor_type: str, actor_id: str) -> Optional[str]:
         """Returns the id of the silo that owns an actor on the ring, or None if no silo serves its type."""

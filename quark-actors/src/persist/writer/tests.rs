@@ -118,7 +118,7 @@ impl Bench {
                     Some((tag, None)) => Found::Mark { tag, silo: "b".into() },
                     Some((tag, Some(StoredState { data, schema }))) => {
                         let (encoding, silo, written) = ("json".into(), "b".into(), SystemTime::UNIX_EPOCH);
-                        Found::Record(Record { tag, encoding, schema, written, silo, data })
+                        Found::Record(Record { tag, encoding, schema, written, silo, data }, None)
                     }
                 };
                 self.writer.read_ended(&context(&self.policy), Ok(found));

@@ -1,5 +1,6 @@
 //! An in-memory store, for tests.
 
+mod items;
 mod queues;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -9,11 +10,13 @@ use std::time::SystemTime;
 
 use quark_core::{BoxFuture, Result, Text};
 
+use self::items::Items;
 use self::queues::Queues;
 use super::commit::{
     Commit, CommitStore, Condition, Found, MARK_LIFETIME, Outcome, RecordChange, RowChange, StateChange,
     expired,
 };
+use super::items::{ItemPage, ItemStore, Span};
 use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
 use super::{
     ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Store, StoreOptions, Tag,
@@ -44,12 +47,13 @@ struct Tables {
     /// The reminders that were not set aside, by partition and time.
     due: BTreeSet<(u16, SystemTime, ActorKey, Text)>,
     queues: Queues,
+    items: HashMap<ActorKey, Items>,
 }
 
 impl Tables {
     fn find(&self, actor: &ActorKey) -> Found {
         if let Some(record) = self.records.get(actor) {
-            return Found::Record(record.clone());
+            return Found::Record(record.clone(), self.items.get(actor).map(Items::life));
         }
         let mark = self.marks.get(actor);
         mark.map_or(Found::Nothing, |(tag, silo, _)| Found::Mark { tag: *tag, silo: silo.clone() })
@@ -72,6 +76,10 @@ impl Tables {
                 RowChange::Remove { queue, id } => self.queues.remove(actor, &queue, id),
                 RowChange::Clear { queue, sender } => self.queues.clear(actor, &queue, sender.as_ref()),
                 RowChange::Key(key) => self.queues.set_key(actor, key),
+                RowChange::Items(write) => {
+                    let items = Items::written(self.items.remove(actor), write);
+                    self.items.insert(actor.clone(), items);
+                }
             }
         }
         Outcome::Stored
@@ -102,6 +110,7 @@ impl Tables {
             return;
         }
         self.records.remove(actor);
+        self.items.remove(actor);
         self.marks.insert(actor.clone(), (change.tag, change.silo.clone(), now + MARK_LIFETIME));
         self.mark_ends.insert((now + MARK_LIFETIME, actor.clone()));
         if change.state == StateChange::Delete {
@@ -269,14 +278,32 @@ impl CommitStore for MemoryStore {
         Some(self.max_state)
     }
 
+    fn items(&self) -> Option<&dyn ItemStore> {
+        Some(self)
+    }
+
     fn queues(&self) -> Option<&dyn QueueStore> {
         Some(self)
+    }
+}
+
+impl ItemStore for MemoryStore {
+    fn read_items(&self, actor: ActorKey, span: Span) -> BoxFuture<'static, Result<ItemPage>> {
+        self.run(move |tables| tables.items.get(&actor).map(|items| items.read(&span)).unwrap_or_default())
     }
 }
 
 impl QueueStore for MemoryStore {
     fn load_key(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<StoredKey>>> {
         self.run(move |tables| tables.queues.key(&actor, &name).cloned())
+    }
+
+    fn list_keys(
+        &self,
+        after: Option<(ActorKey, StoredKey)>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<(ActorKey, StoredKey)>>> {
+        self.run(move |tables| tables.queues.list_keys(after, most))
     }
 
     fn due_messages(

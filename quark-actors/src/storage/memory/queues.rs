@@ -176,6 +176,17 @@ impl Queues {
         self.keys.get(&(actor.clone(), name.clone()))
     }
 
+    pub(super) fn list_keys(
+        &self,
+        after: Option<(ActorKey, StoredKey)>,
+        most: usize,
+    ) -> Vec<(ActorKey, StoredKey)> {
+        let start =
+            after.map_or(Bound::Unbounded, |(actor, key)| Bound::Excluded((key.until, actor, key.name)));
+        let ends = self.key_ends.range((start, Bound::Unbounded)).take(most);
+        ends.filter_map(|(_, actor, name)| Some((actor.clone(), self.key(actor, name)?.clone()))).collect()
+    }
+
     pub(super) fn set_key(&mut self, actor: &ActorKey, key: StoredKey) {
         let (name, until) = (key.name.clone(), key.until);
         if let Some(old) = self.keys.insert((actor.clone(), name.clone()), key) {

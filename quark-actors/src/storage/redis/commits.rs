@@ -8,10 +8,11 @@ use bytes::Bytes;
 use quark_core::{RedisCommand, RedisValue, Result};
 
 use super::script::{Part, Script, Table, flag, text};
-use super::{format, mail_format};
+use super::{format, items, mail_format};
 use crate::storage::commit::{
     Commit, Condition, Head, MARK_LIFETIME, Outcome, RecordChange, RowChange, StateChange, expired,
 };
+use crate::storage::items::ItemWrite;
 use crate::storage::queues::{Queue, StoredMessage};
 use crate::storage::{ActorKey, ReminderChange, to_millis};
 
@@ -121,6 +122,8 @@ impl Steps<'_> {
             let arguments = [self.table(Table::Actors), name, mark(), lifetime()];
             self.script.step(Part::Mark, "delete", arguments);
             self.on_entry(Table::Reminders, Part::Reminders, "cancel_all", "", &[]);
+            let actor = [self.table(Table::Items), format::index_entry(self.actor).into()];
+            self.script.step(Part::Life, "begin_life", actor);
         } else {
             let rest = format!("{} {}", to_millis(change.written), change.silo);
             self.script.step(Part::Mark, "keep", [text(change.tag.0), rest.into(), mark(), lifetime()]);
@@ -165,6 +168,24 @@ impl Steps<'_> {
                 let answers = self.table(Table::Answers);
                 self.script.step(Part::Keys, "sweep", [answers, text(2)]);
             }
+            RowChange::Items(write) => self.items(write),
+        }
+    }
+
+    fn items(&mut self, write: &ItemWrite) {
+        let (table, life) = (self.table(Table::Items), items::life_id(&write.life));
+        self.script.step(Part::Items, "life", [items::life(&write.life)]);
+        self.script.step(
+            Part::Life,
+            "begin_life",
+            [table.clone(), format::index_entry(self.actor).into(), life.clone()],
+        );
+        for (key, value) in &write.items {
+            let item = [table.clone(), items::item_entry(&life, key)];
+            self.script.step(Part::Items, "item", [&item, value.as_slice()].concat());
+        }
+        for keys in &write.discards {
+            self.script.step(Part::Items, "discard", [table.clone(), items::discard_entry(&life, keys)]);
         }
     }
 }

@@ -12,7 +12,7 @@
 //! ```
 //!
 //! `1a3` is the partition of the actor. The braces make it the hash tag in a Redis Cluster. [`mail_format`](super::mail_format)
-//! has the forms of messages and keys.
+//! has the forms of messages and keys, [`items`](super::items) those of collections.
 
 use std::time::Duration;
 

@@ -5,6 +5,7 @@ mod claims;
 mod commits;
 mod connection;
 mod format;
+mod items;
 mod listing;
 mod mail_format;
 mod queues;
@@ -26,6 +27,7 @@ use self::queues::Queues;
 use self::relay::Relay;
 use self::sweeper::Sweeper;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
+use super::items::{ItemPage, ItemStore, Span};
 use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, PARTITIONS, Record, Reminder, ReminderChange, ReminderStore,
@@ -105,6 +107,10 @@ impl CommitStore for RedisStore {
         self.0.reads.shard(&self.0.cluster, partition)
     }
 
+    fn items(&self) -> Option<&dyn ItemStore> {
+        Some(self)
+    }
+
     fn queues(&self) -> Option<&dyn QueueStore> {
         Some(self)
     }
@@ -120,9 +126,23 @@ impl CommitStore for RedisStore {
     }
 }
 
+impl ItemStore for RedisStore {
+    fn read_items(&self, actor: ActorKey, span: Span) -> BoxFuture<'static, Result<ItemPage>> {
+        self.run(|store| async move { items::read(&store.cluster, &store.reads, &actor, span).await })
+    }
+}
+
 impl QueueStore for RedisStore {
     fn load_key(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<StoredKey>>> {
         self.run(|store| async move { store.queues().key(&actor, name).await })
+    }
+
+    fn list_keys(
+        &self,
+        after: Option<(ActorKey, StoredKey)>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<(ActorKey, StoredKey)>>> {
+        self.run(move |store| async move { store.queues().list_keys(after, most).await })
     }
 
     fn due_messages(
@@ -299,10 +319,18 @@ impl Inner {
     /// A first write between the two commands shows as `Nothing`. That is as outdated as the mark, and a commit notices it.
     async fn find(&self, actor: &ActorKey) -> Result<Found> {
         let key = format::mark_key(&self.cluster, actor);
-        let values =
-            self.reads.read(vec![self.record_command(actor), RedisCommand::new("GET").arg(&key)]).await?;
+        let values = self
+            .reads
+            .read(vec![self.record_command(actor).arg("life"), RedisCommand::new("GET").arg(&key)])
+            .await?;
         match (self.record(actor, &values[0])?, &values[1]) {
-            (Some(record), _) => Ok(Found::Record(record)),
+            (Some(record), _) => match listing::items(&values[0]) {
+                Some([_, _, RedisValue::Bytes(life)]) => Ok(Found::Record(
+                    record,
+                    Some(items::parse_life(life).ok_or_else(|| self.unreadable(actor))?),
+                )),
+                _ => Ok(Found::Record(record, None)),
+            },
             (None, RedisValue::Bytes(mark)) => format::parse_mark(mark)
                 .map(|(tag, silo)| Found::Mark { tag, silo })
                 .ok_or_else(|| self.checks.problem(&format!("has an unreadable text in the key {key}"))),
@@ -317,7 +345,7 @@ impl Inner {
     /// Reads the result of [`record_command`](Self::record_command).
     fn record(&self, actor: &ActorKey, value: &RedisValue) -> Result<Option<Record>> {
         let RedisValue::List(fields) = value else { return Ok(None) };
-        let [RedisValue::Bytes(meta), RedisValue::Bytes(data)] = &fields[..] else { return Ok(None) };
+        let [RedisValue::Bytes(meta), RedisValue::Bytes(data), ..] = &fields[..] else { return Ok(None) };
         format::parse_record(meta, data.clone()).map(Some).ok_or_else(|| self.unreadable(actor))
     }
 

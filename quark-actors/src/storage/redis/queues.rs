@@ -3,15 +3,16 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use quark_core::{Error, RedisCommand, RedisValue, Result, Text};
 
 use super::connection::LazyConnection;
 use super::format;
-use super::listing::{self, items, limit};
-use super::mail_format::{self, ANSWERS, MAIL, MAIL_INDEX, QUEUES};
+use super::listing::{self, entries, items, limit};
+use super::mail_format::{self, ANSWER_ENDS, ANSWERS, MAIL, MAIL_INDEX, QUEUES};
 use super::script::{Part, Script, Table, text};
 use crate::storage::queues::{DueMessages, PageSize, Queue, QueueSummary, StoredKey, StoredMessage};
-use crate::storage::{ActorKey, MAX_LIST_BYTES, from_millis, to_millis};
+use crate::storage::{ActorKey, MAX_LIST_BYTES, PARTITIONS, from_millis, to_millis};
 
 /// The maximum number of messages in a page of a queue, because a script stops the server.
 const MAX_PAGE: usize = 1_000;
@@ -37,6 +38,64 @@ impl<'a> Queues<'a> {
         mail_format::parse_answer(name, answer)
             .map(Some)
             .ok_or_else(|| self.connection.unreadable("answer", &key))
+    }
+
+    /// Lists by partition, then by end and name.
+    pub(super) async fn list_keys(
+        &self,
+        after: Option<(ActorKey, StoredKey)>,
+        most: usize,
+    ) -> Result<Vec<(ActorKey, StoredKey)>> {
+        let first = after.as_ref().map_or(0, |(actor, _)| actor.partition());
+        let mut after = after
+            .map(|(actor, key)| (to_millis(key.until), format::row_entry(&actor, &key.name).into_bytes()));
+        for partition in first..PARTITIONS {
+            let (ends, after) = (
+                format::partition_key(self.cluster, partition, ANSWER_ENDS),
+                after.take().unwrap_or_default(),
+            );
+            // Keys that end at the same time as the last one come again.
+            for skipped in (0..).step_by(MAX_PAGE) {
+                let range = RedisCommand::new("ZRANGE")
+                    .arg(&ends)
+                    .arg(after.0.to_string())
+                    .arg("+inf")
+                    .arg("BYSCORE");
+                let range =
+                    range.arg("LIMIT").arg(skipped.to_string()).arg(MAX_PAGE.to_string()).arg("WITHSCORES");
+                let found = self.connection.read(vec![range]).await?;
+                let found: Vec<_> = found.iter().flat_map(entries).collect();
+                let new = found.as_chunks().0.iter().filter(|[entry, end]| {
+                    mail_format::parse::<f64>(end)
+                        .is_some_and(|end| (end as i64, *entry) > (after.0, &after.1[..]))
+                });
+                let keys = self
+                    .keys(new.filter_map(|[entry, _]| format::parse_row_entry(entry)).collect(), most)
+                    .await?;
+                if !keys.is_empty() {
+                    return Ok(keys);
+                }
+                if found.len() < 2 * MAX_PAGE {
+                    break;
+                }
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// Reads the first `most` of these keys that still exist.
+    async fn keys(&self, names: Vec<(ActorKey, Text)>, most: usize) -> Result<Vec<(ActorKey, StoredKey)>> {
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        for names in names.chunks(most.clamp(1, 64)) {
+            let keys = try_join_all(names.iter().map(|(actor, name)| self.key(actor, name.clone()))).await?;
+            bytes += keys.iter().flatten().map(|key| key.body.len()).sum::<usize>();
+            found.extend(names.iter().zip(keys).filter_map(|((actor, _), key)| Some((actor.clone(), key?))));
+            if found.len() >= most || bytes >= MAX_LIST_BYTES {
+                break;
+            }
+        }
+        found.truncate(most);
+        Ok(found)
     }
 
     pub(super) async fn due(&self, actor: &ActorKey, now: SystemTime, size: PageSize) -> Result<DueMessages> {

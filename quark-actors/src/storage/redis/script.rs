@@ -11,6 +11,7 @@ use bytes::Bytes;
 use quark_core::RedisCommand;
 
 use super::format;
+use super::items::{ITEM_INDEX, ITEMS};
 use super::mail_format::{ANSWER_ENDS, ANSWERS, MAIL, MAIL_INDEX};
 
 macro_rules! parts {
@@ -36,6 +37,8 @@ parts! {
     Mark: "mark";
     Reminders: "reminders";
     Keys: "keys";
+    Life: "life";
+    Items: "items";
     Queue: "queue";
     Append: "append" needs Queue;
     Front: "front" needs Queue;
@@ -53,6 +56,8 @@ parts! {
     Purge: "purge" needs Steps, Front;
     Due: "due" needs Read;
     Page: "page" needs Read;
+    Span: "span";
+    Clean: "clean";
     Take: "take";
     Targets: "targets";
     Forget: "forget";
@@ -78,6 +83,7 @@ pub(super) enum Table {
     Reminders,
     Mail,
     Answers,
+    Items,
 }
 
 impl Table {
@@ -87,6 +93,7 @@ impl Table {
             Self::Reminders => &["rem", "reminders", "due"],
             Self::Mail => &[MAIL, MAIL_INDEX],
             Self::Answers => &[ANSWERS, ANSWER_ENDS],
+            Self::Items => &[ITEMS, ITEM_INDEX],
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Deletes keys that have ended and the messages of cleared queues, in small steps. Keys do not expire by themselves, because a
+//! Deletes keys that have ended, the messages of cleared queues and discarded items, in small steps. Keys do not expire by themselves, because a
 //! full Redis may evict what does.
 
 use std::sync::Arc;
@@ -9,12 +9,13 @@ use quark_core::{RedisCommand, RedisValue, Result};
 use super::claims::Claims;
 use super::connection::LazyConnection;
 use super::format;
+use super::items::ITEM_INDEX;
 use super::listing::{entries, first_of};
 use super::mail_format::{self, ANSWER_ENDS, MAIL_INDEX};
 use super::script::{Part, Script, Table, text};
 use crate::storage::{STORAGE, to_millis};
 
-/// The number of keys or messages that one step deletes.
+/// The number of keys, messages or items that one step deletes.
 const SWEPT_AT_ONCE: usize = 256;
 
 pub(super) struct Sweeper {
@@ -43,18 +44,21 @@ impl Sweeper {
             let key = |name| format::partition_key(&self.cluster, *partition, name);
             let oldest =
                 RedisCommand::new("ZRANGE").arg(key(ANSWER_ENDS)).arg("0").arg("0").arg("WITHSCORES");
-            [oldest, first_of(&key(MAIL_INDEX), 'g')]
+            [oldest, first_of(&key(MAIL_INDEX), 'g'), first_of(&key(ITEM_INDEX), 'g')]
         };
         let found = self.connection.read(partitions.iter().flat_map(look).collect()).await?;
         // This clock only spares scripts; the server's decides.
         let now = to_millis(SystemTime::now());
-        for (partition, [oldest, cleared]) in partitions.iter().zip(found.as_chunks().0) {
+        for (partition, [oldest, cleared, discarded]) in partitions.iter().zip(found.as_chunks().0) {
             let end = entries(oldest).nth(1).and_then(mail_format::parse::<f64>);
             if end.is_some_and(|end| (end as i64) < now) {
                 self.repeat(Part::Sweep, *partition, Table::Answers).await?;
             }
             if entries(cleared).next().is_some() {
                 self.repeat(Part::Purge, *partition, Table::Mail).await?;
+            }
+            if entries(discarded).next().is_some() {
+                self.repeat(Part::Clean, *partition, Table::Items).await?;
             }
         }
         Ok(())

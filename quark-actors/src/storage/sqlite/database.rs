@@ -15,7 +15,7 @@ use crate::storage::{KnownId, STORAGE, check_format, new_store_id, unavailable};
 /// How long an operation waits while other processes write.
 const LOCK_LIMIT: Duration = Duration::from_secs(5);
 /// More than the store has.
-const CACHED_STATEMENTS: usize = 64;
+const CACHED_STATEMENTS: usize = 96;
 
 /// The location of the database, shared by all its connections.
 pub(super) struct DatabaseFile {

@@ -5,10 +5,12 @@ use std::time::SystemTime;
 use rusqlite::{Connection, OptionalExtension as _, Result, Row, params};
 
 use crate::storage::queues::StoredKey;
-use crate::storage::{ActorKey, from_millis, to_millis};
+use crate::storage::{ActorKey, MAX_LIST_BYTES, from_millis, to_millis};
 
 const LOAD: &str =
     "SELECT until_ms, body FROM answer WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND name = ?4";
+const LIST: &str = "SELECT type, id, name, until_ms, body FROM answer
+    WHERE cluster = ?1 AND (type, id, name) > (?2, ?3, ?4) ORDER BY type, id, name";
 const IS_TAKEN: &str =
     "SELECT 1 FROM answer WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND name = ?4 AND until_ms >= ?5";
 const SET: &str =
@@ -26,6 +28,30 @@ pub(super) fn load(
         Ok(StoredKey { name: name.into(), until, body })
     };
     connection.prepare_cached(LOAD)?.query_row(key, read).optional()
+}
+
+pub(super) fn list(
+    connection: &Connection,
+    cluster: &str,
+    after: Option<&(ActorKey, StoredKey)>,
+    most: usize,
+) -> Result<Vec<(ActorKey, StoredKey)>> {
+    let (of, id, name) =
+        after.map_or(("", "", ""), |(actor, key)| (&actor.actor_type, &actor.actor_id, &key.name));
+    let mut list = connection.prepare_cached(LIST)?;
+    let (mut rows, mut found, mut bytes) = (list.query((cluster, of, id, name))?, Vec::new(), 0);
+    while found.len() < most
+        && bytes < MAX_LIST_BYTES
+        && let Some(row) = rows.next()?
+    {
+        let (of, id, name, until, body): (String, String, String, i64, Vec<u8>) = row.try_into()?;
+        bytes += body.len();
+        found.push((
+            ActorKey::new(of, id),
+            StoredKey { name: name.into(), until: from_millis(until), body: body.into() },
+        ));
+    }
+    Ok(found)
 }
 
 pub(super) fn is_free(

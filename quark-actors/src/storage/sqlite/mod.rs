@@ -2,6 +2,7 @@
 
 mod database;
 mod file_system;
+mod items;
 mod keys;
 mod parts;
 mod queues;
@@ -22,6 +23,7 @@ use self::database::{Database, DatabaseFile};
 use self::queues::Messages;
 use self::threads::{QUEUE, Threads};
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
+use super::items::{ItemPage, ItemStore, Span};
 use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
@@ -93,14 +95,34 @@ impl CommitStore for SqliteStore {
         Some(self.max_state)
     }
 
+    fn items(&self) -> Option<&dyn ItemStore> {
+        Some(self)
+    }
+
     fn queues(&self) -> Option<&dyn QueueStore> {
         Some(self)
+    }
+}
+
+impl ItemStore for SqliteStore {
+    fn read_items(&self, actor: ActorKey, span: Span) -> BoxFuture<'static, Result<ItemPage>> {
+        self.query_table("life", move |connection, cluster| items::read(connection, cluster, &actor, &span))
     }
 }
 
 impl QueueStore for SqliteStore {
     fn load_key(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<StoredKey>>> {
         self.query_table("answer", move |connection, cluster| keys::load(connection, cluster, &actor, &name))
+    }
+
+    fn list_keys(
+        &self,
+        after: Option<(ActorKey, StoredKey)>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<(ActorKey, StoredKey)>>> {
+        self.query_table("answer", move |connection, cluster| {
+            keys::list(connection, cluster, after.as_ref(), most)
+        })
     }
 
     fn due_messages(
@@ -135,7 +157,8 @@ impl QueueStore for SqliteStore {
     ) -> BoxFuture<'static, Result<Vec<QueueSummary>>> {
         let threads = self.threads.clone();
         self.query_table("queue", move |connection, cluster| {
-            if sweep::is_due(connection, SystemTime::now())? {
+            // A file that only earlier releases have written may lack tables.
+            if sweep::is_due(connection, SystemTime::now()).unwrap_or(false) {
                 threads.sweep();
             }
             queues::list(connection, cluster, &partitions, after.as_ref(), most)

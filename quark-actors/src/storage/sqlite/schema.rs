@@ -102,6 +102,25 @@ const CREATE_ANSWER: &str = "CREATE TABLE answer (
 ) STRICT;
 CREATE INDEX answer_end ON answer (until_ms)";
 
+/// The lives of records, and their items. A row of `discard` names items that are yet to be swept; all of a life if `start` is null.
+/// The triggers end a life also when Quark 0.1.0 deletes its record.
+const CREATE_LIFE: &str = "CREATE TABLE life (
+    cluster TEXT NOT NULL,
+    type TEXT NOT NULL,
+    id TEXT NOT NULL,
+    life INTEGER NOT NULL,
+    collections BLOB NOT NULL,
+    PRIMARY KEY (cluster, type, id)
+) STRICT;
+CREATE TABLE item (life INTEGER NOT NULL, key BLOB NOT NULL, value BLOB NOT NULL, PRIMARY KEY (life, key)) STRICT;
+CREATE TABLE discard (life INTEGER NOT NULL, start BLOB, stop BLOB) STRICT;
+CREATE TRIGGER state_deleted AFTER DELETE ON state BEGIN
+    DELETE FROM life WHERE cluster = old.cluster AND type = old.type AND id = old.id;
+END;
+CREATE TRIGGER life_ended AFTER DELETE ON life BEGIN
+    INSERT INTO discard (life) VALUES (old.life);
+END";
+
 /// The tables that Quark 0.1.0 neither creates nor reads, with their statements.
-pub(super) const ADDITIONS: [(&str, &str); 3] =
-    [("mark", CREATE_MARK), ("queue", CREATE_QUEUE), ("answer", CREATE_ANSWER)];
+pub(super) const ADDITIONS: [(&str, &str); 4] =
+    [("mark", CREATE_MARK), ("queue", CREATE_QUEUE), ("answer", CREATE_ANSWER), ("life", CREATE_LIFE)];

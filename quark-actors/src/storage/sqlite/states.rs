@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use rusqlite::{Connection, OptionalExtension as _, Row, params};
 
 use super::queues::Messages;
-use super::{keys, reminders};
+use super::{items, keys, reminders};
 use crate::storage::commit::{
     Commit, Condition, Found, Head, MARK_LIFETIME, Outcome, RecordChange, RowChange, StateChange,
 };
@@ -95,6 +95,7 @@ fn change_row(
         RowChange::Remove { queue, id } => messages(actor, queue).remove(*id),
         RowChange::Clear { queue, sender } => messages(actor, queue).clear(sender.as_ref()),
         RowChange::Key(key) => keys::set(connection, cluster, actor, key),
+        RowChange::Items(write) => items::write(connection, cluster, actor, write),
     }
 }
 
@@ -155,8 +156,13 @@ fn head(
 }
 
 pub(super) fn find(connection: &Connection, cluster: &str, actor: &ActorKey) -> rusqlite::Result<Found> {
+    let _snapshot = connection.unchecked_transaction()?;
     if let Some(record) = load(connection, cluster, actor)? {
-        return Ok(Found::Record(record));
+        let life = match items::life(connection, cluster, actor) {
+            Err(_) if !connection.table_exists(None, "life")? => None,
+            life => life?,
+        };
+        return Ok(Found::Record(record, life));
     }
     let mark = match head(connection, LOAD_MARK, cluster, actor) {
         Err(_) if !connection.table_exists(None, "mark")? => None,

@@ -1,12 +1,13 @@
-//! Deletes keys that have ended and the messages of cleared queues, in steps so small that no transaction is delayed.
+//! Deletes keys that have ended, the messages of cleared queues and discarded items, in steps so small that no transaction is delayed.
 
 use std::time::SystemTime;
 
 use rusqlite::{Connection, OptionalExtension as _, Result};
 
+use super::items;
 use crate::storage::to_millis;
 
-/// The number of keys, and of messages, that one step deletes.
+/// The number of keys, of messages and of items that one step deletes.
 pub(super) const AT_ONCE: usize = 256;
 
 const HAS_ENDED: &str = "SELECT 1 FROM answer INDEXED BY answer_end WHERE until_ms < ?1";
@@ -19,7 +20,9 @@ const DELETE_QUEUE: &str = "DELETE FROM queue WHERE number = ?1";
 
 /// Returns true if there is something to sweep.
 pub(super) fn is_due(connection: &Connection, now: SystemTime) -> Result<bool> {
-    Ok(connection.prepare_cached(HAS_ENDED)?.exists([to_millis(now)])? || cleared(connection)?.is_some())
+    Ok(connection.prepare_cached(HAS_ENDED)?.exists([to_millis(now)])?
+        || cleared(connection)?.is_some()
+        || items::has_discards(connection)?)
 }
 
 /// Returns true if something is left.
@@ -35,6 +38,7 @@ pub(super) fn step(connection: &Connection, now: SystemTime) -> Result<bool> {
     {
         connection.prepare_cached(DELETE_QUEUE)?.execute([queue])?;
     }
+    items::sweep(connection, AT_ONCE)?;
     is_due(connection, now)
 }
 

@@ -32,6 +32,9 @@ impl Check<'_> {
             check.messages(queues).await?;
             check.keys(queues).await?;
         }
+        if let Some(items) = store.items() {
+            check.items(items).await?;
+        }
         Ok(())
     }
 }

@@ -94,6 +94,20 @@ impl CheckCommits<'_> {
         for (actor, key) in &keys {
             has(store, actor, key, "with similar names").await?;
         }
+        let (mut listed, mut after) = (Vec::new(), None);
+        loop {
+            let page = done("list_keys", store.list_keys(after, 2).await)?;
+            ensure!(page.len() <= 2, "list_keys returned {} keys instead of 2", page.len());
+            after = page.last().cloned();
+            listed.extend(page);
+            if after.is_none() {
+                break;
+            }
+        }
+        for key in &keys {
+            let times = listed.iter().filter(|listed| *listed == key).count();
+            ensure!(times == 1, "list_keys returned {key:?} {times} times");
+        }
         Ok(())
     }
 }

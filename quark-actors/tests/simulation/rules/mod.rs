@@ -42,4 +42,5 @@ pub(crate) const RULES: &[(&str, Rule)] = &[
     ("every message and job is handled in the end", operations::all_are_handled),
     ("a call with a key takes effect once, and has one answer", operations::keys_take_effect_once),
     ("a call with a key outlasts the faults", operations::keyed_calls_outlast_faults),
+    ("logs and maps are stored with their turn", records::collections_follow_the_state),
 ];

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::event::{Event, OfferId, OfferKind, SiloId};
 use crate::model::{Model, Verdict};
+use crate::shelves::Shelves;
 use crate::state::State;
 
 pub(super) fn extend_each_other(model: &Model, event: &Event) -> Option<String> {
@@ -101,4 +102,10 @@ pub(super) fn late_writes_are_fenced(model: &Model, event: &Event) -> Option<Str
         !knows_of_it && (object.silo == write.silo || (object.has_answered && !model.is_split()))
     })?;
     Some(format!("object {overtaken} began without it"))
+}
+
+pub(super) fn collections_follow_the_state(model: &Model, event: &Event) -> Option<String> {
+    let Event::Written(write) = event else { return None };
+    let expected = Shelves::after(model, write.after.entries());
+    (write.shelves != expected).then(|| format!("the state has made {expected:?}"))
 }

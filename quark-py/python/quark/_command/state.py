@@ -4,47 +4,48 @@ import argparse
 import base64
 import sys
 import time
-from typing import Tuple
+from typing import Callable, Tuple
 
 from .. import _quark
 from . import output, stores
 from .options import Options
-from .state_transfer import Record, Reminder, export_lines, import_lines, records, reminders
+from .state_export import Record, Reminder, collection_lines, export_lines, keys, records, reminders
+from .state_import import Import
 
-HELP = "show, export, import and delete the stored states of actors, and their reminders"
+HELP = "show, export, import and delete what a store holds of actors"
 DESCRIPTION = """\
 Reads and changes the states that silos with storage= keep, also while they run.
 
   quark state list [TYPE]        the actors, with size, schema, time and silo of the last write
-  quark state show TYPE ID       one state
-  quark state export [TYPE]      all states and reminders, as lines of JSON
+  quark state show TYPE ID       one state; its logs and maps are named on standard error
+  quark state show TYPE ID NAME  a log or a map, as lines of JSON
+  quark state export [TYPE]      all states, logs, maps, reminders, messages and keys, as lines of JSON
   quark state import             writes such lines from standard input; without --replace, what exists stays
-  quark state delete TYPE ID     deletes one state and the actor's reminders
+  quark state delete TYPE ID     deletes one state, with the actor's logs, maps and reminders
+  quark state keys [TYPE]        the idempotency keys, with their ends
   quark state reminders [TYPE]   the reminders, with the time of the next call
   quark state retry TYPE ID NAME calls a reminder that was set aside again
 
 A silo that runs the actor at the time of an import or a deletion notices it when it stores a change. That call fails with
-CONFLICT, and the next one begins with what is stored. Export, import and delete leave out messages and the keys of calls."""
+CONFLICT, and the next one begins with what is stored. An export is no snapshot, so stop the silos to move a cluster.
+`quark messages` shows the messages."""
 
-ACTIONS = ("list", "show", "export", "import", "delete", "reminders", "retry")
+ACTIONS = ("list", "show", "export", "import", "delete", "keys", "reminders", "retry")
 
-#: The minimum and maximum number of arguments of each action: type, id, and the name of a reminder.
+#: The minimum and maximum number of arguments of each action: type, id, and the name of a collection or reminder.
 _WORDS = {
     "list": (0, 1),
-    "show": (2, 2),
+    "show": (2, 3),
     "export": (0, 1),
     "import": (0, 0),
     "delete": (2, 2),
+    "keys": (0, 1),
     "reminders": (0, 1),
     "retry": (3, 3),
 }
 
-#: The warnings of the actions that pass over messages.
-_WITHOUT_MESSAGES = {
-    "export": "the store has messages, and the export has neither them nor the keys of calls; a restore from it loses both",
-    "import": "the store has messages; they and the keys of calls stay, and apply to the imported states",
-    "delete": "the actor has messages; they and its keys stay, and a message starts it anew",
-}
+#: The seconds between two reports of progress.
+_PROGRESS_INTERVAL = 5.0
 
 
 def add_options(sub: argparse.ArgumentParser) -> None:
@@ -58,21 +59,22 @@ def add_options(sub: argparse.ArgumentParser) -> None:
         default=_quark.variable("QUARK_CLUSTER") or "quark",
         help="the cluster's name (default: quark)",
     )
-    sub.add_argument("--replace", action="store_true", help="let an import replace existing states and reminders")
+    sub.add_argument("--replace", action="store_true", help="let an import replace what exists")
 
 
 def run(options: Options) -> int:
     """Carries out the action."""
     least, most = _WORDS[options.action]
     if not least <= len(options.words) <= most:
-        wanted = "TYPE ID" + " NAME" * (least == 3) if least else "at most TYPE" if most else "nothing"
+        wanted = "TYPE ID" + {2: " [NAME]" * (most == 3), 3: " NAME"}[least] if least else "at most TYPE" if most else "nothing"
         raise options.refused(f"{options.action} takes {wanted} after it")
     store = stores.opened(options, may_be_new=options.action == "import")
-    if options.action in _WITHOUT_MESSAGES and _has_messages(options, store):
-        output.warn(f"{_WITHOUT_MESSAGES[options.action]} (hint: {' '.join(['quark messages list', *options.words])})")
+    if options.action == "delete" and _has_messages(options, store):
+        hint = " ".join(["quark messages list", *options.words])
+        output.warn(f"the actor has messages; they and its keys stay, and a message starts it anew (hint: {hint})")
     if options.action == "import":
         try:
-            print(import_lines(store, sys.stdin.buffer, options.replace))
+            print(Import(store, options.replace).run(sys.stdin.buffer, _progress("read")))
         except ValueError as error:
             raise options.refused(output.printable(str(error))) from None
     elif options.action == "list":
@@ -83,23 +85,61 @@ def run(options: Options) -> int:
     elif options.action == "reminders":
         rows = [_reminder_row(reminder) for reminder in reminders(store, *options.words)]
         print("\n".join(output.table([("TYPE", "ID", "NAME", "DUE", "EVERY", "PROBLEM"), *rows], names=(0, 1, 2, 5))))
+    elif options.action == "keys":
+        found = keys(_quark.Rows(store), *options.words)
+        rows = [tuple(map(output.printable, (*actor, *name.split("\n", 1), _time(end / 1000)))) for actor, (name, end, _) in found]
+        print("\n".join(output.table([("TYPE", "ID", "METHOD", "KEY", "UNTIL"), *rows], names=(0, 1, 2, 3))))
     elif options.action == "retry":
         if not store.retry(*options.words):
             raise options.refused(output.printable(f"{'/'.join(options.words[:2])} has no reminder {options.words[2]}"))
     else:
         record = _load(options, store)
         if options.action == "show":
-            print(_readable(record))
+            _show(options, store, record)
         elif not store.delete(record.actor_type, record.actor_id, record.tag):
             raise options.refused("a silo has just stored another state; try again")
     return 0
 
 
+def _progress(verb: str) -> Callable[[], None]:
+    """Returns the function that counts a line, and reports the count at intervals."""
+    lines, last = 0, time.monotonic()
+
+    def count() -> None:
+        nonlocal lines, last
+        lines += 1
+        if time.monotonic() - last >= _PROGRESS_INTERVAL:
+            last = time.monotonic()
+            print(f"quark: {lines:,} lines {verb}", file=sys.stderr)
+
+    return count
+
+
+def _show(options: Options, store: _quark.Store, record: Record) -> None:
+    rows = _quark.Rows(store)
+    collections = dict(rows.collections([record[:2]])[0])
+    if len(options.words) == 2:
+        print(_readable(record), flush=True)
+        for name, positions in collections.items():
+            what = f"map {name}" if positions is None else f"log {name}: {positions[1] - positions[0]} entries from position {positions[0]}"
+            print(output.printable(what), file=sys.stderr)
+        return
+    name = options.words[2]
+    if name not in collections:
+        there = f"; it has {', '.join(collections)}" if collections else ""
+        raise options.refused(output.printable(f"{record.actor_type}/{record.actor_id} has no log or map {name}{there}"))
+    for line in collection_lines(rows, record, name, collections[name], output.warn):
+        sys.stdout.buffer.write(line + b"\n")
+
+
 def _export(options: Options, store: _quark.Store) -> None:
-    is_empty = True
+    if "+cluster:" in options.storage.partition("/")[0] and (problem := _quark.Rows(store).gather_messages()):
+        output.warn(f"the export may lack messages that are between two shards: {problem}")
+    is_empty, count = True, _progress("written")
     for line in export_lines(store, output.warn, *options.words):
         sys.stdout.buffer.write(line + b"\n")  # UTF-8, whatever the locale says.
         is_empty = False
+        count()
     if is_empty:
         what = f"no state of the type {options.words[0]}" if options.words else "no state"
         output.warn(f"the cluster {options.cluster} has {what} in this store (hint: --cluster NAME chooses another one)")
@@ -117,7 +157,7 @@ def _time(seconds: float) -> str:
 
 
 def _load(options: Options, store: _quark.Store) -> Record:
-    actor_type, actor_id = options.words
+    actor_type, actor_id = options.words[:2]
     found = store.load(actor_type, actor_id)
     if found is None:
         raise options.refused(output.printable(f"no state is stored for {actor_type}/{actor_id}"))

@@ -1,0 +1,62 @@
+//! Reads from outside of actors: following a log, and listing the states of a type.
+//!
+//! A [`Follower`] polls the actor's owner, which answers as soon as it has entries. Only the follower knows its position, so a poll
+//! may be repeated anywhere. The owner's [`Feeds`] keep the newest entries of the logs that are followed.
+
+mod feeds;
+mod follower;
+mod states;
+mod window;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quark_core::host::CallKey;
+use quark_core::{Caller, Error, ErrorKind, Result};
+
+pub(crate) use self::feeds::Feeds;
+pub use self::follower::{Follower, Start};
+pub use self::states::StateListing;
+pub(crate) use self::states::list_states;
+use crate::storage::ActorKey;
+
+pub(crate) const FOLLOW: &str = "quark.follow";
+pub(crate) const STATES: &str = "quark.states";
+
+/// Makes a request that changes nothing, and repeats it through crashes, moves and updates until the timeout.
+async fn ask(
+    caller: &Caller,
+    actor: &ActorKey,
+    method: &'static str,
+    request: Bytes,
+    timeout: Option<Duration>,
+) -> Result<Bytes> {
+    let attempt = |_: &CallKey, left| {
+        let (view, of) = (caller.view(), &actor.actor_type);
+        let has_handler = !view.has_actors(of) && !view.ring(of).is_empty();
+        let call = caller.call((of.clone(), actor.actor_id.clone()), method, request.clone()).timeout(left);
+        async move {
+            if has_handler {
+                return Err(Error::invalid(
+                    "actor_type",
+                    of,
+                    "has a handler, and only actors have logs and states",
+                ));
+            }
+            call.await.map_err(|error| match error.kind() {
+                ErrorKind::InvalidArgument if error.message().starts_with("method=") => Error::new(
+                    ErrorKind::Incompatible,
+                    format!("a silo of {of} runs a version of Quark without this read; update it"),
+                ),
+                _ => error,
+            })
+        }
+    };
+    caller.repeat(CallKey::made(), timeout, attempt).await
+}
+
+/// Reads a message of this module.
+fn decode<M: prost::Message + Default>(message: Bytes) -> Result<M> {
+    M::decode(message)
+        .map_err(|_| Error::new(ErrorKind::Protocol, "a message about a log or about states cannot be read"))
+}

@@ -1,0 +1,17 @@
+//! Logs and maps, as [items](crate::storage::items) of an actor's life.
+//!
+//! Each collection has a *shelf*: a number that begins the keys of its items. The life's [`Index`] lists the shelves. A cleared
+//! map gets a new one, so no key that was discarded is written again. A turn collects its [`Edits`], and a [`Query`] reads.
+
+mod edits;
+mod index;
+mod item;
+mod map_key;
+mod query;
+
+pub(crate) use self::edits::{Edits, ItemChanges};
+pub(crate) use self::index::{Index, Kind, Shelf, check_name};
+pub use self::item::Item;
+pub use self::map_key::{KeyPart, MapKey};
+pub use self::query::{MapRange, log_begins};
+pub(crate) use self::query::{Query, Wanted, gap};

@@ -1,0 +1,215 @@
+//! Logs, maps, followers and lists of states: the native half of `quark._collections` and `quark._following`.
+
+use std::sync::Arc;
+
+use pyo3::IntoPyObjectExt as _;
+use pyo3::prelude::*;
+use pyo3::types::{PyBytes, PyString, PyTuple};
+use quark_actors::host::{self, Item, KeyPart, MapKey, MapRange, StateListing};
+use quark_core::{Error, Result};
+use tokio::sync::Mutex;
+
+use crate::async_or_blocking::{ReturnValue, run};
+use crate::asyncio_bridge::Bridge;
+use crate::errors::OrRaise as _;
+use crate::{args, interpreter_state};
+
+/// Schema and data.
+pub(crate) type PyItem = (u32, Py<PyBytes>);
+
+pub(crate) fn to_item(py: Python<'_>, (schema, data): &PyItem) -> Item {
+    Item { schema: *schema, data: data.as_bytes(py).to_vec().into() }
+}
+
+pub(crate) fn from_item(py: Python<'_>, item: &Item) -> PyItem {
+    (item.schema, PyBytes::new(py, &item.data).unbind())
+}
+
+fn to_key(parts: &Bound<'_, PyTuple>) -> PyResult<MapKey> {
+    let part = |part: Bound<'_, PyAny>| match part.is_instance_of::<PyString>() {
+        true => args::text("key", &part).map(KeyPart::Text),
+        false => part.extract().map(KeyPart::Integer).or_else(|_| {
+            Err(Error::invalid("key", format_args!("{part}"), "must fit into 64 bits with a sign"))
+                .or_raise(part.py())
+        }),
+    };
+    MapKey::new(&parts.iter().map(part).collect::<PyResult<Vec<_>>>()?).or_raise(parts.py())
+}
+
+fn from_key(py: Python<'_>, key: &MapKey) -> PyResult<Py<PyTuple>> {
+    let part = |part| match part {
+        KeyPart::Integer(number) => number.into_py_any(py),
+        KeyPart::Text(text) => text.into_py_any(py),
+    };
+    Ok(PyTuple::new(py, key.parts().into_iter().map(part).collect::<PyResult<Vec<_>>>()?)?.unbind())
+}
+
+/// Awaits a read, or blocks for it.
+fn read<'py, T: Send + 'static>(
+    py: Python<'py>,
+    bridge: Option<&Bound<'py, Bridge>>,
+    work: impl Future<Output = Result<T>> + Send + 'static,
+    convert: fn(Python<'_>, T) -> PyResult<Py<PyAny>>,
+) -> PyResult<Bound<'py, PyAny>> {
+    run(py, bridge, async move {
+        work.await.map(|found| ReturnValue::Other(Box::new(move |py| convert(py, found))))
+    })
+}
+
+fn items(py: Python<'_>, items: Vec<Item>) -> PyResult<Py<PyAny>> {
+    items.into_iter().map(|item| from_item(py, &item)).collect::<Vec<_>>().into_py_any(py)
+}
+
+/// The logs and maps of an actor, for one step.
+#[pyclass(frozen, module = "quark")]
+pub(crate) struct Collections(pub(crate) host::Collections);
+
+#[pymethods]
+impl Collections {
+    fn append(&self, py: Python<'_>, log: &str, entry: PyItem) -> PyResult<u64> {
+        self.0.append(log, &to_item(py, &entry)).or_raise(py)
+    }
+
+    fn trim(&self, py: Python<'_>, log: &str, before: u64) -> PyResult<()> {
+        self.0.trim(log, before).or_raise(py)
+    }
+
+    fn positions(&self, py: Python<'_>, log: &str) -> PyResult<(u64, u64)> {
+        self.0.positions(log).map(|positions| (positions.start, positions.end)).or_raise(py)
+    }
+
+    fn read<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        log: &str,
+        start: Option<u64>,
+        limit: usize,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        read(py, bridge, self.0.read(log, start, limit), items)
+    }
+
+    fn last<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        log: &str,
+        count: usize,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        read(py, bridge, self.0.last(log, count), items)
+    }
+
+    /// Without a value, removes the key.
+    fn set(&self, map: &str, key: &Bound<'_, PyTuple>, value: Option<PyItem>) -> PyResult<()> {
+        let py = key.py();
+        match value {
+            Some(value) => self.0.set(map, &to_key(key)?, &to_item(py, &value)).or_raise(py),
+            None => self.0.remove(map, &to_key(key)?).or_raise(py),
+        }
+    }
+
+    fn clear(&self, py: Python<'_>, map: &str) -> PyResult<()> {
+        self.0.clear(map).or_raise(py)
+    }
+
+    fn get<'py>(
+        &self,
+        bridge: Option<&Bound<'py, Bridge>>,
+        map: &str,
+        key: &Bound<'py, PyTuple>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        read(key.py(), bridge, self.0.get(map, to_key(key)?), |py, item| {
+            item.map(|item| from_item(py, &item)).into_py_any(py)
+        })
+    }
+
+    /// `keys` are start and stop.
+    fn pairs<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        map: &str,
+        keys: [Option<Bound<'py, PyTuple>>; 2],
+        limit: Option<usize>,
+        is_reversed: bool,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let [start, stop] = keys.map(|key| key.as_ref().map(to_key).transpose());
+        let range = MapRange { start: start?, stop: stop?, limit, is_reversed };
+        read(py, bridge, self.0.pairs(map, range), |py, pairs| {
+            let pairs = pairs.iter().map(|(key, item)| Ok((from_key(py, key)?, from_item(py, item))));
+            pairs.collect::<PyResult<Vec<_>>>()?.into_py_any(py)
+        })
+    }
+}
+
+pub(crate) enum Source {
+    Log(host::Follower),
+    States(StateListing),
+}
+
+/// The entries of a followed log, or the states of a type.
+#[pyclass(frozen, module = "quark")]
+pub(crate) struct Pages(Arc<Mutex<Source>>);
+
+impl Pages {
+    pub(crate) fn new(source: Source) -> Self {
+        Self(Arc::new(Mutex::new(source)))
+    }
+}
+
+impl Drop for Pages {
+    /// Leaks the source in a forked child, because it belongs to the parent.
+    fn drop(&mut self) {
+        if interpreter_state::is_forked() {
+            std::mem::forget(self.0.clone());
+        }
+    }
+}
+
+fn page<K: for<'py> IntoPyObject<'py> + Send + 'static>(encoding: &str, rows: Vec<(K, Item)>) -> ReturnValue {
+    let encoding = encoding.to_owned();
+    ReturnValue::Other(Box::new(move |py| {
+        (encoding, rows.into_iter().map(|(key, item)| (key, from_item(py, &item))).collect::<Vec<_>>())
+            .into_py_any(py)
+    }))
+}
+
+#[pymethods]
+impl Pages {
+    /// Finds the place of a follower, and returns its next position.
+    fn begin<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let source = self.0.clone();
+        run(py, bridge, async move {
+            match &mut *source.lock().await {
+                Source::Log(follower) => follower.begin().await.map(ReturnValue::Number),
+                Source::States(_) => Ok(ReturnValue::Nothing),
+            }
+        })
+    }
+
+    /// Returns the encoding, and the next positions or ids with their values. An empty list marks the end.
+    fn next<'py>(&self, py: Python<'py>, bridge: Option<&Bound<'py, Bridge>>) -> PyResult<Bound<'py, PyAny>> {
+        let source = self.0.clone();
+        run(py, bridge, async move {
+            Ok(match &mut *source.lock().await {
+                Source::Log(follower) => {
+                    let entries = follower.next().await?;
+                    page(follower.encoding(), entries)
+                }
+                Source::States(listing) => {
+                    let states = listing
+                        .next()
+                        .await?
+                        .into_iter()
+                        .map(|(id, state)| (id.to_string(), state))
+                        .collect();
+                    page(listing.encoding(), states)
+                }
+            })
+        })
+    }
+}
