@@ -5,6 +5,7 @@ import dataclasses
 import enum
 import pickle
 import shutil
+import sys
 from pathlib import Path
 from typing import Any, AsyncIterator, Callable, Dict, List, Optional, Tuple
 
@@ -29,6 +30,7 @@ class Room(quark.Actor[int]):
     lines = quark.Log[str]()
     members = quark.Map[str, "Member"]()
     seats = quark.Map[Tuple[Shelf, int], bool]()
+    anything = quark.Map()
     _secret = quark.Log[str]()
 
     async def run(self, name: str) -> Any:
@@ -130,6 +132,37 @@ async def test_a_value_of_a_map_that_a_turn_changes_in_place_is_stored(silo: qua
     assert await room.run(script(said)) == [["joe", 0]]
 
 
+async def test_a_change_of_a_value_that_was_read_outside_of_a_turn_is_reported(silo: quark.Silo, caplog: pytest.LogCaptureFixture):
+    async def careful(room: Room) -> None:
+        ann = await asyncio.create_task(room.members.get("ann"))
+        ann.said += 1
+        async with room.turn():
+            room.members["ann"] = ann
+
+    async def careless(room: Room) -> None:
+        ann = await room.members.get("ann")
+        async with room.turn():
+            ann.said += 1
+
+    room = silo.actor(Room, "7")
+    await room.run(script(lambda room: room.members.__setitem__("ann", Member("Ann"))))
+    await room.beside(script(careful))
+    assert "not stored" not in caplog.text
+    await room.beside(script(careless))
+    assert "Room.beside has changed a value of self.members outside of a turn, so the change is not stored" in caplog.text
+
+
+async def test_a_turn_does_not_keep_the_numbers_and_texts_that_it_reads(silo: quark.Silo):
+    async def kept(room: Room) -> int:
+        [(_, text)] = await room.anything.items()
+        other = text + "!"
+        return sys.getrefcount(text) - sys.getrefcount(other)
+
+    room = silo.actor(Room, "7")
+    await room.run(script(lambda room: room.anything.__setitem__(1, "a long text")))
+    assert await room.run(script(kept)) == 0
+
+
 async def test_keys_sort_by_their_values_and_come_back_as_annotated(silo: quark.Silo):
     async def seats(room: Room) -> Any:
         for number in (10, -(2**63), 9, 2**63 - 1):
@@ -173,6 +206,9 @@ async def fill_and_list(room: Room) -> None:
         (lambda room: room.seats.get((Shelf.TOP, True)), r"key=\(.*True\): must be"),
         (lambda room: room.seats.get((Shelf.TOP, 2**63)), "key=9223372036854775808: must fit into 64 bits"),
         (lambda room: bool(room.members), "Room.members: len.. or a test of its truth is not possible"),
+        (lambda room: bool(room.members.get("ann")), r"Room.members: a read needs `await self.members.get"),
+        (lambda room: list(room.lines.last(1)), r"a read needs `await self.lines.last"),
+        (lambda room: room.anything.get(("a",)), r"key=\('a',\): must be a str, an int, or a tuple of two or more"),
         (lambda room: room.members["ann"], r"use get\(\)"),
         (lambda room: list(room.lines), r"use read\(\) or last\(\)"),
         (lambda room: setattr(room, "lines", []), "Room.lines cannot be replaced"),
@@ -234,6 +270,9 @@ async def test_a_collection_is_renamed_and_upgraded_and_keeps_unknown_fields(clu
             self.history.append(["b", "c"])
             return await self.history.last(9)
 
+        async def replace(self) -> None:
+            self.members["ann"] = dataclasses.replace(await self.members.get("ann", Name("")), name="Anna")
+
     async def with_class(kind: Any, use: Callable[[Any], Any]) -> Any:
         async with cluster.silo("a", actors=[kind]) as silo:
             return await use(silo.actor(kind, "7"))
@@ -242,6 +281,8 @@ async def test_a_collection_is_renamed_and_upgraded_and_keeps_unknown_fields(clu
     assert await with_class(Later, lambda room: room.change()) == [["a"], ["b", "c"]]
     assert await with_class(Later, lambda room: take(room.history.follow(start=0), 1)) == [(0, ["a"])]
     assert await with_class(Room, lambda room: room.run(script(lambda room: room.members.get("ann")))) == {"name": "Anne", "said": 3}
+    await with_class(Later, lambda room: room.replace())
+    assert await with_class(Room, lambda room: room.run(script(lambda room: room.members.get("ann")))) == {"name": "Anna", "said": 3}
     await with_class(Room, lambda room: fails(room, lambda room: room.lines.last(1), "the stored value has schema 2"))
 
 

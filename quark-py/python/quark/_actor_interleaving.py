@@ -1,7 +1,7 @@
 """Interleaved methods and jobs: their copy of the state, and the turns that they take to change it."""
 
 import contextvars
-from typing import TYPE_CHECKING, Any, Callable, Optional, TypeVar
+from typing import TYPE_CHECKING, Any, Callable, Dict, Optional, Tuple, TypeVar
 
 from . import _handlers
 from ._actor_errors import own
@@ -11,6 +11,7 @@ from ._process import has_running_loop
 if TYPE_CHECKING:
     import asyncio
 
+    from ._actor_encoding import Values
     from ._actor_lifecycle import Job
     from ._quark import Bridge
 
@@ -20,6 +21,8 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 running: "contextvars.ContextVar[Any]" = contextvars.ContextVar("quark_actor_run", default=None)
 #: The value of `_quark_turn` while the actor has no turn.
 NO_TURN: Any = object()
+#: The number of values of maps in which an interleaved method's changes are noticed. It may read any number.
+_WATCHED = 16
 
 
 def interleaved(method: Function) -> Function:
@@ -46,7 +49,7 @@ def job(method: Function) -> Function:
 class View:
     """The state as an interleaved method sees it: a copy, as last stored."""
 
-    __slots__ = ("job", "actor", "_seen", "_copy", "_encoded", "_turns", "_after_turns")
+    __slots__ = ("job", "actor", "_seen", "_copy", "_encoded", "_turns", "_after_turns", "_values")
 
     def __init__(self, job: "Job", actor: Any) -> None:
         self.job, self.actor = job, actor
@@ -57,25 +60,48 @@ class View:
         self._copy: Any = None
         #: The bytes of the copy as it was made.
         self._encoded: Optional[bytes] = None
+        #: The latest values of maps that were read, by identity: map, converter, value and its bytes.
+        self._values: "Optional[Dict[int, Tuple[str, Values, Any, Optional[bytes]]]]" = None
 
     def state(self) -> Any:
         stored = self.job.state
         if stored != self._seen:
-            self.check_unchanged()
+            self._check_state()
             self._copy, self._encoded, _ = self.actor._quark_runner.state.load(stored, self.actor.upgrade)
             self._seen = stored
         return self._copy
 
+    def watch(self, attribute: str, values: "Values", value: Any, encoded: Optional[bytes]) -> None:
+        """Remembers a value that was read from a map."""
+        watched = self._values = self._values or {}
+        watched[id(value)] = (f"a value of self.{attribute}", values, value, encoded)
+        if len(watched) > _WATCHED:
+            del watched[next(iter(watched))]
+
+    def forget_stored(self) -> None:
+        """Forgets the values that the ending turn has put into a map."""
+        if self._values and self.actor._quark_collections is not None:
+            for value in self.actor._quark_collections.values():
+                self._values.pop(id(value), None)
+
     def check_unchanged(self) -> None:
-        """Reports a change of the copy, which is about to be dropped."""
+        """Reports changes of the copies, which are about to be dropped."""
+        self._check_state()
+        if self._values:
+            for watched in list(self._values.values()):
+                self._check(*watched)
+
+    def _check_state(self) -> None:
         if self._encoded is not None:
-            runner = self.actor._quark_runner
-            try:
-                is_unchanged = runner.state.changed(self._copy, self._encoded) is None
-            except Exception:
-                is_unchanged = False
-            if not is_unchanged:
-                runner.report_lost_change(self.job)
+            self._check("self.state", self.actor._quark_runner.state, self._copy, self._encoded)
+
+    def _check(self, what: str, values: "Values", copy: Any, encoded: Optional[bytes]) -> None:
+        try:
+            is_unchanged = values.changed(copy, encoded) is None
+        except Exception:
+            is_unchanged = False
+        if not is_unchanged:
+            self.actor._quark_runner.report_lost_change(self.job, what)
 
     def outside_turn(self, then: Callable[[], object]) -> None:
         """Calls a function once the method neither has a turn nor waits for one."""
@@ -207,6 +233,7 @@ class Turn:
         self._job = None
         running.set(self._view)
         _handlers.current.set(self._view.job.request)
+        self._view.forget_stored()
         if error is not None:
             self._undo(job, actor, error)
             return None

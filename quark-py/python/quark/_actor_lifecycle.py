@@ -223,15 +223,15 @@ class Runner:
         actor._quark_state, actor._quark_stored, actor._quark_unknown = loaded
         actor._quark_collections = None
 
-    def report_lost_change(self, job: Job) -> None:
-        """Logs, once for each method, that it has changed its copy of the state."""
+    def report_lost_change(self, job: Job, what: str) -> None:
+        """Logs, once for each method, that it has changed its copy of the state or of a map's value."""
         name = job.request.method_name if job.request else ""
         if name not in self._careless:
             import logging
 
             self._careless.add(name)
-            text = "%s.%s has changed self.state outside of a turn, so the change is not stored; use `with self.turn()`"
-            logging.getLogger("quark.handler").warning(text, self.actor_type, name)
+            text = "%s.%s has changed %s outside of a turn, so the change is not stored; use `with self.turn()`"
+            logging.getLogger("quark.handler").warning(text, self.actor_type, name, what)
 
     def _has_fresh_default(self, job: Job, actor: Any) -> bool:
         """Returns whether another activation would read a different state, because a default is a token or a time."""

@@ -3,7 +3,8 @@
 import enum
 import functools
 import typing
-from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, Generic, List, NoReturn, Optional, Tuple, TypeVar, Union, overload
+from typing import TYPE_CHECKING, Any, Awaitable, Callable, Coroutine, Dict, Generic, Iterator, List, NoReturn
+from typing import Optional, Tuple, TypeVar, Union, overload
 
 from ._actor_encoding import Values, cached
 from ._actor_errors import own
@@ -56,13 +57,15 @@ class Keys:
     def parts(self, key: Any, argument: str = "key") -> _Parts:
         """Returns the members of a key. `start` and `stop` may be the beginning of a tuple."""
         if not self._fits(key, argument != "key"):
-            expected = "a str, an int, or a tuple of them" if self._is_any else name_of(self._annotation)
+            expected = "a str, an int, or a tuple of two or more of them" if self._is_any else name_of(self._annotation)
             raise TypeError(f"{self._map_name}: {argument}={shortened(key)}: must be {expected}")
         return key if isinstance(key, tuple) else (key,)
 
     def _fits(self, key: Any, may_be_short: bool) -> bool:
         if not self._is_any and isinstance(key, tuple) != self._is_tuple:
             return False
+        if self._is_any and isinstance(key, tuple) and len(key) == 1 and not may_be_short:
+            return False  # It would be the same key as its member.
         parts = key if isinstance(key, tuple) else (key,)
         members = self._members * len(parts) if self._is_open else self._members
         has_length = len(parts) == len(members) or (may_be_short and len(parts) < len(members))
@@ -98,12 +101,18 @@ class _Held:
 class InStep:
     """The collections of an actor during one turn or interleaved method."""
 
-    __slots__ = ("native", "held")
+    __slots__ = ("native", "view", "held")
 
-    def __init__(self, native: "Collections") -> None:
+    def __init__(self, native: "Collections", view: Optional[View] = None) -> None:
         self.native = native
+        #: None in a turn.
+        self.view = view
         #: For each map that a turn has used, its converter and its values by key.
         self.held: Dict[str, Tuple[Values, Dict[_Parts, _Held]]] = {}
+
+    def values(self) -> Iterator[Any]:
+        """Returns the values of maps that are stored with the turn."""
+        return (one.value for _, held in self.held.values() for one in held.values())
 
     def write_changed(self) -> None:
         """Writes the values that were changed in place."""
@@ -170,7 +179,7 @@ class _Collection:
             return step
         if change or not isinstance(scope, View) or scope.actor is not actor:
             actor._quark_require_turn(f"{self._attribute}{change} works" if change else f"{self._attribute} can be read in its methods")
-        return InStep(scope.job.collections())
+        return InStep(scope.job.collections(), scope)
 
     def _values(self) -> Values:
         return values_of(self._declared, type(self._actor))
@@ -184,7 +193,7 @@ class _Collection:
     def _awaited(self, what: str, prepare: Callable[[], _Read]) -> Awaitable[Any]:
         if not has_running_loop():
             raise RuntimeError(f"{self!r}: a `def` method reads with self.{self._attribute}.blocking.{what}(…)")
-        return _read_on_loop(prepare)
+        return _Reading(_read_on_loop(prepare), self, what)
 
     def _blocking(self, what: str, prepare: Callable[[], _Read]) -> Any:
         if has_running_loop():
@@ -194,6 +203,33 @@ class _Collection:
             return convert(begin(None))
         except (ConflictError, StorageUnavailableError) as error:
             raise own(error)
+
+
+class _Reading(Coroutine[Any, Any, Any]):
+    """A coroutine that names a missing ``await``. A plain one is true, so ``if self.members.get(user):`` would let everybody in."""
+
+    __slots__ = ("_read", "_collection", "_what")
+
+    def __init__(self, read: Coroutine[Any, Any, Any], collection: _Collection, what: str) -> None:
+        self._read, self._collection, self._what = read, collection, what
+
+    def __await__(self) -> Any:
+        return self._read.__await__()
+
+    def send(self, value: Any) -> Any:
+        return self._read.send(value)
+
+    def throw(self, *error: Any) -> Any:
+        return self._read.throw(*error)
+
+    def close(self) -> None:
+        self._read.close()
+
+    def _refuse(self, *values: object) -> NoReturn:
+        self.close()
+        raise TypeError(f"{self._collection!r}: a read needs `await self.{self._collection._attribute}.{self._what}(…)`")
+
+    __bool__ = __len__ = __iter__ = __aiter__ = __getitem__ = __contains__ = _refuse
 
 
 async def _read_on_loop(prepare: Callable[[], _Read]) -> Any:
@@ -338,6 +374,8 @@ class Map(_Collection, Generic[K, T]):
     are stored with their turn, or not at all. So is a value that the turn has set or read, and then changed in place. A turn reads
     its own writes, an interleaved method what is stored. Deleting a key that is not there is no error.
 
+    A turn keeps the objects that it has read until it ends. So go through a large map in a job, or a page in each message.
+
     Values and arguments are as for a :class:`Log`.
     """
 
@@ -345,7 +383,7 @@ class Map(_Collection, Generic[K, T]):
         step, parts, encoded = self._step("[key] = value"), self._keys().parts(key), self._encoded(value)
         held = self._held(step)
         old = held.get(parts)
-        unknown = old.unknown if old is not None and old.value is value else {}
+        unknown = {} if old is None else old.unknown
         step.native.set(self._name, parts, (self._schema, self._values().complete(encoded, unknown)))
         held[parts] = _Held(value, encoded, unknown)
 
@@ -391,18 +429,26 @@ class Map(_Collection, Generic[K, T]):
             step.held[self._name] = (self._values(), {})
         return step.held[self._name][1]
 
-    def _hold(self, held: Dict[_Parts, _Held], parts: _Parts, item: Optional[_Item]) -> Any:
-        """Returns the value of a key that was read; the same object each time in a turn."""
-        if parts not in held:
-            held[parts] = _Held(_ABSENT, None, {}) if item is None else _Held(*self._values().load(item, self._upgrade))
-        return held[parts].value
+    def _hold(self, step: InStep, held: Dict[_Parts, _Held], parts: _Parts, item: Optional[_Item]) -> Any:
+        """Returns the value of a key that was read; the same object each time in a turn. Keeps only what can change."""
+        if parts in held:
+            return held[parts].value
+        if item is None:
+            return _ABSENT
+        values = self._values()
+        value, encoded, unknown = values.load(item, self._upgrade)
+        if type(value) not in _IMMUTABLE:
+            held[parts] = _Held(value, encoded, unknown)
+            if step.view is not None:
+                step.view.watch(self._attribute, values, value, encoded)
+        return value
 
     def _get(self, key: K, default: Any) -> _Read:
         step, parts = self._step(), self._keys().parts(key)
         held = self._held(step)
 
         def convert(item: Optional[_Item]) -> Any:
-            value = self._hold(held, parts, item)
+            value = self._hold(step, held, parts, item)
             return default if value is _ABSENT else value
 
         return (lambda bridge: step.native.get(bridge, self._name, parts)), convert
@@ -415,7 +461,7 @@ class Map(_Collection, Generic[K, T]):
         bounds = [None if key is None else keys.parts(key, name) for name, key in (("start", start), ("stop", stop))]
 
         def convert(pairs: List[Tuple[_Parts, _Item]]) -> List[Tuple[K, T]]:
-            found = ((keys.key(parts), self._hold(held, parts, item)) for parts, item in pairs)
+            found = ((keys.key(parts), self._hold(step, held, parts, item)) for parts, item in pairs)
             return [pair for pair in found if pair[1] is not _ABSENT]
 
         return (lambda bridge: step.native.pairs(bridge, self._name, bounds, most, reverse)), convert

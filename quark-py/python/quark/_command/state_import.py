@@ -47,7 +47,8 @@ class Import:
                 self._flush()
             count()
         self._flush()
-        return f"{self._written} imported" + (f", {self._kept} kept (--replace overwrites)" if self._kept else "")
+        hint = "a log is replaced only as a whole, from its line with start" if self._replace else "--replace overwrites"
+        return f"{self._written} imported" + (f", {self._kept} kept ({hint})" if self._kept else "")
 
     def _failed(self, where: str, error: Exception) -> ValueError:
         text = error.message if isinstance(error, InvalidArgumentError) else error
