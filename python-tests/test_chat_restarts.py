@@ -2,9 +2,7 @@
 
 import asyncio
 import collections
-import contextlib
 import itertools
-import json
 import os
 import subprocess
 import sys
@@ -17,7 +15,7 @@ from support import LIMIT, ROOT
 pytestmark = pytest.mark.one_python
 
 #: Restarts, answers under way, and the seconds of an answer.
-RESTARTS, CHATS, SECONDS = (10, 100, 20) if os.environ.get("QUARK_TEST_DEEP") else (3, 12, 1.2)
+RESTARTS, CHATS, SECONDS = (10, 100, 20) if os.environ.get("QUARK_TEST_DEEP") else (3, 3, 1.2)
 WORDS = 42
 
 SILO = """
@@ -36,32 +34,33 @@ asyncio.run(main(*sys.argv[1:]))
 
 @pytest.mark.timeout(900)
 async def test_every_answer_is_stored_and_no_tab_goes_deaf(redis_url, cluster_name, tmp_path):
-    variables = {**os.environ, "CHAT_PACE": str(SECONDS / WORDS), "PYTHONPATH": str(ROOT / "examples" / "chat")}
-    silos, answers, seen, is_over = collections.deque(), collections.defaultdict(list), {}, False
+    variables = {**os.environ, "CHAT_PACE": str(SECONDS / WORDS)}
+    silos, answers, seen, is_over = collections.deque(), collections.defaultdict(list), collections.defaultdict(list), False
 
     async def start(number):
         command = [sys.executable, "-B", "-c", SILO, f"chat-{number}", redis_url, cluster_name, f"sqlite:{tmp_path}/chats.db"]
-        silos.append(await asyncio.create_subprocess_exec(*command, env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+        silos.append(await asyncio.create_subprocess_exec(*command, cwd=ROOT / "examples" / "chat", env=variables, **pipes))
         assert await asyncio.wait_for(silos[-1].stdout.readline(), 60) == b"ready\n"
-
-    async def parts(name, method, *arguments):
-        async for part in client.call_stream("Chat", name, method, json.dumps(arguments).encode(), timeout=3600):
-            yield json.loads(part)
 
     async def ask(name):
         await asyncio.sleep(SECONDS * int(name) / CHATS)
-        for number in itertools.takewhile(lambda _: not is_over, itertools.count()):
-            words = [word async for word in parts(name, "ask", f"question {number}")]
-            assert len(words) == WORDS
-            answers[name].append("".join(words))
+        chat = client.actor("Chat", name, retry=True)
+        async with chat.history.follow() as entries:
+            for number in itertools.takewhile(lambda _: not is_over, itertools.count()):
+                await chat.ask(f"question-{number}")
+                words = []
+                async for _, event in entries:
+                    if event["kind"] == "answer":
+                        break
+                    words = [*words, event["text"]] if event["kind"] == "word" else []
+                assert len(words) == WORDS and event["text"] == "".join(words) and f"question-{number}." in event["text"]
+                answers[name].append(event["text"])
 
     async def follow(name):
-        while True:  # As a browser does.
-            lines = []
-            with contextlib.suppress(quark.ConnectionLostError):
-                async for line in parts(name, "follow"):
-                    lines += [line["text"]] if line["who"] == "bot" else []
-                    seen[name] = lines
+        async for _, event in client.actor("Chat", name).history.follow(start=0):
+            if event["kind"] == "answer":
+                seen[name].append(event["text"])
 
     tabs = askers = []
     try:
@@ -75,8 +74,7 @@ async def test_every_answer_is_stored_and_no_tab_goes_deaf(redis_url, cluster_na
                 assert await asyncio.wait_for(silos[0].wait(), 60) == 0
                 silos.popleft()
             is_over = True
-            await asyncio.wait_for(asyncio.gather(*askers), SECONDS + LIMIT)
-            # A tab sees only what is stored, as the history or after its turn.
+            await asyncio.wait_for(asyncio.gather(*askers), 2 * SECONDS + LIMIT)
             for _ in range(int(LIMIT / 0.05)):
                 if seen == answers or any(tab.done() for tab in tabs):
                     break

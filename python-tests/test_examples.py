@@ -5,17 +5,19 @@ import contextlib
 import json
 import os
 import re
+import shutil
 import signal
 import socket
 import sys
 from pathlib import Path
-from typing import Any, List, Mapping, TypeVar
+from typing import Any, AsyncIterator, List, Mapping, Tuple, TypeVar
 
 import httpx
 import pytest
 from redis.asyncio import Redis
 
 import quark
+from browser import Browser
 from support import ROOT, OwnRedis
 
 pytestmark = pytest.mark.one_python
@@ -111,6 +113,10 @@ class Service(Program):
         worker, *_ = await self.shows(r"Started server process \[(\d+)\]", times=2)
         os.kill(int(worker), signal.SIGKILL)
 
+    async def kill_workers(self) -> None:
+        for worker in await self.shows(r"Started server process \[(\d+)\]", times=self._workers):
+            os.kill(int(worker), signal.SIGKILL)
+
 
 async def request(client: httpx.AsyncClient, method: str, url: str) -> httpx.Response:
     """Repeats a request until a worker has answered it."""
@@ -185,7 +191,7 @@ async def test_the_fleet_survives_kills_and_notices_silent_devices(tmp_path: Pat
         await first.shows("runs")
         await second.shows("runs")
         async with program("simulate.py", str(len(names))):
-            while [line.split()[0] for line in await show()] != names:
+            while sorted(line.split()[0] for line in await show()) != names:
                 pass
             first.process.kill()
             while any("fleet-1" in line or "SILENT" in line for line in await show()):
@@ -193,13 +199,70 @@ async def test_the_fleet_survives_kills_and_notices_silent_devices(tmp_path: Pat
     async with program("devices.py", "3") as third, program("devices.py", "1") as again:  # All others are dead.
         await third.shows("runs")
         await again.shows("runs")
-        while [line.split()[0] for line in await show() if "SILENT" in line] != names:
+        while sorted(line.split()[0] for line in await show() if "SILENT" in line) != names:
             pass
         for stopped in (third, again):
             stopped.process.terminate()
             assert "Traceback" not in await stopped.ends()
     alarms = re.findall(r"ALARM: no report from (\S+)", first.output + second.output + third.output + again.output)
     assert set(alarms) == set(names)
+
+
+async def test_each_device_gets_each_configuration_once_and_in_order_through_a_kill(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ports = free_ports(3, socket.SOCK_DGRAM)
+    variables = {"FLEET_PORTS": " ".join(ports), "TOPIC_PAGE": "2"}
+    monkeypatch.syspath_prepend(str(EXAMPLES / "devices"))
+    from devices import Configuration, Device
+    from topic import Topic
+
+    async with contextlib.AsyncExitStack() as stack:
+
+        async def start(name: str, *arguments: str) -> Program:
+            command = (sys.executable, str(EXAMPLES / "devices" / name), *arguments)
+            return await stack.enter_async_context(Program(*command, folder=tmp_path, variables=variables))
+
+        silos = {f"fleet-{number}": await start("devices.py", number) for number in "12"}
+        await (await start("install.py", "15")).ends()
+        assert "15 of 15 devices" in await (await start("configure.py", "0")).ends()
+        membership = "gossip://127.0.0.1:0?" + "&".join(f"seed=127.0.0.1:{port}" for port in ports)
+        fleet = await stack.enter_async_context(quark.Client(membership=membership))
+        topic = fleet.actor(Topic, "configuration", retry=True)
+        # Each event takes eight turns of the topic, so most of them are left at the kill.
+        for limit in range(1, 11):
+            await topic.publish({"limit": limit})
+        silos[fleet.owner("Topic", "configuration")].process.kill()
+        await topic.publish({"limit": 11})
+        for number in range(1, 16):
+            changes = fleet.actor(Device, f"pump-{number}").configurations.follow(start=0)
+            for limit in range(12):
+                assert await asyncio.wait_for(changes.__anext__(), LIMIT) == (limit, Configuration(limit))
+        shown = await (await start("show.py")).ends()
+        assert len(re.findall(r"pump-\d+ .* limit 11 °C", shown)) == 15
+
+
+async def test_a_topic_gives_a_new_subscriber_its_latest_event_and_refuses_what_would_block_it(
+    quark_cluster: quark.testing.Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.syspath_prepend(str(EXAMPLES / "devices"))
+    from topic import Subscriber, TooLarge, Topic
+
+    class Reader(quark.Actor[List[int]]):
+        async def take(self, event: int) -> None:
+            self.state.append(event)
+
+    async with quark_cluster.silo("a", actors=[Topic, Reader]) as silo:
+        topic = silo.actor(Topic, "news")
+        early, late, gone = (Subscriber("Reader", name, "take") for name in ("early", "late", "gone"))
+        await asyncio.gather(topic.subscribe(early), topic.subscribe(gone), topic.unsubscribe(gone))
+        await asyncio.gather(topic.publish(1), topic.publish(2), topic.subscribe(late), topic.subscribe(early), topic.publish(3))
+        with pytest.raises(TooLarge):
+            await topic.publish("x" * 10_000)
+        with pytest.raises(quark.QuarkError, match="_take"):
+            await topic.subscribe(Subscriber("Reader", "early", "_take"))
+        await quark_cluster.settle()
+        assert {name: events async for name, events in silo.states(Reader)} == {"early": [1, 2, 3], "late": [2, 3]}
 
 
 async def test_the_bank_keeps_its_money_and_fails_no_call_while_its_processes_are_killed(tmp_path: Path) -> None:
@@ -290,33 +353,104 @@ async def test_stock_moves_from_locks_to_actors_while_it_is_sold(tmp_path: Path)
                 assert (await request(client, "GET", f"{url}/stock/{item}")).json() == 0
 
 
-async def test_a_chat_answers_word_by_word_in_all_tabs_until_it_is_stopped(tmp_path: Path) -> None:
+def chat_service(folder: Path, pace: float) -> Service:
     (port,) = free_ports(1, socket.SOCK_DGRAM)
-    variables = {"QUARK_MEMBERSHIP": f"gossip://127.0.0.1:{port}?seed=127.0.0.1:{port}", "CHAT_PACE": "0.01"}
-    async with Service("chat:app", "0", 2, "chat", tmp_path, variables) as service:
+    variables = {"QUARK_MEMBERSHIP": f"gossip://127.0.0.1:{port}?seed=127.0.0.1:{port}", "CHAT_PACE": str(pace)}
+    return Service("chat:app", "0", 2, "chat", folder, variables)
+
+
+def answer_to(word: str) -> str:
+    return f"You wrote 1 words, and the longest is {word}. Tell me more about {word}. " * 3
+
+
+async def test_a_chat_answers_once_through_a_kill_and_ends_while_a_tab_is_open(tmp_path: Path) -> None:
+    async with chat_service(tmp_path, 0.04) as service:
         async with httpx.AsyncClient(base_url=await service.ready(), timeout=LIMIT) as client:
             assert "EventSource" in (await client.get("/")).text
+            seen: List[Tuple[str, str]] = []
 
-            async def follow(answers: int) -> List[Any]:
-                lines: List[Any] = []
-                async with client.stream("GET", "/chats/ann/events") as events:
-                    async for event in events.aiter_lines():
-                        if event:
-                            lines.append(json.loads(event.partition(":")[2]))
-                            if [line["who"] for line in lines].count("bot") == answers:
-                                return lines
-                raise AssertionError(lines)
+            async def events() -> AsyncIterator[str]:
+                """Goes on after the last event that was seen, as a browser does. Yields the kinds."""
+                resume = {"Last-Event-ID": str(len(seen) - 1)} if seen else {}
+                async with client.stream("GET", "/chats/ann/events", headers=resume) as response:
+                    async for line in response.aiter_lines():
+                        name, _, value = line.partition(": ")
+                        assert name != "id" or int(value) == len(seen)
+                        if name == "data":
+                            seen.append(tuple(json.loads(value).values()))
+                            yield seen[-1][0]
 
-            tabs = [asyncio.ensure_future(follow(1)) for _ in range(2)]
-            async with client.stream("POST", "/chats/ann/ask", json={"text": "I like melons"}) as answer:
-                words = [word async for word in answer.aiter_text()]
-            assert len(words) > 5 and "".join(words).startswith("You wrote 3 words, and the longest is melons.")
-            for lines in await asyncio.gather(*tabs):
-                assert {"who": "you", "text": "I like melons"} in lines and lines[-1]["text"] == "".join(words)
+            async def read_to(tab: AsyncIterator[str], kind: str) -> None:
+                while await tab.__anext__() != kind:
+                    pass
 
-            # The browser closes the connection.
-            async with client.stream("POST", "/chats/ann/ask", json={"text": "And plums"}) as answer:
-                async for _ in answer.aiter_text():
-                    break
-            stopped = (await follow(2))[-1]
-            assert 0 < len(stopped["text"]) < len("".join(words)) / 2
+            async def ask(text: str) -> None:
+                (await client.post("/chats/ann/ask", json={"text": text}, headers={"Idempotency-Key": text})).raise_for_status()
+
+            for text in ("melons", "plums", "melons"):
+                await ask(text)
+            tab = events()
+            await read_to(tab, "word")
+            await service.kill_workers()
+            with pytest.raises(httpx.TransportError):
+                await read_to(tab, "answer")
+            await service.shows("startup complete", times=4)
+            tab = events()
+            await read_to(tab, "answer")
+            await read_to(tab, "word")
+            (await client.post("/chats/ann/stop")).raise_for_status()
+            await read_to(tab, "answer")
+            async with client.stream("GET", "/chats/ann/events", headers={"Last-Event-ID": "9999"}) as beyond:
+                assert b"event: gap" in await beyond.aread()
+
+            service.process.terminate()
+            with contextlib.suppress(httpx.TransportError):
+                assert [kind async for kind in tab] == []
+            assert "Traceback" not in await service.ends()
+    texts = {kind: [text for its_kind, text in seen if its_kind == kind] for kind in ("question", "begin", "answer")}
+    whole, stopped = texts["answer"]
+    assert texts["question"] == ["melons", "plums"] and len(texts["begin"]) >= 3
+    assert whole == answer_to("melons") and stopped and answer_to("plums")[:-1].startswith(stopped)
+
+
+@pytest.mark.skipif(not os.environ.get("QUARK_TEST_DEEP"), reason="only with --deep")
+@pytest.mark.skipif(not shutil.which("chromium"), reason="chromium is not installed")
+@pytest.mark.timeout(600)
+async def test_the_tabs_of_a_browser_show_a_chat_once_through_a_reload_and_a_kill(tmp_path: Path) -> None:
+    lines = "[...document.querySelectorAll('#lines li')].map(line => [line.className, line.textContent])"
+    is_answering = "document.querySelector('.growing')?.textContent.includes('longest')"
+    async with chat_service(tmp_path, 0.3) as service, Browser(tmp_path / "browser") as browser:
+        url = f"{await service.ready()}/#ann"
+        first, second = await browser.open(url), await browser.open(url)
+        await first.enter("melons")
+        await second.until(is_answering)
+        await second.enter("<b>plums</b>")
+        await second.until("!document.querySelector('#text').value")
+        await second.reload()
+        await second.until(is_answering)
+
+        # Notes each text of an unfinished answer, and an element that a tab keeps only if it goes on where it was.
+        watch = """window.firstLine = document.querySelector('li'); window.shown = [];
+            new MutationObserver(() => shown.push(...[...document.querySelectorAll('.growing')].map(line => line.textContent)))
+            .observe(document.body, { subtree: true, childList: true })"""
+        for tab in (first, second):
+            await tab.value(watch)
+        await service.kill_workers()
+        for tab in (first, second):
+            await tab.until("document.querySelector('.bot')")
+            await tab.until(is_answering)
+        (tmp_path / "chat.png").write_bytes(await second.screenshot())
+        await first.value("document.querySelector('#stop').click()")
+
+        for tab in (first, second):
+            await tab.until("document.querySelectorAll('.bot').length == 2")
+            *whole, (_, stopped) = await tab.value(lines)
+            assert whole == [["you", "melons"], ["bot", answer_to("melons")], ["you", "<b>plums</b>"]]
+            assert answer_to("<b>plums</b>")[:-1].startswith(stopped)
+            shown = await tab.value("shown")
+            assert all(answer_to("melons").startswith(text) or stopped.startswith(text) for text in shown)
+            assert shown.count("You ") >= 2, "the first answer has begun again, and then the second has begun"
+            assert await tab.value("firstLine.isConnected")
+        assert await first.value(lines) == await second.value(lines)
+        service.process.terminate()
+        assert "Traceback" not in await service.ends()

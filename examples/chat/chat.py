@@ -6,16 +6,19 @@ import dataclasses
 import json
 import os
 from pathlib import Path
-from typing import Annotated, Any, AsyncIterator, Dict, List, Optional, Set
+from typing import Annotated, AsyncIterator, Literal, Optional
 
 import quark
-from fastapi import Body, Depends, FastAPI, Request
-from fastapi.responses import HTMLResponse, StreamingResponse
+from fastapi import Body, FastAPI, Header
+from fastapi.responses import HTMLResponse
+from sse_starlette import EventSourceResponse, ServerSentEvent
 
 MEMBERSHIP = os.environ.get("QUARK_MEMBERSHIP", "gossip://127.0.0.1:7947?seed=127.0.0.1:7947")
 STORAGE = os.environ.get("QUARK_STORAGE", "sqlite:chats.db")
 #: Seconds per word.
 PACE = float(os.environ.get("CHAT_PACE", 0.15))
+#: The number of events with which a new tab begins.
+RECENT = 5000
 
 
 async def generate(text: str) -> AsyncIterator[str]:
@@ -29,86 +32,55 @@ async def generate(text: str) -> AsyncIterator[str]:
 
 
 @dataclasses.dataclass
-class Line:
-    who: str
-    text: str
+class Event:
+    """A question, or a step of an answer: its beginning, a word, or at last its whole text."""
+
+    kind: Literal["question", "begin", "word", "answer"]
+    text: str = ""
 
 
-@dataclasses.dataclass
-class History:
-    lines: List[Line] = dataclasses.field(default_factory=list)
+class Chat(quark.Actor[Optional[str]]):
+    """One session. Its state is the unfinished answer, if there is one."""
 
+    history = quark.Log[Event]()
 
-class Busy(quark.ActorError):
-    """The session is still answering."""
+    async def ask(self, text: str) -> None:
+        """Stores a question. It is answered after the earlier ones."""
+        self.history.append(Event("question", text))
+        self.enqueue(self._answer, text)
 
+    async def stop(self) -> None:
+        """Ends the answer where it is, and leaves the waiting questions unanswered."""
+        self.cancel_jobs()
+        self._finish()
 
-class Chat(quark.Actor[History]):
-    """One session."""
-
-    def __init__(self) -> None:
-        #: The browser tabs that follow the session.
-        self._tabs: "Set[asyncio.Queue[Optional[Line]]]" = set()
-        self._is_answering = False
-
-    async def on_deactivate(self, reason: str) -> None:
-        """Lets the tabs connect again, to the session's next object. An answer that is under way goes on."""
-        self._tell(None)
-
-    async def ask(self, text: str) -> AsyncIterator[str]:
-        """Answers word by word. If the caller stops reading, the answer ends there."""
-        if self._is_answering:
-            raise Busy()
-        self._is_answering = True
-        said = ""
-        try:
-            await self._add(Line("you", text))
-            async for word in generate(text):
-                said += word
-                self._tell(Line("...", said))
-                yield word
-        finally:
-            try:
-                await self._add(Line("bot", said))
-            finally:
-                self._is_answering = False
-
-    async def follow(self) -> AsyncIterator[Line]:
-        """Yields the history, then each change. A line whose ``who`` is ``...`` is unfinished; the next line replaces it."""
-        tab: "asyncio.Queue[Optional[Line]]" = asyncio.Queue()
-        self._tabs.add(tab)
-        try:
-            for line in self.state.lines:
-                yield line
-            while (change := await tab.get()) is not None:
-                yield change
-        finally:
-            self._tabs.discard(tab)
-
-    async def _add(self, line: Line) -> None:
+    @quark.job
+    async def _answer(self, text: str) -> None:
+        # After a crash or a move this begins again, and the tabs drop the words of the earlier run.
         async with self.turn():
-            self.state.lines.append(line)
-        self._tell(line)
+            self.state = ""
+            self.history.append(Event("begin"))
+        async for word in generate(text):
+            async with self.turn():
+                self.state += word
+                self.history.append(Event("word", word))
+        async with self.turn(last=True):
+            self._finish()
 
-    def _tell(self, line: Optional[Line]) -> None:
-        for tab in self._tabs:
-            tab.put_nowait(line)
+    def _finish(self) -> None:
+        if self.state is not None:
+            self.history.append(Event("answer", self.state))
+            self.state = None
 
 
 @contextlib.asynccontextmanager
-async def lifespan(app: FastAPI) -> AsyncIterator[Dict[str, quark.Silo]]:
-    async with quark.Silo(membership=MEMBERSHIP, storage=STORAGE, actors=[Chat], min_silos=2) as silo:
-        await silo.ready()  # The workers have found each other.
-        yield {"silo": silo}
-
-
-def find_chat(request: Request, chat_id: str) -> Chat:
-    silo: quark.Silo = request.state.silo
-    return silo.actor(Chat, chat_id)
+async def lifespan(app: FastAPI) -> AsyncIterator[None]:
+    async with quark.Silo(membership=MEMBERSHIP, storage=STORAGE, actors=[Chat], min_silos=2) as app.state.silo:
+        await app.state.silo.ready()  # The workers have found each other.
+        yield
 
 
 app = FastAPI(lifespan=lifespan)
-ChatOfPath = Annotated[Any, Depends(find_chat)]
 
 
 @app.get("/")
@@ -116,18 +88,31 @@ async def page() -> HTMLResponse:
     return HTMLResponse(Path(__file__).with_name("page.html").read_text())
 
 
-@app.post("/chats/{chat_id}/ask")
-async def ask(chat: ChatOfPath, text: Annotated[str, Body(embed=True)]) -> StreamingResponse:
-    # A browser that disconnects cancels the response, and with it the loop over the answer.
-    return StreamingResponse(chat.ask(text), media_type="text/plain")
+@app.post("/chats/{name}/ask")
+async def ask(
+    name: str,
+    text: Annotated[str, Body(embed=True, min_length=1, max_length=10_000)],
+    idempotency_key: Annotated[Optional[str], Header(min_length=1, max_length=100)] = None,
+) -> None:
+    await app.state.silo.actor(Chat, name, idempotency_key=idempotency_key).ask(text)
 
 
-@app.get("/chats/{chat_id}/events")
-async def events(chat: ChatOfPath) -> StreamingResponse:
-    async def lines() -> AsyncIterator[str]:
-        # The browser connects again when this ends.
-        with contextlib.suppress(quark.QuarkError):
-            async for line in chat.follow():
-                yield f"data: {json.dumps(dataclasses.asdict(line))}\n\n"
+@app.post("/chats/{name}/stop")
+async def stop(name: str) -> None:
+    await app.state.silo.actor(Chat, name, retry=True).stop()
 
-    return StreamingResponse(lines(), media_type="text/event-stream")
+
+@app.get("/chats/{name}/events")
+async def events(name: str, last_event_id: Annotated[Optional[int], Header(ge=0)] = None) -> EventSourceResponse:
+    # A browser that has lost its connection comes back by itself, to any worker, and names the last position that it got.
+    history = app.state.silo.actor(Chat, name).history
+    entries = history.follow(last=RECENT) if last_event_id is None else history.follow(start=last_event_id + 1)
+
+    async def send() -> AsyncIterator[ServerSentEvent]:
+        try:
+            async for position, event in entries:
+                yield ServerSentEvent(json.dumps(dataclasses.asdict(event)), id=str(position), retry=500)
+        except quark.LogGapError as error:  # For example, chats.db was deleted.
+            yield ServerSentEvent(str(error), event="gap")
+
+    return EventSourceResponse(send())

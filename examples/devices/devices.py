@@ -7,9 +7,10 @@ import signal
 import statistics
 import sys
 from datetime import datetime
-from typing import List, Optional, Set
+from typing import List, Optional
 
 import quark
+from topic import Subscriber, Topic
 
 #: The gossip port of each process. Each contacts the others, so any of them may restart.
 PORTS = os.environ.get("FLEET_PORTS", "7951 7952 7953").split()
@@ -17,11 +18,18 @@ SEEDS = "&".join(f"seed=127.0.0.1:{port}" for port in PORTS)
 STORAGE = os.environ.get("QUARK_STORAGE", "sqlite:devices.db")
 #: Seconds without a report until a device counts as silent.
 PATIENCE = float(os.environ.get("FLEET_PATIENCE", 10))
-HOT = 80.0
+
+
+@dataclasses.dataclass
+class Configuration:
+    #: The temperature above which a device is hot.
+    limit: float = 80.0
 
 
 @dataclasses.dataclass
 class Condition:
+    is_installed: bool = False
+    configuration: Configuration = dataclasses.field(default_factory=Configuration)
     temperature: float = 0.0
     reported: Optional[datetime] = None
     is_hot: bool = False
@@ -29,40 +37,39 @@ class Condition:
 
 
 class Device(quark.Actor[Condition]):
-    async def on_activate(self) -> None:
+    configurations = quark.Log[Configuration]()
+
+    def __init__(self) -> None:
         self.recent: List[float] = []  # In memory only.
-        self.set_timer("_judge", every=1)
+
+    async def install(self) -> None:
+        if not self.state.is_installed:
+            self.state.is_installed = True
+            self.enqueue(self.silo.actor(Topic, "configuration").subscribe, Subscriber("Device", self.id, "configure"))
+
+    async def configure(self, configuration: Configuration) -> None:
+        self.state.configuration = configuration
+        self.configurations.append(configuration)
 
     async def report(self, temperature: float) -> None:
         """Returns when the report is stored."""
-        if self.state.reported is None:
-            await self.silo.actor(Fleet, "all").add(self.id)
+        await self.install()
         self.state.temperature, self.state.reported, self.state.is_silent = temperature, quark.now(), False
+        if not self.recent:
+            self.set_timer("_judge", every=1)
         self.recent.append(temperature)
         self.remind("_miss", after=PATIENCE)  # Replaces the earlier reminder.
-
-    async def condition(self) -> Condition:
-        return self.state
 
     async def _judge(self) -> None:
         """Averages the last second's readings, because single readings may be wrong."""
         if self.recent:
-            self.state.is_hot = statistics.fmean(self.recent) > HOT
+            self.state.is_hot = statistics.fmean(self.recent) > self.state.configuration.limit
             self.recent.clear()
+        self.cancel_timer("_judge")  # A device that does not report costs no time.
 
     async def _miss(self) -> None:
         self.state.is_silent = True
         print(f"ALARM: no report from {self.id} for {PATIENCE:g} s", flush=True)
-
-
-class Fleet(quark.Actor[Set[str]]):
-    """The names of all devices."""
-
-    async def add(self, device: str) -> None:
-        self.state.add(device)
-
-    async def devices(self) -> List[str]:
-        return sorted(self.state)
 
 
 def client() -> quark.Client:
@@ -77,7 +84,7 @@ async def main(number: int) -> None:
         f"fleet-{number}",
         membership=f"gossip://127.0.0.1:{PORTS[number - 1]}?{SEEDS}",
         storage=STORAGE,
-        actors=[Device, Fleet],
+        actors=[Device, Topic],
         min_silos=2,
     )
     async with silo:
