@@ -413,8 +413,8 @@ async def test_a_chat_answers_once_through_a_kill_and_ends_while_a_tab_is_open(t
     assert whole == answer_to("melons") and stopped and answer_to("plums")[:-1].startswith(stopped)
 
 
-@pytest.mark.skipif(not os.environ.get("QUARK_TEST_DEEP"), reason="only with --deep")
 @pytest.mark.skipif(not shutil.which("chromium"), reason="chromium is not installed")
+@pytest.mark.skipif(not os.environ.get("QUARK_TEST_DEEP"), reason="only with --deep")  # The lowest reason is reported.
 @pytest.mark.timeout(600)
 async def test_the_tabs_of_a_browser_show_a_chat_once_through_a_reload_and_a_kill(tmp_path: Path) -> None:
     lines = "[...document.querySelectorAll('#lines li')].map(line => [line.className, line.textContent])"
