@@ -4,7 +4,7 @@ import asyncio
 import random
 import sys
 from dataclasses import dataclass, field
-from typing import List
+from typing import List, Tuple
 
 import quark
 from silo import Load, Record, follow_commands, log_to_stderr, now, start
@@ -28,11 +28,16 @@ class Statement:
 
 
 class Account(quark.Actor[Statement]):
+    journal = quark.Log[str]()
+    received = quark.Map[str, int]()
+
     async def transfer(self, call: str, payee: str, amount: int) -> int:
         if amount > self.state.balance:
             raise InsufficientFunds(self.state.balance)
         self.state.balance -= amount
         self.state.debits.append(f"{call} {payee} {amount}")
+        await self.journal.last(1)
+        self.journal.append(f"debit {self.state.debits[-1]}")
         number = len(self.state.debits)
         self.enqueue(self.silo.actor(Account, payee).deposit, call, number, amount)
         return number
@@ -40,9 +45,12 @@ class Account(quark.Actor[Statement]):
     async def deposit(self, call: str, number: int, amount: int) -> None:
         self.state.balance += amount
         self.state.credits.append(f"{call} {number} {amount}")
+        self.journal.append(f"credit {self.state.credits[-1]}")
+        payer = call.split(":")[-2]
+        self.received[payer] = await self.received.get(payer, 0) + amount
 
-    async def statement(self) -> Statement:
-        return self.state
+    async def statement(self) -> Tuple[Statement, Tuple[List[str], List[Tuple[str, int]]]]:
+        return self.state, (await self.journal.read(0, 10_000), await self.received.items())
 
 
 class Transfers(Load):

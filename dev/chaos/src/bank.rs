@@ -4,6 +4,7 @@
 //! call decides everything about its transfer. The reply is the number of the debit among those of its account, or `refused`.
 
 pub(crate) mod books;
+mod journal;
 
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use quark_core::Caller;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
+use self::journal::{Collections, Followers};
 use crate::Result;
 use crate::load::{CallMode, Targets, actor_and_number, by_id};
 use crate::node::Node;
@@ -63,19 +65,25 @@ impl Account {
             return Err(InsufficientFunds { balance: own.balance }.into());
         }
         own.balance -= amount;
-        own.debits.push(format!("{call} {payee} {amount}"));
+        journal::debit(own, format!("{call} {payee} {amount}")).await?;
         let number = own.debits.len();
         own.enqueue(Account::to(payee).deposit(call, number, amount))?;
         Ok(number)
     }
 
-    async fn deposit(&self, own: &mut Turn<Statement>, call: String, number: usize, amount: i64) {
+    async fn deposit(
+        &self,
+        own: &mut Turn<Statement>,
+        call: String,
+        number: usize,
+        amount: i64,
+    ) -> quark_core::Result<()> {
         own.balance += amount;
-        own.credits.push(format!("{call} {number} {amount}"));
+        journal::credit(own, &call, number, amount).await
     }
 
-    async fn statement(&self, own: &mut Turn<Statement>) -> Statement {
-        own.clone()
+    async fn statement(&self, own: &mut Turn<Statement>) -> quark_core::Result<(Statement, Collections)> {
+        Ok((own.clone(), journal::read(own).await?))
     }
 }
 
@@ -109,15 +117,16 @@ pub(crate) async fn run(words: &[&str]) -> Result<()> {
     } else {
         Node::client(&given.node_config).await?
     };
-    let record = given.record.clone();
+    let (record, followers) =
+        (given.record.clone(), (!given.is_silo).then(|| Followers::begin(node.caller())));
     let read = async |caller: &Caller| {
         queues::drain(&open(&storage, cluster)?, &record).await?;
-        read_accounts(caller, &record).await
+        read_accounts(caller, &record, followers.as_ref().ok_or("only a client reads")?).await
     };
     given.serve(node, Targets::Sliding(ACCOUNTS), by_id(CallMode::Transfer, TIMEOUT), read).await
 }
 
-async fn read_accounts(caller: &Caller, record: &Record) -> Result<()> {
+async fn read_accounts(caller: &Caller, record: &Record, followers: &Followers) -> Result<()> {
     let mut reads = JoinSet::new();
     for id in (0..ACCOUNTS).map(|index| format!("a{index}")) {
         let account = Account::at(caller, id.as_str()).timeout(TIMEOUT);
@@ -125,7 +134,15 @@ async fn read_accounts(caller: &Caller, record: &Record) -> Result<()> {
     }
     while let Some(read) = reads.join_next().await {
         let (id, statement) = read?;
-        let Statement { balance, debits, credits } = statement?;
+        let (statement, collections) = statement?;
+        if let Some(difference) = journal::difference(&statement, &collections) {
+            record.write(&format!("bank differs {id} {difference}"));
+        }
+        match followers.compare(&id, &collections.0).await {
+            Ok(count) => record.write(&format!("bank followed {count}")),
+            Err(seen) => record.write(&format!("bank differs {id} its follower has got {seen:?}")),
+        }
+        let Statement { balance, debits, credits } = statement;
         record.write(&format!("bank account {id} {balance}"));
         debits.iter().for_each(|debit| record.write(&format!("bank debit {debit}")));
         credits.iter().for_each(|credit| record.write(&format!("bank credit {credit}")));

@@ -4,11 +4,16 @@
 //! bank account ACTOR BALANCE          its debits and credits follow, each in the order in which they took effect
 //! bank debit CALL PAYEE AMOUNT
 //! bank credit CALL NUMBER AMOUNT      NUMBER is that of the debit in the payer's account, from 1
+//! bank differs ACTOR TEXT…            its log, its map or its follower does not have what its state has
+//! bank followed COUNT                 a follower has got all entries of its log
 //! ```
 
 #[derive(Default)]
 pub(crate) struct Books {
     pub(crate) accounts: Vec<Account>,
+    /// Actors and texts.
+    pub(crate) differences: Vec<(String, String)>,
+    pub(crate) followed: usize,
 }
 
 pub(crate) struct Account {
@@ -46,6 +51,8 @@ impl Books {
                 let (number, amount) = (number.parse().ok()?, amount.parse().ok()?);
                 self.accounts.last_mut()?.credits.push(Credit { call: call.into(), number, amount });
             }
+            ["differs", id, ref text @ ..] => self.differences.push((id.to_owned(), text.join(" "))),
+            ["followed", count] => self.followed += count.parse::<usize>().ok()?,
             _ => return None,
         }
         Some(())

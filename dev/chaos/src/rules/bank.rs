@@ -32,6 +32,9 @@ pub(crate) fn check(ledger: &Ledger, interference: &Interference) -> Audit {
     let debits = audit.check_debits(ledger);
     audit.check_credits(&ledger.books, &debits);
     audit.check_calls(ledger, interference, &debits);
+    for (actor, difference) in &ledger.books.differences {
+        audit.broke(Rule::CollectionsDiffer, actor, difference.clone());
+    }
     audit.broken.extend(super::messages_left(ledger));
     audit
 }
@@ -50,6 +53,7 @@ impl Audit {
             format!("excused: {killed} of killed callers, {leaving} of leaving callers"),
             format!("{debits} debits, {credits} credits, {} queues left", ledger.queues.len()),
             format!("the sum of {} accounts: {opening} before, {closing} after", books.accounts.len()),
+            format!("followers have got {} entries of logs", books.followed),
         ]
     }
 
