@@ -201,3 +201,25 @@ def without_a_loop() -> None:
     with blocking.Client(membership="memory://typing") as client:
         assert_type(client.actor(Shelf, "1").take(3), List[str])
         assert_type(client.actor("Shelf", "1").take(3), Any)
+
+
+class Room(quark.Actor[int]):
+    lines = quark.Log[str]()
+    seats = quark.Map[Tuple[str, int], Basket](name="places")
+
+    async def say(self) -> None:
+        assert_type(self.lines.append("hello"), int)
+        assert_type(await self.lines.last(5), List[str])
+        assert_type(await self.seats.get(("a", 1)), Optional[Basket])
+        assert_type(await self.seats.get(("a", 1), Basket()), Basket)
+        assert_type(self.seats.blocking.items(limit=1), List[Tuple[Tuple[str, int], Basket]])
+        self.lines.append(5)  # type: ignore
+        self.seats["a"] = Basket()  # type: ignore
+        len(self.seats)  # type: ignore
+
+
+async def read_from_outside(silo: quark.Silo) -> None:
+    async for entry in silo.actor(Room, "7").lines.follow(last=5):
+        assert_type(entry, Tuple[int, str])
+    async for pair in silo.states(Cart):
+        assert_type(pair, Tuple[str, Basket])

@@ -47,14 +47,11 @@ fn run_under_valgrind(program: &Path) {
     check(valgrind.arg(program), "the program under valgrind");
 }
 
-/// These take minutes to compile again and to run under valgrind. `compilers` runs them in C++17 without the sanitizers, and
-/// the programs in C call the same functions of the library under valgrind.
-const LARGE: [&str; 2] = ["actors.cpp", "results.cpp"];
-
-/// Runs a program with the sanitizers in the first language standard, and without them in the last.
+/// Runs a program with the sanitizers in the first language standard, and without them in the last. C++ is slow to compile
+/// again, and calls the same functions of the library as the programs in C, so for it that needs `--deep`.
 fn test_program(source: &Path, compiler: &str, standards: &[&str]) {
     sanitizers::run(source, compiler, standards[0]);
-    if is_deep() || (is_thorough() && !LARGE.iter().any(|name| source.ends_with(name))) {
+    if is_deep() || (is_thorough() && compiler == "cc") {
         let program = compile(source, compiler, standards[standards.len() - 1]);
         run(&program);
         run_under_valgrind(&program);

@@ -8,6 +8,7 @@
 //! - `quark-chaos detect …` measures the reaction time of membership.
 //! - `quark-chaos mixed …` runs silos of an earlier version and of this one in one cluster.
 //! - `quark-chaos backlog …` measures what messages behind a failing one cost other senders and the silo.
+//! - `quark-chaos rows …` measures what the rows of large collections cost their actor.
 //!
 //! These commands start other processes: `quark-chaos silo|client …` makes and handles calls,
 //! `quark-chaos actors … silo|client …` does so with actors, `quark-chaos bank …` with accounts,
@@ -36,6 +37,7 @@ mod record;
 mod report;
 mod resp;
 mod restarts;
+mod rows;
 mod rules;
 mod security;
 mod shards;
@@ -122,6 +124,7 @@ fn main() -> ExitCode {
                 until_interrupted(mixed::run(&config)).await
             }
             ["backlog", storage, count] => until_interrupted(backlog::run(Storage::named(storage)?, count.parse()?)).await,
+            ["rows", storage, count] => until_interrupted(rows::run(Storage::named(storage)?, count.parse()?)).await,
             ["observed", ..] => observed::run(&words[1..]).await,
             ["hog"] => detect::hog(),
             ["detect", folder, minutes, membership, figure] => {
@@ -140,7 +143,7 @@ fn main() -> ExitCode {
                       restarts C PYTHON SCRIPT FOLDER SILOS ROUNDS LONGEST_PAUSE_MS none+sqlite | \
                       soak C PYTHON SCRIPT MINUTES | \
                       mixed FOLDER EARLIER SECONDS redis|gossip|both plain|http2|http3|http2+http3 handlers+sqlite | \
-                      backlog sqlite|redis COUNT | observed silo|client … | hog | \
+                      backlog|rows sqlite|redis COUNT | observed silo|client … | hog | \
                       detect FOLDER MINUTES redis|gossip|both FIGURE|all"
                 .into()),
         }

@@ -77,8 +77,17 @@ pub(crate) fn soak(mut args: Args) -> Result<()> {
     process::run(build()?.command("soak", HANDLERS).arg(minutes.to_string()))
 }
 
-pub(crate) fn backlog(mut args: Args) -> Result<()> {
-    let messages = args.number("--messages")?.unwrap_or(1_000_000);
+pub(crate) fn backlog(args: Args) -> Result<()> {
+    with_a_million(args, "backlog", "--messages")
+}
+
+pub(crate) fn rows(args: Args) -> Result<()> {
+    with_a_million(args, "rows", "--rows")
+}
+
+/// Runs a command that fills a store. `option` gives another number.
+fn with_a_million(mut args: Args, command: &str, option: &str) -> Result<()> {
+    let count = args.number(option)?.unwrap_or(1_000_000);
     let storage = args.value("--storage")?.unwrap_or_else(|| "sqlite".to_owned());
     args.finish()?;
     if !["sqlite", "redis"].contains(&&*storage) {
@@ -88,8 +97,8 @@ pub(crate) fn backlog(mut args: Args) -> Result<()> {
     let build =
         ["build", "--locked", "--package", "quark-chaos", "--features", &process::tokio_of_the_tests()];
     step("the program", || process::run(&mut cargo(&build)))?;
-    let mut backlog = process::command(target().join("debug/quark-chaos"));
-    process::run(backlog.args(["backlog", &storage, &messages.to_string()]))
+    let mut program = process::command(target().join("debug/quark-chaos"));
+    process::run(program.args([command, &storage, &count.to_string()]))
 }
 
 /// The built programs of a run.

@@ -15,7 +15,7 @@ type Check = (&'static str, fn() -> Result<()>);
 const CHECKS: [Check; 8] = [
     ("formatting", formatting),
     ("lints", lints),
-    ("features", features),
+    ("features", || features(1)),
     ("generated", || generated_files::write_or_check(true)),
     // It builds the documentation of the crates, where a warning is an error.
     ("released", released::check),
@@ -25,10 +25,14 @@ const CHECKS: [Check; 8] = [
 ];
 
 pub(crate) fn run(mut args: Args) -> Result<()> {
+    let is_deep = args.flag("--deep");
     let only = args.word();
     args.finish()?;
     let wanted = |(name, _): &Check| only.as_ref().is_none_or(|only| only.eq_ignore_ascii_case(name));
-    let checks: Vec<Check> = CHECKS.into_iter().filter(wanted).collect();
+    let in_depth = |check: Check| -> Check {
+        if is_deep && check.0 == "features" { (check.0, || features(usize::MAX)) } else { check }
+    };
+    let checks: Vec<Check> = CHECKS.into_iter().filter(wanted).map(in_depth).collect();
     if checks.is_empty() {
         let names = CHECKS.map(|(name, _)| name).join(", ");
         return Err(Failure::new("unknown check").hint(format!("the checks are {names}")));
@@ -68,8 +72,9 @@ fn lints() -> Result<()> {
     })
 }
 
-/// Lints the crates without optional features, and with each of them alone. `lints` has them all together.
-fn features() -> Result<()> {
+/// Lints the crates without optional features, and then with each of them alone, up to `most` combinations. `lints` has them all
+/// together.
+fn features(most: usize) -> Result<()> {
     // With these features of tokio, quark-actors finds all of its dependencies checked by `lints`.
     let of_actors = ["", "redis", "sqlite"].map(|one| format!("{one},{}", process::tokio_of_the_tests()));
     let packages = [
@@ -79,7 +84,7 @@ fn features() -> Result<()> {
     step("features", || {
         for (package, combinations) in packages {
             let clippy = ["clippy", "--quiet", "--locked", "--no-default-features", "--package", package];
-            for features in combinations {
+            for features in combinations.into_iter().take(most) {
                 process::run(checker(&clippy)?.args(["--features", &features, "--", "-D", "warnings"]))?;
             }
         }

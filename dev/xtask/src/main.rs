@@ -87,6 +87,8 @@ cargo xtask COMMAND
   backlog [--messages N] [--storage sqlite|redis]
                                  puts N messages (default 1000000) behind a failing one; fails if another sender
                                  gets slower or the silo's memory grows
+  rows [--rows N] [--storage sqlite|redis]
+                                 gives an actor N rows (default 1000000) in a log and a map; fails if it gets slower
   soak [--minutes N]             runs the same programs for a long time and looks for leaks
   mixed [--with COMMIT] [--seconds N] [--membership redis|gossip|both] [--transport plain|http2|http3|http2+http3]
         [--load handlers|sqlite|redis|none|messages-sqlite|messages-redis]
@@ -136,6 +138,7 @@ fn main() -> ExitCode {
         Some("fuzz") => fuzz::run(args),
         Some("chaos") => chaos::chaos(args),
         Some("backlog") => chaos::backlog(args),
+        Some("rows") => chaos::rows(args),
         Some("soak") => chaos::soak(args),
         Some("mixed") => mixed_versions::run(args),
         Some("detect") => detection_times::run(args),

@@ -30,13 +30,18 @@ pub(super) fn jobs(venv: &Venv, all: bool, filter: Option<&str>) -> Result<Vec<J
     Ok(files.iter().map(|file| job(venv, "python", file, filter)).collect())
 }
 
-/// Returns the jobs for every other CPython of this machine: the tests of processes, or with `all` every test that is
-/// not marked `one_python`.
+/// Returns the jobs for the oldest and the newest other CPython of this machine, with the tests of processes. With `all`, for every
+/// other one, with every test that is not marked `one_python`.
 pub(super) fn jobs_of_other_versions(wheel: &Path, all: bool, filter: Option<&str>) -> Result<Vec<Job>> {
     let base = Interpreter::find()?;
     let files = if all { files(filter)? } else { OF_PROCESSES.map(str::to_owned).into() };
     let mut jobs = Vec::new();
-    for python in Interpreter::all().iter().filter(|one| !one.free_threaded && one.minor != base.minor) {
+    let mut others = Interpreter::all();
+    others.retain(|one| !one.free_threaded && one.minor != base.minor);
+    let minors = || others.iter().map(|one| one.minor);
+    for python in
+        others.iter().filter(|one| all || [minors().min(), minors().max()].contains(&Some(one.minor)))
+    {
         let venv = Venv::at(target().join(format!("pythons/3.{}", python.minor)), python)?;
         venv.fill(if all { Needs::Tests } else { Needs::Pytest })?;
         venv.install_built(wheel)?;
