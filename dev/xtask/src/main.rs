@@ -109,7 +109,7 @@ cargo xtask COMMAND
   scale --restarts [--publish]   a rolling restart, a full one, and a silo that keeps restarting, with 100 silos
                                  under load
   reference [rust|c|python]      builds the reference manuals of the public interfaces into target/reference
-  ci-checks [NAME]               runs one or all checks: formatting, lints, features, generated, released,
+  ci-checks [--deep] [NAME]      runs one or all checks: formatting, lints, features, generated, released,
                                  reference, typing, readme (the examples of the README and of docs/)
   released                       compares the interfaces for Python, C, C++, Rust and the shell with those of the
                                  release, in dev/released/

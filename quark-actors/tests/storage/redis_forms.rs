@@ -108,6 +108,7 @@ async fn sentinels_lead_to_the_next_primary() {
     assert!(saved);
     assert_eq!(store.load(ann()).await.unwrap(), Some(second));
     assert_eq!(store.id().await.unwrap(), id);
+    check_store(&*store).await.unwrap();
 }
 
 #[tokio::test]
