@@ -171,6 +171,9 @@ def test_a_whole_cluster_moves_to_another_kind_of_store(url: str, redis_url: str
         assert silo.actor(Shop, "1").look() == [1, [{"number": 2499}], [[["ü\0", 2499], 2499]]]
         asyncio.run(until("the messages have arrived", lambda: silo.actor(Cart, "ann").add("apple", 0) == 2501))
     assert "1 kept (a log is replaced only as a whole" in states("import", "--replace", *new, input=lines.splitlines()[2])
+    assert states("import", *old, input=lines.replace('"position":2499', '"position":2500')).startswith("2 imported, 5003 kept")
+    state = lines.splitlines()[0]
+    assert "Shop/1 keeps sales, stock, which the import lacks" in run("state", "import", "--replace", *old, input=state).stderr
     gap = '{"type":"Shop","id":"1","log":"sales","position":2501,"encoding":"json","schema":1,"value":{}}'
     assert "line 1: position=2501: the log sales goes on at 2500" in wrong("state", "import", *new, input=gap, code=2)
 

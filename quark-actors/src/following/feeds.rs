@@ -77,6 +77,7 @@ impl Feeds {
             let answer = tokio::select! {
                 biased;
                 answer = answer => answer,
+                error = super::store_is_late(&request) => Err(error),
                 () = request.abandoned() => return,
             };
             match answer {

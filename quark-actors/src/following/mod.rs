@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quark_core::host::CallKey;
-use quark_core::{Caller, Error, ErrorKind, Result};
+use quark_core::{Caller, Error, ErrorKind, Request, Result};
 
 pub(crate) use self::feeds::Feeds;
 pub use self::follower::{Follower, Start};
@@ -53,6 +53,12 @@ async fn ask(
         }
     };
     caller.repeat(CallKey::made(), timeout, attempt).await
+}
+
+/// Waits until a request must be answered, and returns the error for a store that has not let that happen.
+async fn store_is_late(request: &Request) -> Error {
+    tokio::time::sleep(request.time_left().mul_f32(0.8)).await;
+    Error::new(ErrorKind::StorageUnavailable, "storage: no answer within the timeout of the read")
 }
 
 /// Reads a message of this module.

@@ -67,7 +67,12 @@ pub(crate) async fn list_states(mut request: Request, store: Arc<dyn Store>, max
     let actor_type = Text::from(request.actor_type());
     let after = Some(request.payload()).filter(|id| !id.is_empty());
     let after = after.map(|id| ActorKey::new(actor_type.clone(), String::from_utf8_lossy(id)));
-    let records = match store.list(Some(actor_type), after, PAGE).await {
+    let listed = tokio::select! {
+        biased;
+        listed = store.list(Some(actor_type), after, PAGE) => listed,
+        error = super::store_is_late(&request) => Err(error),
+    };
+    let records = match listed {
         Ok(records) => records,
         Err(error) => return request.refuse(error),
     };

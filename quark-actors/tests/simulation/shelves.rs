@@ -8,12 +8,14 @@ use futures_util::FutureExt as _;
 use quark_actors::collections::stored::StoredCollections;
 use quark_actors::collections::{KeyRange, Log, Map, Start, log_begins};
 use quark_actors::host::Item;
+use quark_actors::storage::commit::{CommitStore as _, Found};
 use quark_actors::storage::{ActorKey, MemoryStore, Store};
 use quark_actors::{Beside, Caller, Result, Turn};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use crate::actor::Journal;
+use crate::database::at_once;
 use crate::event::{Effect, Moment};
 use crate::model::Model;
 use crate::plan::{Feature, Situation, pick};
@@ -55,6 +57,9 @@ impl Shelves {
     }
 
     pub(crate) fn stored(memory: &MemoryStore, actor: &ActorKey) -> Self {
+        if !matches!(at_once(memory.read(actor.clone())), Found::Record(_, Some(_))) {
+            return Self::default();
+        }
         let store = StoredCollections::of(&(Arc::new(memory.clone()) as Arc<dyn Store>));
         let change = |item: &Item| serde_json::from_slice::<ChangeId>(&item.data).expect("a change");
         let read = async {
@@ -204,7 +209,10 @@ impl Follower {
             let was_deleted = history.first().map(|(life, _)| life) != history.last().map(|(life, _)| life);
             run.count(if ended.is_ok() { Situation::FollowedDeletion } else { Situation::FollowedGap });
             let has_reason = match &ended {
-                Ok(()) => was_deleted,
+                // The store shows no deletion of an actor without a state.
+                Ok(()) => {
+                    was_deleted || next == 0 && run.ask(|model| model.deletions(actor).next().is_some())
+                }
                 Err(error) => {
                     log_begins(error).is_some()
                         && (was_deleted || history.iter().any(|(_, it)| it.start > next))

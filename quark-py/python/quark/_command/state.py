@@ -74,7 +74,7 @@ def run(options: Options) -> int:
         output.warn(f"the actor has messages; they and its keys stay, and a message starts it anew (hint: {hint})")
     if options.action == "import":
         try:
-            print(Import(store, options.replace).run(sys.stdin.buffer, _progress("read")))
+            print(Import(store, options.replace, output.warn).run(sys.stdin.buffer, _progress("read")))
         except ValueError as error:
             raise options.refused(output.printable(str(error))) from None
     elif options.action == "list":
@@ -133,7 +133,7 @@ def _show(options: Options, store: _quark.Store, record: Record) -> None:
 
 
 def _export(options: Options, store: _quark.Store) -> None:
-    if "+cluster:" in options.storage.partition("/")[0] and (problem := _quark.Rows(store).gather_messages()):
+    if "+cluster:" in str(options.storage).partition("/")[0] and (problem := _quark.Rows(store).gather_messages()):
         output.warn(f"the export may lack messages that are between two shards: {problem}")
     is_empty, count = True, _progress("written")
     for line in export_lines(store, output.warn, *options.words):

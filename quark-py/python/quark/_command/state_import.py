@@ -16,7 +16,8 @@ _MAX_LINES, _MAX_BYTES = 2000, 2 << 20
 class Import:
     """Collects successive lines of one collection, of messages or of keys, because a write takes much longer than a line."""
 
-    def __init__(self, store: _quark.Store, replace: bool) -> None:
+    def __init__(self, store: _quark.Store, replace: bool, warn: Callable[[str], None]) -> None:
+        self._warn = warn
         self._store, self._rows, self._replace = store, _quark.Rows(store), replace
         self._written = self._kept = self._bytes = 0
         #: What the waiting lines belong to, the number of the first, and their rows.
@@ -25,6 +26,10 @@ class Import:
         self._waiting: List[Any] = []
         #: The actor of the last item, and the encoding of its state.
         self._encoding: Tuple[Tuple[str, str], Optional[str]] = (("", ""), None)
+        #: The actor whose state was kept and is not from an import. Its collections have a history of their own.
+        self._foreign: Tuple[str, ...] = ()
+        #: The actor whose state was replaced, and those of its collections that no line has named since.
+        self._unnamed: Tuple[Tuple[str, ...], List[str]] = ((), [])
 
     def run(self, file: BinaryIO, count: Callable[[], None]) -> str:
         """Writes the lines and returns a summary. Raises ``ValueError`` at the first invalid line."""
@@ -47,6 +52,7 @@ class Import:
                 self._flush()
             count()
         self._flush()
+        self._warn_of_unnamed()
         hint = "a log is replaced only as a whole, from its line with start" if self._replace else "--replace overwrites"
         return f"{self._written} imported" + (f", {self._kept} kept ({hint})" if self._kept else "")
 
@@ -91,7 +97,11 @@ class Import:
 
     def _write(self, group: Tuple[str, ...], rows: List[Any]) -> int:
         """Returns the number of rows that were written."""
+        if group[0] == "collection" and group[1:3] == self._foreign:
+            return 0
         if group[0] == "collection":
+            if group[1:3] == self._unnamed[0] and group[3] in self._unnamed[1]:
+                self._unnamed[1].remove(group[3])
             return self._rows.import_collection((group[1], group[2]), group[3], rows, self._replace)
         if group[0] == "message":
             self._rows.import_messages(rows)
@@ -103,14 +113,25 @@ class Import:
 
     def _write_state(self, line: Any, data: bytes) -> bool:
         self._encoding = (("", ""), None)
+        self._warn_of_unnamed()
+        actor, self._foreign = (line.type, line.id), ()
         while True:
-            existing = self._store.load(line.type, line.id)
+            found = self._store.load(*actor)
+            existing = None if found is None else Record(*found)
             if existing is not None and not self._replace:
+                self._foreign = () if existing.silo == _WRITER else actor
                 return False
-            over = None if existing is None else Record(*existing).tag
+            if existing is not None:
+                self._unnamed = actor, [name for name, _ in self._rows.collections([actor])[0]]
+            over = None if existing is None else existing.tag
             if self._store.save(line.type, line.id, over, line.encoding, line.schema, _WRITER, data):
                 return True
             # A silo has just changed the record; retry.
+
+    def _warn_of_unnamed(self) -> None:
+        (actor, names), self._unnamed = self._unnamed, ((), [])
+        if names:
+            self._warn(f"{'/'.join(actor)} keeps {', '.join(names)}, which the import lacks (hint: quark state delete, then import)")
 
     def _write_reminder(self, reminder: Reminder) -> bool:
         written = self._store.set_reminder(self._replace, *reminder)
