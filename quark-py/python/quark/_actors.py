@@ -37,6 +37,7 @@ if TYPE_CHECKING:
         notify: Any
         send: Any
         events: Any
+        ready: Any
         ownership: Any
         drain: Any
         resume: Any

@@ -94,7 +94,7 @@ def _steps(stack: List[FrameType]) -> List[_Step]:
             actor, method = frame.f_locals.get("actor"), frame.f_locals.get("method")
             if actor is not None and method is not None:
                 name = getattr(method, "name", None) or getattr(method.function, "__name__", "")
-                steps.append(_Step(frame, (actor._quark_runner.actor_type, str(actor.id), name), []))
+                steps.append(_Step(frame, (actor._quark_runner.actor_type, str(actor.id), str(name)), []))
         elif steps and not frame.f_code.co_filename.startswith(_MACHINERY):
             steps[-1].frames.append(frame)
     return steps

@@ -105,8 +105,8 @@ class _Life:
         if self._silo.http_endpoint:
             lines.append(f"the page is at http://{self._silo.http_endpoint}")
         if local_cluster.runs():
-            quark = suggestions.program()
-            lines.append(f"in another terminal in this folder: {quark} actors, {quark} call {self._types[0]} ID METHOD, {quark} top")
+            lines.append("in another terminal, in this folder:")
+            lines += [f"  {suggestions.program()} {words}" for words in ("actors", f"call {self._types[0]} ID METHOD", "top")]
         return lines
 
     def _signalled(self, number: int, frame: Optional[FrameType]) -> None:
