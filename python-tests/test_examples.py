@@ -156,6 +156,7 @@ async def test_carts_survive_the_kill_of_a_worker(tmp_path: Path) -> None:
                 assert ordered == {"status": "ordered", "items": {str(item): 1 for item in range(1, 8)}}
             refused = await request(client, "PUT", "/carts/0/items/0")
             assert (refused.status_code, refused.json()) == (409, {"detail": "this cart is ordered"})
+            assert (await client.get(f"/carts/{'x' * 2000}")).status_code == 400
         await service.shows("startup complete", times=3)  # uvicorn has replaced the worker.
         service.process.terminate()
         assert "Traceback" not in await service.ends()

@@ -54,3 +54,33 @@ async fn a_store_that_would_not_be_used_as_meant_is_refused() {
         assert!(error.message().contains(said), "{error}");
     }
 }
+
+struct Prices;
+
+#[actor]
+impl Prices {
+    async fn look_up(&self, _: &mut Turn<()>, is_down: bool) -> Result<(), quark_actors::MethodError> {
+        let error = quark_actors::Error::from(if is_down { "the service is down" } else { "no such item" });
+        Err(if is_down { quark_actors::MethodError::Failed(error) } else { error.into() })
+    }
+
+    #[interleaved]
+    async fn follow(&self, _: Beside<()>) {
+        tokio::time::sleep(std::time::Duration::from_millis(1_200)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_failure_is_a_problem_but_no_refusal_and_no_long_interleaved_method() {
+    let silo = builder("problems").actor(|_| Prices).start().await.unwrap();
+    let (watch, prices) = (quark_core::ClusterWatch::new(&silo), Prices::at(&silo, "all"));
+    // Begins the count of busy actors.
+    watch.look().await.unwrap();
+    for is_down in [false, false, true, false, true, true] {
+        prices.look_up(is_down).await.unwrap_err();
+    }
+    prices.follow().await.unwrap();
+    let report: serde_json::Value = serde_json::from_str(&watch.look().await.unwrap()).unwrap();
+    let texts: Vec<_> = report["problems"].as_array().unwrap().iter().map(|it| &it["text"]).collect();
+    assert_eq!(texts, ["Prices/look_up fails in 75 % of its last 4 requests: the service is down"]);
+}

@@ -130,7 +130,7 @@ pub(super) struct ActorSummary {
     pub(super) actor_id: String,
     pub(super) silo: String,
     pub(super) rate: f64,
-    /// Utilization: the fraction of time spent running the actor's requests.
+    /// Utilization: the fraction of time spent in the turns of the actor's requests.
     pub(super) busy: f64,
     pub(super) waiting: usize,
 }
@@ -255,6 +255,10 @@ impl RequestStats {
     /// Returns the mean latency, excluding queueing time.
     pub(super) fn work_ms(&self) -> f64 {
         (self.mean_ms() - self.wait_ms).max(0.0)
+    }
+
+    pub(super) fn median_ms(&self) -> f64 {
+        1000.0 * self.quantile(0.5)
     }
 
     pub(super) fn rate(&self) -> Rate {

@@ -174,8 +174,8 @@ impl LastPoll {
         report.types = type_summaries(answered().map(|answer| &answer.counts), &intervals);
         report.methods = method_summaries(intervals);
         report.actors.sort_by(|one, other| {
-            (other.waiting, other.busy)
-                .partial_cmp(&(one.waiting, one.busy))
+            (other.waiting, other.busy, other.rate)
+                .partial_cmp(&(one.waiting, one.busy, one.rate))
                 .unwrap_or(std::cmp::Ordering::Equal)
         });
         report.actors.truncate(MAX_ROWS);

@@ -160,7 +160,9 @@ fn slow_silos(method: &str, silos: &BTreeMap<String, RequestStats>) -> Vec<Clust
         return Vec::new();
     };
     let is_slow = |mean: f64| mean > SLOW_FACTOR * usual && mean > usual + SLOW_MARGIN_MS;
-    let slow = known.iter().filter(|(_, interval)| is_slow(interval.work_ms()));
+    // A few long requests, as after a move, raise the mean but not the median.
+    let slow =
+        known.iter().filter(|(_, interval)| is_slow(interval.work_ms()) && is_slow(interval.median_ms()));
     slow.map(|(silo, interval)| {
         silo_problem(
             silo,
@@ -201,7 +203,9 @@ mod tests {
 
     /// Statistics of a method with a mean latency of `ms`.
     fn taking(ms: f64) -> RequestStats {
-        let report = MethodReport { answered: vec![100], seconds: ms / 10.0, ..MethodReport::default() };
+        let mut answered = vec![0; crate::metrics::BOUNDS.partition_point(|bound| 1000.0 * bound < ms)];
+        answered.push(100);
+        let report = MethodReport { answered, seconds: ms / 10.0, ..MethodReport::default() };
         RequestStats::between(None, &report, 1.0)
     }
 
@@ -298,10 +302,17 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_does_not_make_a_silo_slow() {
+    fn neither_a_queue_nor_one_long_request_makes_a_silo_slow() {
+        let long = MethodReport {
+            answered: [vec![0; 15], vec![1]].concat(),
+            seconds: 9.0,
+            ..MethodReport::default()
+        };
+        let mut held_up = taking(2.0);
+        held_up.add(&RequestStats::between(None, &long, 1.0));
         let mut queued = taking(80.0);
         queued.wait_ms = 78.5;
-        let times = [("a".to_owned(), taking(2.0)), ("b".to_owned(), queued)];
+        let times = [("a".to_owned(), taking(2.0)), ("b".to_owned(), queued), ("c".to_owned(), held_up)];
         let recent = &[("Cart/add".to_owned(), times.into())].into();
         assert_eq!(Evidence { recent, ..of(&["a", "b"].map(silo)) }.problems(), []);
     }

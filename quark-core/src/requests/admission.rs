@@ -72,6 +72,8 @@ struct AdmissionDetails {
     /// The actor, while the busiest actors are being tracked.
     actor: Option<ActorName>,
     started: Option<Instant>,
+    /// The request holds no turn, so its duration does not make its actor busy.
+    is_interleaved: bool,
     span: Option<Box<dyn Span>>,
 }
 
@@ -127,6 +129,12 @@ impl Admission {
         }
     }
 
+    pub(crate) fn set_interleaved(&mut self) {
+        if let Some(details) = &mut self.details {
+            details.is_interleaved = true;
+        }
+    }
+
     /// Records that the request was answered.
     #[inline]
     pub(crate) fn end(mut self, error: Option<&Error>) {
@@ -160,7 +168,10 @@ impl Admission {
         if let Some(error) = error.filter(|_| ending.is_failure()) {
             metrics.request_failed(slot, names, error);
         }
-        if let Some(AdmissionDetails { actor: Some(actor), started, .. }) = self.details.as_deref() {
+        if let Some(AdmissionDetails { actor: Some(actor), started, is_interleaved, .. }) =
+            self.details.as_deref()
+        {
+            let started = started.filter(|_| !is_interleaved);
             let busy = started.map(|started| now.saturating_duration_since(started)).unwrap_or_default();
             metrics.hot_actors.record(actor.clone(), busy, now);
         }

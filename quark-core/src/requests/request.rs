@@ -302,6 +302,9 @@ impl Request {
     /// Sets the number of the actor's turn that handles the request.
     pub(crate) fn set_turn(&mut self, turn: u64) {
         self.0.has_returned = false;
+        if let (0, Some(admission)) = (turn, &mut self.0.admission) {
+            admission.set_interleaved();
+        }
         self.0.method_run = Some(MethodRun::new(turn));
     }
 

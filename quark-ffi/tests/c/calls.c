@@ -41,6 +41,19 @@ static void *answer_later(void *nothing) {
     return NULL;
 }
 
+static void a_silo_without_an_id_generates_one(void) {
+    quark_error_t *error = NULL;
+    quark_silo_t *silo = NULL;
+    quark_config_t *config = quark_config_new(NULL);
+    OK(quark_config_set_membership(config, "memory://generated"));
+    OK(quark_silo_start(config, &silo, &error));
+    OK(quark_silo_wait_for(silo, quark_silo_id(silo), 0, &error));
+    CHECK(strncmp(quark_silo_id(silo), "client:", 7) != 0);
+    OK(quark_silo_stop(silo, 0, &error));
+    quark_silo_free(silo);
+    quark_config_free(config);
+}
+
 /* Runs first, because setenv is not safe beside other threads. */
 static void settings_come_from_the_environment_unless_set_later(void) {
     quark_error_t *error = NULL;
@@ -160,6 +173,7 @@ static void a_cut_stops_calls_until_it_is_healed(void) {
 
 int main(void) {
     settings_come_from_the_environment_unless_set_later();
+    a_silo_without_an_id_generates_one();
     a_context_passes_deadline_and_trace_to_later_calls();
     a_cut_stops_calls_until_it_is_healed();
 

@@ -197,7 +197,9 @@ impl StreamingService<PooledEnvelope> for ActorStream {
             read_hello(request.metadata()).and_then(|hello| self.accept.accept(hello, &self.proof));
         ready(match accepted {
             Err(error) => {
-                match self.refusals.allow() {
+                // A silo that leaves refuses everybody, which is part of each clean stop.
+                let is_leaving = error.kind() == ErrorKind::Unreachable && !*self.accept.serving().borrow();
+                match (!is_leaving).then(|| self.refusals.allow()).flatten() {
                     Some(others) => tracing::warn!(target: LINK, %error, others, "refused a peer"),
                     None => tracing::debug!(target: LINK, %error, "refused a peer"),
                 }
