@@ -82,6 +82,13 @@
 #define QUARK_BYTES(literal) ((quark_bytes_view_t){(const uint8_t *)("" literal ""), sizeof(literal) - 1})
 #endif
 
+#ifndef __cplusplus
+/** The key of a map that is one string, or one integer. Valid until the end of the block. */
+#define QUARK_TEXT_KEY(string) ((quark_key_t){&(const quark_key_part_t){.text = (string)}, 1})
+/** See QUARK_TEXT_KEY. */
+#define QUARK_INTEGER_KEY(number) ((quark_key_t){&(const quark_key_part_t){.is_integer = true, .integer = (number)}, 1})
+#endif
+
 /**
  * The ABI version described by this header. Also the number in the library's SONAME.
  */
@@ -399,6 +406,11 @@ typedef struct quark_explanation_t quark_explanation_t;
 typedef struct quark_hash_ranges_t quark_hash_ranges_t;
 
 /**
+ * The items that a read has found. Immutable; free them with `quark_items_free`.
+ */
+typedef struct quark_items_t quark_items_t;
+
+/**
  * Queue of callbacks that the program runs in its own event loop; see `quark_config_set_loop`. Several
  * silos, clients, memberships and transports may share one.
  */
@@ -409,6 +421,12 @@ typedef struct quark_loop_t quark_loop_t;
  * Thread-safe until `quark_membership_free`.
  */
 typedef struct quark_membership_t quark_membership_t;
+
+/**
+ * The entries of a log that is followed, or the states of a type, in pages. They are fetched only while the program
+ * asks for them. Only one thread may use this object at a time.
+ */
+typedef struct quark_pages_t quark_pages_t;
 
 /**
  * The parts of a streamed reply, in order, each once. A slow reader applies backpressure to the handler. Only one
@@ -496,6 +514,69 @@ typedef struct {
      */
     size_t len;
 } quark_bytes_view_t;
+
+/**
+ * A text or an integer: the key of a map, or a member of a tuple that is one.
+ */
+typedef struct {
+    /**
+     * UTF-8. In keys that were read, a NUL follows it.
+     */
+    const char *text;
+    /**
+     * The length of `text`. With 0, it ends at its first NUL.
+     */
+    size_t text_len;
+    /**
+     * `integer` counts, not `text`.
+     */
+    bool is_integer;
+    /**
+     * Integers come before texts.
+     */
+    int64_t integer;
+} quark_key_part_t;
+
+/**
+ * The key of a map, of up to 1,024 bytes. Keys are ordered by their parts, and a shorter one comes before all that
+ * begin with it. See `QUARK_TEXT_KEY`.
+ */
+typedef struct {
+    /**
+     * The members of a tuple, or the only one.
+     */
+    const quark_key_part_t *parts;
+    /**
+     * Their number.
+     */
+    size_t count;
+} quark_key_t;
+
+/**
+ * An entry of a log, a pair of a map, or the state of an actor. It belongs to its `quark_items_t`.
+ */
+typedef struct {
+    /**
+     * The value, in the encoding of the actor's type.
+     */
+    quark_bytes_view_t value;
+    /**
+     * The schema with which it was written.
+     */
+    uint32_t schema;
+    /**
+     * For `quark_turn_log_read` and followers, the entry's position. Otherwise 0.
+     */
+    uint64_t position;
+    /**
+     * For `quark_turn_map_items`, the key. Otherwise it has no parts.
+     */
+    quark_key_t key;
+    /**
+     * For states, the actor's id. Otherwise NULL.
+     */
+    const char *actor_id;
+} quark_item_t;
 
 /**
  * Receives a log message. `target` is `quark::silo`, `quark::membership`, `quark::link` or `quark::handler`.
@@ -671,6 +752,38 @@ typedef struct {
  * must free whichever it gets.
  */
 typedef void (*quark_reply_fn)(void *user_data, quark_bytes_t *reply, quark_error_t *error);
+
+/**
+ * Receives the outcome of a read: either `items` or `error`; the other is NULL. The callback must free whichever it
+ * gets.
+ */
+typedef void (*quark_items_fn)(void *user_data, quark_items_t *items, quark_error_t *error);
+
+/**
+ * The pairs of a map to read. With all fields 0, these are all.
+ */
+typedef struct {
+    /**
+     * The lowest key, unless it has no parts.
+     */
+    quark_key_t start;
+    /**
+     * The first key that is left out, unless it has no parts.
+     */
+    quark_key_t stop;
+    /**
+     * `limit` counts even if it is 0.
+     */
+    bool has_limit;
+    /**
+     * The maximum number of pairs, up to 10,000. With 0, a range that has more is `QUARK_PAYLOAD_TOO_LARGE`.
+     */
+    size_t limit;
+    /**
+     * The highest key comes first.
+     */
+    bool is_reversed;
+} quark_key_range_t;
 
 /**
  * The callback of `quark_context_run`.
@@ -940,6 +1053,35 @@ quark_bytes_view_t quark_bytes_view(const quark_bytes_t *bytes);
  * Frees bytes. NULL is allowed.
  */
 void quark_bytes_free(quark_bytes_t *bytes);
+
+/**
+ * Returns the number of items; 0 for NULL.
+ */
+size_t quark_items_count(const quark_items_t *items);
+
+/**
+ * Returns an item, valid until `quark_items_free`; NULL beyond the last one, and for NULL.
+ */
+const quark_item_t *quark_items_at(const quark_items_t *items, size_t index);
+
+/**
+ * Returns the encoding of a page from `quark_pages_next`, for example `"json"`; an empty string for other items;
+ * NULL for NULL.
+ */
+const char *quark_items_encoding(const quark_items_t *items);
+
+/**
+ * Frees items. NULL is allowed.
+ */
+void quark_items_free(quark_items_t *items);
+
+/**
+ * Returns whether an error is about entries that a log does not have: they were trimmed, belong to an earlier life of
+ * the actor, were lost by the store, or lie beyond the end. Then `position`, which may be NULL, gets the position at
+ * which the log now begins. False for NULL.
+ */
+bool quark_error_log_begins(const quark_error_t *error,
+                            uint64_t *position);
 
 /**
  * Creates an empty loop. `QUARK_INTERNAL` if no file descriptors are left.
@@ -1447,6 +1589,19 @@ quark_status_t quark_config_set_actor_parameter(quark_config_t *config,
                                                 bool has_sets);
 
 /**
+ * Says that the actors of a type have this log. This is optional. Then a silo without a store for logs does not
+ * start, and followers of other names than those that were given are refused.
+ */
+quark_status_t quark_config_set_actor_log(quark_config_t *config,
+                                          const char *actor_type,
+                                          const char *name);
+
+/**
+ * The same as `quark_config_set_actor_log`, for a map.
+ */
+quark_status_t quark_config_set_actor_map(quark_config_t *config, const char *actor_type, const char *name);
+
+/**
  * Sets the callback for the ranges of an actor type's ring that the silo gains and loses. Once per actor
  * type.
  *
@@ -1813,7 +1968,9 @@ quark_status_t quark_turn_refuse(quark_turn_t *turn,
  * Ends a turn with a refusal, because a call that it made has failed with `cause`, which stays yours. The caller
  * gets `QUARK_HANDLER_FAILED` with the same message. It can read the code with `quark_error_inner`; the data of a
  * refusal reaches it unchanged. In a message, a job or a call with a key, this is a failure like
- * `quark_turn_fail_unchanged`, because the next attempt may succeed. Any thread; never blocks.
+ * `quark_turn_fail_unchanged`, because the next attempt may succeed, unless `cause` is a refusal with fields, as
+ * quark_json.hpp, Python and Rust make them. `QUARK_CONFLICT` and `QUARK_STORAGE_UNAVAILABLE` from the turn's own
+ * read of a log or a map reach the caller unchanged. Any thread; never blocks.
  *
  * Errors: as `quark_turn_refuse`.
  */
@@ -1850,6 +2007,150 @@ quark_status_t quark_turn_fail_unchanged(quark_turn_t *turn, const char *message
  * Frees a turn without ending it, which counts as a failure. NULL is allowed.
  */
 void quark_turn_free(quark_turn_t *turn);
+
+/**
+ * Adds an entry to the actor's log `name`, as a part of this turn, activation or deactivation: it is stored with it,
+ * or not at all. `value` is copied, and `schema`, the version of its structure, is stored with it; use 1 at first.
+ * `position` gets the entry's position, from 0, and may be NULL. Never blocks. See docs/COLLECTIONS.md.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT` in an interleaved method or a job (see `quark_turn_ask`), without a store that
+ * keeps logs and maps, and for the name of a map; `QUARK_PAYLOAD_TOO_LARGE` for a value beyond `max_state`, and after
+ * 10,000 items or 8 MiB in one turn. The turn goes on without the entry, so end it with `quark_turn_pass_on`.
+ */
+quark_status_t quark_turn_log_append(quark_turn_t *turn,
+                                     const char *name,
+                                     quark_bytes_view_t value,
+                                     uint32_t schema,
+                                     uint64_t *position,
+                                     quark_error_t **error);
+
+/**
+ * Drops the entries before a position, as a part of this turn. The others keep their positions. Never blocks.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT` as for `quark_turn_log_append`, and if `before` is beyond the end.
+ */
+quark_status_t quark_turn_log_trim(quark_turn_t *turn,
+                                   const char *name,
+                                   uint64_t before,
+                                   quark_error_t **error);
+
+/**
+ * Gives the position of a log's first entry in `start`, and that of the next one in `end`. Both may be NULL. Never
+ * blocks.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT` without a store that keeps logs and maps, and for the name of a map.
+ */
+quark_status_t quark_turn_log_positions(const quark_turn_t *turn,
+                                        const char *name,
+                                        uint64_t *start,
+                                        uint64_t *end,
+                                        quark_error_t **error);
+
+/**
+ * Reads up to `limit` entries, at most 10,000, from the position `start` on. You own `items`. A turn reads its own
+ * writes; an interleaved method or a job reads what is stored. Blocks.
+ *
+ * Errors: `QUARK_REENTRANT` in a callback of an event loop; `QUARK_INVALID_ARGUMENT` as for
+ * `quark_turn_log_positions`, and if `start` is trimmed or beyond the end (see `quark_error_log_begins`);
+ * `QUARK_PAYLOAD_TOO_LARGE` beyond 64 MiB; `QUARK_STORAGE_UNAVAILABLE`; `QUARK_CONFLICT` if another activation has
+ * written. End the turn with `quark_turn_pass_on`, so that a call with a key is repeated after the last two.
+ */
+quark_status_t quark_turn_log_read(const quark_turn_t *turn,
+                                   const char *name,
+                                   uint64_t start,
+                                   size_t limit,
+                                   quark_items_t **items,
+                                   quark_error_t **error);
+
+/**
+ * The same as `quark_turn_log_read`, without waiting. The read sees the turn's writes up to now. If this returns
+ * `QUARK_OK`, `callback` is called exactly once, where those of calls are, and may go on with the turn and end it.
+ * It also gets the errors about other arguments than `turn` and `callback`.
+ */
+quark_status_t quark_turn_log_read_async(const quark_turn_t *turn,
+                                         const char *name,
+                                         uint64_t start,
+                                         size_t limit,
+                                         quark_items_fn callback,
+                                         void *user_data);
+
+/**
+ * Reads the last `limit` entries, the oldest first. `quark_turn_log_read` describes the rest.
+ */
+quark_status_t quark_turn_log_last(const quark_turn_t *turn,
+                                   const char *name,
+                                   size_t limit,
+                                   quark_items_t **items,
+                                   quark_error_t **error);
+
+/**
+ * The same as `quark_turn_log_last`, without waiting. `quark_turn_log_read_async` describes `callback`.
+ */
+quark_status_t quark_turn_log_last_async(const quark_turn_t *turn,
+                                         const char *name,
+                                         size_t limit,
+                                         quark_items_fn callback,
+                                         void *user_data);
+
+/**
+ * Sets a value of the actor's map `name`, as a part of this turn, activation or deactivation. Never blocks.
+ * `quark_turn_log_append` describes `value`, `schema` and the errors.
+ */
+quark_status_t quark_turn_map_set(quark_turn_t *turn,
+                                  const char *name,
+                                  quark_key_t key,
+                                  quark_bytes_view_t value,
+                                  uint32_t schema,
+                                  quark_error_t **error);
+
+/**
+ * Removes a key, if it is there, like `quark_turn_map_set`.
+ */
+quark_status_t quark_turn_map_remove(quark_turn_t *turn,
+                                     const char *name,
+                                     quark_key_t key,
+                                     quark_error_t **error);
+
+/**
+ * Removes all keys, like `quark_turn_map_set`. The cost does not depend on their number.
+ */
+quark_status_t quark_turn_map_clear(quark_turn_t *turn, const char *name, quark_error_t **error);
+
+/**
+ * Reads the value of a key: `items` has one item, or none. `quark_turn_log_read` describes the rest.
+ */
+quark_status_t quark_turn_map_get(const quark_turn_t *turn,
+                                  const char *name,
+                                  quark_key_t key,
+                                  quark_items_t **items,
+                                  quark_error_t **error);
+
+/**
+ * The same as `quark_turn_map_get`, without waiting. `quark_turn_log_read_async` describes `callback`.
+ */
+quark_status_t quark_turn_map_get_async(const quark_turn_t *turn,
+                                        const char *name,
+                                        quark_key_t key,
+                                        quark_items_fn callback,
+                                        void *user_data);
+
+/**
+ * Reads pairs in the order of their keys. `quark_turn_log_read` describes the rest.
+ */
+quark_status_t quark_turn_map_items(const quark_turn_t *turn,
+                                    const char *name,
+                                    quark_key_range_t range,
+                                    quark_items_t **items,
+                                    quark_error_t **error);
+
+/**
+ * The same as `quark_turn_map_items`, without waiting. `quark_turn_log_read_async` describes `callback`.
+ */
+quark_status_t quark_turn_map_items_async(const quark_turn_t *turn,
+                                          const char *name,
+                                          quark_key_range_t range,
+                                          quark_items_fn callback,
+                                          void *user_data);
 
 /**
  * Returns an id that is unique in the cluster, and the same in each run of one message, job, call with a key or due
@@ -2508,6 +2809,90 @@ quark_status_t quark_ring_next_owners(const quark_ring_t *ring,
                                       const char **owners,
                                       size_t count,
                                       quark_error_t **error);
+
+/**
+ * Follows the log `name` of an actor: `pages` gives each entry once and in order, after it is stored, through moves,
+ * restarts and crashes. It begins at the position `start`; with `is_from_end`, with the last `start` entries that
+ * exist, so 0 gives only new ones. A name that begins with `_` cannot be followed. Never blocks: most errors come with
+ * the first page. `timeout_ms` limits the wait for the first answer (0: the default timeout).
+ */
+quark_status_t quark_silo_follow(const quark_silo_t *silo,
+                                 const char *actor_type,
+                                 const char *actor_id,
+                                 const char *name,
+                                 uint64_t start,
+                                 bool is_from_end,
+                                 uint64_t timeout_ms,
+                                 quark_pages_t **pages,
+                                 quark_error_t **error);
+
+/**
+ * The same as `quark_silo_follow`, for clients.
+ */
+quark_status_t quark_client_follow(const quark_client_t *client,
+                                   const char *actor_type,
+                                   const char *actor_id,
+                                   const char *name,
+                                   uint64_t start,
+                                   bool is_from_end,
+                                   uint64_t timeout_ms,
+                                   quark_pages_t **pages,
+                                   quark_error_t **error);
+
+/**
+ * Lists the stored states of a type, without starting the actors. It is no snapshot. Never blocks: most errors come
+ * with the first page. `timeout_ms` limits the wait for each page (0: the default timeout).
+ */
+quark_status_t quark_silo_states(const quark_silo_t *silo,
+                                 const char *actor_type,
+                                 uint64_t timeout_ms,
+                                 quark_pages_t **pages,
+                                 quark_error_t **error);
+
+/**
+ * The same as `quark_silo_states`, for clients.
+ */
+quark_status_t quark_client_states(const quark_client_t *client,
+                                   const char *actor_type,
+                                   uint64_t timeout_ms,
+                                   quark_pages_t **pages,
+                                   quark_error_t **error);
+
+/**
+ * Finds the place of a follower now, not with its first page, so that it misses no entry that is added from now on.
+ * `position` gets that of its next entry, or 0 for states, and may be NULL. Blocks.
+ *
+ * Errors: as `quark_pages_next`.
+ */
+quark_status_t quark_pages_begin(const quark_pages_t *pages,
+                                 uint64_t *position,
+                                 quark_error_t **error);
+
+/**
+ * Waits for the next page, which you own. One without items marks the end: of the states, or of a log whose actor was
+ * deleted. Blocks, for at most `timeout_ms` unless that is 0.
+ *
+ * Errors: `QUARK_TIMEOUT`, after which you can ask again and miss nothing; `QUARK_REENTRANT` in a callback of an event
+ * loop; `QUARK_INVALID_ARGUMENT` without a store, for a log that cannot be followed, and if it does not go on at this
+ * position (see `quark_error_log_begins`); those of a call, until a follower has had its first answer.
+ */
+quark_status_t quark_pages_next(const quark_pages_t *pages,
+                                uint64_t timeout_ms,
+                                quark_items_t **items,
+                                quark_error_t **error);
+
+/**
+ * Asks for the next page without waiting. If this returns `QUARK_OK`, `callback` is called exactly once, where those of
+ * calls are. Wait for it before asking for another page.
+ */
+quark_status_t quark_pages_next_async(const quark_pages_t *pages,
+                                      quark_items_fn callback,
+                                      void *user_data);
+
+/**
+ * Frees pages. A callback that waits for the next one gets `QUARK_CANCELLED`. NULL is allowed.
+ */
+void quark_pages_free(quark_pages_t *pages);
 
 /**
  * Calls an actor whose handler answers in parts, with `quark_request_send_part`. Never blocks. `timeout_ms`

@@ -1892,6 +1892,8 @@ struct SiloFunctions {
     static constexpr auto call_with_key_async = quark_silo_call_with_key_async;
     static constexpr auto enqueue = quark_silo_enqueue;
     static constexpr auto enqueue_async = quark_silo_enqueue_async;
+    static constexpr auto follow = quark_silo_follow;
+    static constexpr auto states = quark_silo_states;
     static constexpr auto notify = quark_silo_notify;
     static constexpr auto send = quark_silo_send;
     static constexpr auto owner = quark_silo_owner;
@@ -1922,6 +1924,8 @@ struct ClientFunctions {
     static constexpr auto call_with_key_async = quark_client_call_with_key_async;
     static constexpr auto enqueue = quark_client_enqueue;
     static constexpr auto enqueue_async = quark_client_enqueue_async;
+    static constexpr auto follow = quark_client_follow;
+    static constexpr auto states = quark_client_states;
     static constexpr auto notify = quark_client_notify;
     static constexpr auto send = quark_client_send;
     static constexpr auto owner = quark_client_owner;

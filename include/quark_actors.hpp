@@ -20,6 +20,7 @@
 #define QUARK_ACTORS_HPP
 
 #include "quark_actors/actor_ref.hpp"
+#include "quark_actors/collections.hpp"
 #include "quark_actors/running.hpp"
 
 namespace quark {
@@ -119,6 +120,7 @@ Config &add_actor(Config &config, F create, const ActorOptions &options = {}) {
         detail::describe_parameters(to, type, method, static_cast<const Parameters *>(nullptr));
     };
     std::apply([&](const auto &...methods) { (describe(methods), ...); }, A::methods());
+    if constexpr (detail::ListsCollections<A>::value) A::collections().add_to(to, type);
     return config;
 }
 

@@ -104,6 +104,15 @@ class Stage:
     async def beside(self, script="", who="ann"):
         return await self.call("beside", script, who)
 
+    async def read(self, script="", who="ann", key=None):
+        return await self.client.actor("Probe", who, timeout=LIMIT, idempotency_key=key).read(script)
+
+    async def peek(self, script=""):
+        return await self.client.actor("Probe", "ann", timeout=LIMIT).peek(script)
+
+    def follow(self, **where):
+        return self.client.actor("Probe", "ann", timeout=LIMIT).notes.follow(**where)
+
     async def fails(self, script, who="ann"):
         with pytest.raises(quark.HandlerFailedError, match="broken"):
             await self.run(script, who)
@@ -375,12 +384,15 @@ async def a_call_with_a_key_has_one_commit(stage):
 
 
 @scenario()
-async def a_refusal_that_is_passed_on_is_final_only_in_python_and_rust(stage):
+async def a_refusal_that_is_passed_on_is_final(stage):
     with pytest.raises(Declined):
         await stage.run("run:bob refuse", key="a")
-    is_remembered = pytest.raises(quark.InvalidArgumentError, match="other arguments")
-    with contextlib.nullcontext() if stage.host.name in ("c", "cpp") else is_remembered:
+    with pytest.raises(quark.InvalidArgumentError, match="other arguments"):
         await stage.run("add", key="a")
+    await stage.run("send:bob run:eve add refuse")
+    await stage.reaches(100)
+    await stage.run("job:bob run:eve add add refuse")
+    await stage.reaches(300)
 
 
 @scenario()
@@ -442,6 +454,90 @@ async def a_job_begins_again_after_a_move(stage):
     await stopping
     await stage.run("job:ann turn refuse")
     await stage.reaches(101)
+
+
+def kept(*notes, start=0):
+    """Returns what `read` gives for these notes and their marks."""
+    marks = dict(enumerate(notes, start))
+    return [list(notes[-3:]), [[["ü", position], marks[position]] for position in sorted(marks, reverse=True)[:3]], marks.get(1)]
+
+
+@scenario()
+@scenario(save_every=3_600_000)
+async def collections_are_stored_with_their_turn_or_not_at_all(stage):
+    await stage.run("add note")
+    assert stage.stored()["count"] == 1
+    await stage.fails("add note forget wipe fail")
+    with pytest.raises(Declined):
+        await stage.run("add note forget wipe refuse")
+    assert await stage.read() == kept(1)
+    await stage.fails("add note save add note fail")
+    assert await stage.read() == kept(1, 2)
+    assert await stage.read(who="eager") == kept(10)
+
+
+@scenario()
+async def a_turn_reads_its_own_writes(stage):
+    assert await stage.read() == kept()
+    assert await stage.read("add note add note") == kept(1, 2)
+    assert await stage.read("add note forget") == kept(2, 3, start=1)
+    assert await stage.read("forget add note add note add note") == kept(3, 4, 5, 6, start=2)
+    assert await stage.read("wipe add note") == [[5, 6, 7], [[["ü", 6], 7]], None]
+
+
+@scenario()
+async def an_interleaved_method_reads_what_is_stored(stage):
+    await stage.run("add note")
+    turn = await stage.held(stage.run(f"add note forget {stage.gate}"))
+    assert await stage.peek() == kept(1)
+    stage.gate.open()
+    await turn
+    assert await stage.peek("turn add note") == kept(2, 3, start=1)
+    await stage.run("job:ann last add note")
+    await stage.reaches(4)
+    assert await stage.peek() == kept(2, 3, 4, start=1)
+
+
+@scenario()
+async def collections_and_followers_go_through_a_move_and_end_with_a_deletion(stage):
+    await stage.run("add note")
+    async with stage.follow(start=0) as follower:
+        await stage.start("b")
+        await stage.run("add note")
+        await stage.stop("a")
+        assert await stage.read("add note") == kept(1, 2, 3)
+        assert [await follower.__anext__() for _ in range(3)] == [(0, 1), (1, 2), (2, 3)]
+        await stage.run("forget")
+        with pytest.raises(quark.LogGapError, match="now begins at 1"):
+            await stage.follow(start=0).__anext__()
+        await stage.run("delete")
+        assert [entry async for entry in follower] == []
+    assert await stage.read() == kept()
+    assert await stage.read("add note") == kept(1)
+
+
+@scenario()
+async def the_conflict_of_a_read_reaches_the_caller_and_repeats_a_call_with_a_key(stage):
+    for who in ("ann", "bob"):
+        await stage.run("add note", who)
+        assert stage.store.delete("Probe", who, stage.store.load("Probe", who)[2])
+    with pytest.raises(quark.ConflictError):
+        await stage.read()
+    assert await stage.read(who="bob", key="a") == kept()
+
+
+async def test_a_log_and_a_map_pass_through_all_languages(hosts, redis_url, cluster_name, tmp_path):
+    notes = []
+    for host in [*hosts, hosts[0]]:
+        stage = Stage(host, redis_url, cluster_name, tmp_path)
+        await stage.start(host.name)
+        try:
+            async with stage.client:
+                assert await stage.read() == kept(*notes), host.name
+                notes.append((await stage.run("add note")).count)
+        finally:
+            await stage.stop(host.name)
+    assert notes == [1, 2, 3, 4, 5, 6]
 
 
 async def test_messages_jobs_and_refusals_pass_between_all_languages(hosts, redis_url, cluster_name, tmp_path):

@@ -73,3 +73,10 @@
 #define QUARK_BYTES(literal) ((quark_bytes_view_t){(const uint8_t *)("" literal ""), sizeof(literal) - 1})
 #endif
 
+#ifndef __cplusplus
+/** The key of a map that is one string, or one integer. Valid until the end of the block. */
+#define QUARK_TEXT_KEY(string) ((quark_key_t){&(const quark_key_part_t){.text = (string)}, 1})
+/** See QUARK_TEXT_KEY. */
+#define QUARK_INTEGER_KEY(number) ((quark_key_t){&(const quark_key_part_t){.is_integer = true, .integer = (number)}, 1})
+#endif
+

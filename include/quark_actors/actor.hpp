@@ -215,6 +215,8 @@ private:
 /// Lets functions reach an actor's turn. As members, their names could clash with those of the program's classes.
 struct RunningTurn {
     static quark_turn_t *of(const ActorBase &actor) noexcept { return actor.turn_; }
+    template <class A>
+    static quark_turn_t *of(const Beside<A> &beside) noexcept { return beside.turn_; }
 };
 
 /// Begins the span of the request that a turn handles. Timers have none.
@@ -231,6 +233,8 @@ inline OpenSpan span_of(const quark_turn_t *turn) {
 ///
 /// - `static constexpr const char *type_name`, the name that callers use
 /// - `static auto methods()`, which returns quark::methods(...)
+///
+/// If it has logs or maps, it should define `static auto collections()`, which returns quark::collections(...).
 ///
 /// A state is stored when a method has changed it. After `const` methods, the state is not even encoded.
 template <class State = NoState, class Encoding = Raw>

@@ -54,6 +54,7 @@ public:
 
 private:
     friend struct detail::ActorFunctions<A>;
+    friend struct detail::RunningTurn;
 
     Beside(A &actor, const OwnSilo &silo, quark_turn_t *turn, const void *state) noexcept
         : actor_(&actor), silo_(&silo), turn_(turn), state_(state) {}

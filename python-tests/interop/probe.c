@@ -55,13 +55,51 @@ static void add(probe_t *probe, quark_turn_t *turn, long amount) {
 
 static void remind(quark_turn_t *turn) { quark_turn_remind(turn, "_tick", QUARK_BYTES(""), 0, 0, NULL, NULL); }
 
+#define MARK(position) ((quark_key_t){(quark_key_part_t[]){{.text = "ü"}, {.is_integer = true, .integer = (int64_t)(position)}}, 2})
+
+static void note(const probe_t *probe, quark_turn_t *turn, quark_error_t **error) {
+    char text[TEXT];
+    uint64_t position;
+    snprintf(text, TEXT, "%ld", probe->tally.count);
+    if (quark_turn_log_append(turn, "notes", view_of(text), 1, &position, error) != QUARK_OK) return;
+    quark_turn_map_set(turn, "marks", MARK(position), view_of(text), 1, error);
+}
+
+static void forget(quark_turn_t *turn, quark_error_t **error) {
+    uint64_t first;
+    if (quark_turn_log_positions(turn, "notes", &first, NULL, error) != QUARK_OK) return;
+    if (quark_turn_log_trim(turn, "notes", first + 1, error) == QUARK_OK) quark_turn_map_remove(turn, "marks", MARK(first), error);
+}
+
+/* Writes the values or the pairs with commas between them, and returns the end of the text. */
+static char *print(char *text, const quark_items_t *items) {
+    const quark_item_t *item;
+    for (size_t i = 0; (item = quark_items_at(items, i)) != NULL; ++i) {
+        if (i > 0) *text++ = ',';
+        if (item->key.count > 0) text += sprintf(text, "[[\"%s\",%ld],", item->key.parts[0].text, (long)item->key.parts[1].integer);
+        text += sprintf(text, "%.*s%s", (int)item->value.len, (const char *)item->value.data, item->key.count > 0 ? "]" : "");
+    }
+    return text;
+}
+
+static void read_kept(const quark_turn_t *turn, char *text, quark_error_t **error) {
+    quark_items_t *notes = NULL, *marks = NULL, *one = NULL;
+    if (quark_turn_log_last(turn, "notes", 3, &notes, error) == QUARK_OK &&
+        quark_turn_map_items(turn, "marks", (quark_key_range_t){.limit = 3, .is_reversed = true}, &marks, error) == QUARK_OK &&
+        quark_turn_map_get(turn, "marks", MARK(1), &one, error) == QUARK_OK) {
+        text = print(stpcpy(print(stpcpy(print(stpcpy(text, "[["), notes), "],["), marks), "],"), one);
+        strcpy(text, quark_items_count(one) > 0 ? "]" : "null]");
+    }
+    quark_items_free(notes), quark_items_free(marks), quark_items_free(one);
+}
+
 static void activate(void *schema, quark_turn_t *turn) {
     probe_t *probe = calloc(1, sizeof *probe);
     probe->schema = (uint32_t)(uintptr_t)schema;
     probe->number = ++numbers;
     probe->tally = stored(probe, turn);
     if (probe->tally.token == 0) probe->tally.token = ++numbers, add(probe, turn, 0);
-    if (is(quark_turn_actor_id(turn), "eager")) add(probe, turn, 10), remind(turn);
+    if (is(quark_turn_actor_id(turn), "eager")) add(probe, turn, 10), remind(turn), note(probe, turn, NULL);
     quark_turn_activated(turn, probe);
 }
 
@@ -133,11 +171,6 @@ static void follow(void *user_data, quark_turn_t *turn) {
         } else if (is(word, "turn") || is(word, "last")) {
             quark_turn_ask(turn, follow, &(script_t){probe, script->rest, false, is(word, "last")}, &error);
             *script->rest = '\0';
-            if (error != NULL && quark_turn_needs_explicit_refusal(turn) && is(quark_error_message(error), "Declined")) {
-                quark_turn_refuse(turn, "Declined", quark_error_data(error));
-                quark_error_free(error);
-                return;
-            }
             if (error == NULL && is(word, "last")) {
                 quark_turn_fail(turn, "broken");
                 return;
@@ -154,6 +187,9 @@ static void follow(void *user_data, quark_turn_t *turn) {
         else if (is(word, "remind")) remind(turn);
         else if (is(word, "deactivate")) quark_turn_deactivate(turn);
         else if (is(word, "delete")) quark_turn_delete(turn);
+        else if (is(word, "note")) note(probe, turn, &error);
+        else if (is(word, "forget")) forget(turn, &error);
+        else if (is(word, "wipe")) quark_turn_map_clear(turn, "marks", &error);
         else if (is(word, "cancel")) quark_turn_cancel_jobs(turn, &error);
         else if (is(word, "post")) send(&(script_t){.rest = strcpy(text, "add")}, turn, "run", "bob", &error);
         else if (is(word, "charge")) charge(turn, &error);
@@ -162,6 +198,8 @@ static void follow(void *user_data, quark_turn_t *turn) {
         else if (strncmp(word, "job:", 4) == 0) send(script, turn, "work", word + 4, &error);
         else wait_for(script, turn, word, &error);
     }
+    const bool reads = is(quark_turn_method_name(turn), "read") || is(quark_turn_method_name(turn), "peek");
+    if (error == NULL && reads) read_kept(turn, text, &error);
     if (error != NULL) {
         if (!script->is_interleaved) probe->tally = before;
         quark_turn_pass_on(turn, error);
@@ -169,16 +207,16 @@ static void follow(void *user_data, quark_turn_t *turn) {
         return;
     }
     const tally_t seen = script->is_interleaved ? before : probe->tally;
-    snprintf(text, TEXT, "[%ld,%ld,%ld]", seen.count, seen.token, script->is_interleaved ? 0 : probe->number);
+    if (!reads) snprintf(text, TEXT, "[%ld,%ld,%ld]", seen.count, seen.token, script->is_interleaved ? 0 : probe->number);
     quark_turn_reply(turn, view_of(is(quark_turn_method_name(turn), "parts") ? "" : text));
 }
 
 static void on_request(void *probe, quark_turn_t *turn) {
     const char *method = quark_turn_method_name(turn);
-    const bool is_interleaved = is(method, "beside") || is(method, "parts") || is(method, "work");
+    const bool is_interleaved = is(method, "beside") || is(method, "parts") || is(method, "work") || is(method, "peek");
     char arguments[TEXT], words[TEXT] = "";
     copy(arguments, quark_turn_arguments(turn));
-    if (is_interleaved || is(method, "run")) {
+    if (is_interleaved || is(method, "run") || is(method, "read")) {
         sscanf(arguments, "[\"%1023[^\"]", words);
     } else {
         strcpy(words, is(method, "_fail") ? "add fail" : is(method, "_undo") ? "undo" : "add");
@@ -204,6 +242,9 @@ static quark_silo_t *start(const char *id, const char *membership, const char *s
     quark_config_set_actor_encoding(config, "Probe", "json", schema);
     quark_config_set_actor_method(config, "Probe", "beside", "(script)", true);
     quark_config_set_actor_method(config, "Probe", "parts", "(script)", true);
+    quark_config_set_actor_method(config, "Probe", "peek", "(script)", true);
+    quark_config_set_actor_log(config, "Probe", "notes");
+    quark_config_set_actor_map(config, "Probe", "marks");
     quark_config_set_actor_job(config, "Probe", "work", "(script)");
     quark_config_set_actor_supervisor(config, "Probe", "Probe", "boss");
     quark_config_set_actor_turn_timeout_ms(config, "Probe", timeout);

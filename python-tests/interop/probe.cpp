@@ -30,14 +30,21 @@ public:
         return quark::methods(quark::method("run", &Probe::run), quark::interleaved("beside", &Probe::beside),
                               quark::interleaved("parts", &Probe::parts), quark::method("on_child_failure", &Probe::on_child_failure),
                               quark::method("_tick", &Probe::tick), quark::method("_fail", &Probe::failing_tick),
-                              quark::job("work", &Probe::work), quark::method("_undo", &Probe::undo));
+                              quark::job("work", &Probe::work), quark::method("_undo", &Probe::undo),
+                              quark::method("read", &Probe::read_after), quark::interleaved("peek", &Probe::peek));
     }
+    static auto collections() { return quark::collections(notes, marks); }
 
 private:
     using Seen = std::array<long, 3>;
+    using Mark = std::pair<std::string, std::uint64_t>;
+    using Kept = std::tuple<std::vector<long>, std::vector<std::pair<Mark, long>>, std::optional<long>>;
+
+    static constexpr quark::Log<long> notes{"notes"};
+    static constexpr quark::Map<Mark, long> marks{"marks"};
 
     void on_activate() override {
-        if (id() == "eager") state().count += 10, run("remind");
+        if (id() == "eager") state().count += 10, run("remind note");
     }
     void on_deactivate(quark::EndReason reason) override {
         if (id() == "noting" && reason == quark::EndReason::failed) state().count += 100;
@@ -61,6 +68,9 @@ private:
             else if (word == "deactivate") deactivate();
             else if (word == "delete") delete_all();
             else if (word == "post") run("send:bob add");
+            else if (word == "note") marks.set(*this, {"ü", notes.append(*this, state().count)}, state().count);
+            else if (word == "forget") marks.remove(*this, {"ü", notes.positions(*this).start}), notes.trim(*this, notes.positions(*this).start + 1);
+            else if (word == "wipe") marks.clear(*this);
             else if (word == "cancel") quark::cancel_jobs(*this);
             else if (word.rfind("send:", 0) == 0) send(quark::letter<Probe>(word.substr(5), &Probe::run, rest_of(words)));
             else if (word.rfind("job:", 0) == 0) send(quark::letter<Probe>(word.substr(4), &Probe::work, rest_of(words)));
@@ -83,6 +93,13 @@ private:
         std::istringstream words(script);
         for (std::string word; words >> word;) word == "part" ? sender.send(probe.state().count) : wait(probe.own_silo(), word, words);
     }
+
+    template <class A>
+    static Kept kept(const A &actor) {
+        return {notes.last(actor, 3).wait(), marks.items(actor, quark::KeyRange().reversed().limit(3)).wait(), marks.get(actor, {"ü", 1}).wait()};
+    }
+    Kept read_after(std::string script) { return run(std::move(script)), kept(*this); }
+    static Kept peek(quark::Beside<Probe> probe, std::string script) { return beside(probe, std::move(script)), kept(probe); }
 
     static void work(quark::Beside<Probe> probe, std::string script) { beside(probe, std::move(script)); }
     void send(const quark::Letter &letter) { quark::enqueue(*this, letter.on_error(quark::letter<Probe>(id(), &Probe::undo))); }

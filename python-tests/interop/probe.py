@@ -6,7 +6,7 @@ import itertools
 import pathlib
 import sys
 import time
-from typing import Any, AsyncIterator, Iterator, List
+from typing import Any, AsyncIterator, Iterator, List, Tuple
 
 import quark
 from quark import blocking
@@ -25,6 +25,9 @@ class Declined(quark.ActorError):
 
 
 class Base(quark.Actor[Tally]):
+    notes = quark.Log[int]()
+    marks = quark.Map[Tuple[str, int], int]()
+
     @staticmethod
     def supervisor(actor_id: str) -> Any:
         return "Probe", "boss"
@@ -37,6 +40,7 @@ class Base(quark.Actor[Tally]):
         if self.id == "eager":
             self.state.count += 10
             self._do("remind")
+            self._do("note")
 
     def _deactivate(self, reason: str) -> None:
         if (self.id, reason) == ("noting", "failed"):
@@ -53,6 +57,13 @@ class Base(quark.Actor[Tally]):
             self.set_timer("_tick" if word == "timer" else "_fail", 0.02)
         elif word == "post":
             self._send("send:bob", iter(["add"]))
+        elif word == "note":
+            self.marks["ü", self.notes.append(self.state.count)] = self.state.count
+        elif word == "forget":
+            del self.marks["ü", self.notes.start]
+            self.notes.trim(self.notes.start + 1)
+        elif word == "wipe":
+            self.marks.clear()
         elif word == "remind":
             self.remind("_tick", after=0)
         else:
@@ -93,6 +104,14 @@ class Async(Base):
         seen = [self.state.count, self.state.token, 0]
         await self._follow(iter(script.split()))
         return seen
+
+    async def read(self, script: str) -> List[Any]:
+        await self._follow(iter(script.split()))
+        return [await self.notes.last(3), await self.marks.items(limit=3, reverse=True), await self.marks.get(("ü", 1))]
+
+    @quark.interleaved
+    async def peek(self, script: str) -> List[Any]:
+        return await self.read(script)
 
     async def parts(self, script: str) -> AsyncIterator[int]:
         for word in script.split():
@@ -161,6 +180,14 @@ class Def(Base):
         seen = [self.state.count, self.state.token, 0]
         self._follow(iter(script.split()))
         return seen
+
+    def read(self, script: str) -> List[Any]:
+        self._follow(iter(script.split()))
+        return [self.notes.blocking.last(3), self.marks.blocking.items(limit=3, reverse=True), self.marks.blocking.get(("ü", 1))]
+
+    @quark.interleaved
+    def peek(self, script: str) -> List[Any]:
+        return self.read(script)
 
     def parts(self, script: str) -> Iterator[int]:
         for word in script.split():

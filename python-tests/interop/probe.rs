@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use quark_actors::collections::{self, KeyRange, Map, Reader};
 use quark_actors::host::Options;
 use quark_actors::messages::{Addressee as _, Enqueue as _, InOperation as _, Operation};
 use quark_actors::{
@@ -17,6 +18,12 @@ use tracing::span;
 
 /// The `silence_timeout` of the silo that was started last.
 static SILENCE_MS: AtomicI64 = AtomicI64::new(0);
+
+const NOTES: collections::Log<i64> = collections::Log::new("notes");
+const MARKS: Map<(String, u64), i64> = Map::new("marks");
+
+/// The notes, the marks, and one mark.
+type Kept = (Vec<i64>, Vec<((String, u64), i64)>, Option<i64>);
 
 fn next_number() -> i64 {
     static NEXT: AtomicI64 = AtomicI64::new(1);
@@ -48,6 +55,7 @@ impl Probe {
         if tally.id() == "eager" {
             tally.count += 10;
             change(tally, "remind")?;
+            change(tally, "note")?;
         }
         Ok(())
     }
@@ -87,6 +95,17 @@ impl Probe {
     #[interleaved]
     async fn parts(&self, tally: Beside<Tally>, script: String) -> Result<()> {
         follow(&tally, &script).await
+    }
+
+    async fn read(&self, tally: &mut Turn<Tally>, script: String) -> Result<Kept, MethodError> {
+        self.run(tally, script).await?;
+        Ok(kept(tally).await?)
+    }
+
+    #[interleaved]
+    async fn peek(&self, tally: Beside<Tally>, script: String) -> Result<Kept> {
+        follow(&tally, &script).await?;
+        kept(&tally).await
     }
 
     async fn on_child_failure(&self, tally: &mut Turn<Tally>, _child: String, _error: String) {
@@ -150,10 +169,31 @@ fn change(tally: &mut Turn<Tally>, word: &str) -> Result<()> {
         "deactivate" => tally.deactivate(),
         "delete" => tally.delete(),
         "post" => send(tally, "send:bob", &mut "add".split_whitespace())?,
+        "note" => {
+            let count = tally.count;
+            let position = NOTES.append(tally, &count)?;
+            MARKS.insert(tally, &mark(position), &count)?;
+        }
+        "forget" => {
+            let first = NOTES.positions(tally)?.start;
+            NOTES.trim(tally, first + 1)?;
+            MARKS.remove(tally, &mark(first))?;
+        }
+        "wipe" => MARKS.clear(tally)?,
         "cancel" => tally.cancel_jobs(),
         _ => panic!("broken"),
     }
     Ok(())
+}
+
+fn mark(position: u64) -> (String, u64) {
+    ("ü".to_owned(), position)
+}
+
+fn kept<R: Reader>(actor: &R) -> impl Future<Output = Result<Kept>> + Send + use<R> {
+    let reads = (NOTES.last(actor, 3), MARKS.items(actor, KeyRange::default().reversed().limit(3)));
+    let one = MARKS.get(actor, &mark(1));
+    async move { Ok((reads.0.await?, reads.1.await?, one.await?)) }
 }
 
 fn is_repeated(operation: Option<&Operation>) -> bool {

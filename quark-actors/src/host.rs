@@ -13,7 +13,8 @@ pub use crate::directory::{Collections, Host, Job, SILENCE_TIMEOUT, Turns, Work}
 pub use crate::following::{Follower, Start, StateListing};
 pub use crate::options::{Options, Supervisor};
 pub use crate::persist::StoredState;
-pub use crate::shelves::{Item, KeyPart, MapKey, MapRange};
+pub use crate::refusal::is_refusal;
+pub use crate::shelves::{Item, KeyPart, MapKey, MapRange, check_name as check_collection_name};
 pub use crate::simulated_network::SimulatedNetwork;
 use crate::storage::{self, StorageUrl, Store, StoreOptions};
 pub use crate::turn_changes::{Then, TurnChanges};

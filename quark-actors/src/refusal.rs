@@ -74,7 +74,8 @@ struct Sent {
 }
 
 /// Returns true for the error of a refusal, from any language.
-pub(crate) fn is_refusal(error: &Error) -> bool {
+#[must_use]
+pub fn is_refusal(error: &Error) -> bool {
     serde_json::from_slice::<Sent>(error.data()).is_ok()
 }
 

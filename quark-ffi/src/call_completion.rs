@@ -40,7 +40,7 @@ impl CallbackHost {
         Ok(Arc::new(BatchCompletion { callback, token }))
     }
 
-    fn call_token(self: &Arc<Self>) -> Result<CallbackToken> {
+    pub(crate) fn call_token(self: &Arc<Self>) -> Result<CallbackToken> {
         self.token().ok_or_else(|| Error::new(ErrorKind::NotRunning, "the object was freed"))
     }
 

@@ -18,6 +18,7 @@ use crate::callback_types::{
     CallbackRef, EndingBatchFn, MembershipFn, ReplyFn, RequestFn, UserDataPointer, quark_ending_t,
 };
 use crate::callbacks_and_finalizers::{CallbackHost, CallbackToken, run_callback};
+use crate::items::{ItemsFn, quark_items_t};
 use crate::ownership::OwnershipNotification;
 use crate::request::quark_request_t;
 use crate::silo_info::quark_silo_info_t;
@@ -60,6 +61,12 @@ pub(crate) enum CallbackTask {
     /// The end of a streamed reply.
     EndOfParts {
         callback: CallbackRef<ReplyFn>,
+        token: CallbackToken,
+    },
+    /// The outcome of a read.
+    Items {
+        callback: CallbackRef<ItemsFn>,
+        result: Result<Box<quark_items_t>>,
         token: CallbackToken,
     },
     MembershipEvent {
@@ -185,6 +192,14 @@ impl CallbackTask {
                 let (reply, error) = (ptr::null_mut(), ptr::null_mut());
                 // SAFETY: the program keeps `user_data` alive until this callback.
                 run_callback(token, || unsafe { (callback.function)(callback.data.0, reply, error) });
+            }
+            Self::Items { callback, result, token } => {
+                let (items, error) = match result {
+                    Ok(items) => (Box::into_raw(items), ptr::null_mut()),
+                    Err(error) => (ptr::null_mut(), quark_error_t::new(error)),
+                };
+                // SAFETY: the program keeps `user_data` alive until this callback, which takes ownership.
+                run_callback(token, || unsafe { (callback.function)(callback.data.0, items, error) });
             }
             Self::MembershipEvent { callback, kind, silo, token } => {
                 // SAFETY: the token keeps `user_data` alive; the info lives until the callback has returned.

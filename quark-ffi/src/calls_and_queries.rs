@@ -16,9 +16,11 @@ use crate::boundary;
 use crate::byte_buffers::{quark_bytes_t, quark_bytes_view_t};
 use crate::callback_types::quark_reply_fn;
 use crate::callbacks_and_finalizers::CallbackHost;
+use crate::client::quark_client_t;
 use crate::envelope::quark_envelope_t;
 use crate::fork;
 use crate::pointer::{self, Out};
+use crate::silo::quark_silo_t;
 use crate::silo_info::quark_silo_list_t;
 use crate::strings::c_string;
 
@@ -85,6 +87,20 @@ pub(crate) fn poll_then_block<T: Send + 'static>(
 }
 
 impl CallOperations {
+    /// # Safety
+    /// `silo` is NULL or outlives `'a`.
+    pub(crate) unsafe fn of_silo<'a>(silo: *const quark_silo_t) -> Result<&'a Self> {
+        // SAFETY: required of the caller.
+        unsafe { pointer::borrow(silo, "silo") }.map(quark_silo_t::calls)
+    }
+
+    /// # Safety
+    /// `client` is NULL or outlives `'a`.
+    pub(crate) unsafe fn of_client<'a>(client: *const quark_client_t) -> Result<&'a Self> {
+        // SAFETY: required of the caller.
+        unsafe { pointer::borrow(client, "client") }.map(quark_client_t::calls)
+    }
+
     /// # Safety
     /// As quark.h requires.
     pub(crate) unsafe fn call(

@@ -1,7 +1,8 @@
-//! Settings of an actor type for keys, messages and jobs.
+//! Settings of an actor type for keys, messages, jobs and collections.
 
 use std::ffi::c_char;
 
+use quark_actors::host::check_collection_name;
 use quark_actors::messages::{OperationOptions, Parameter};
 use quark_core::Error;
 
@@ -107,6 +108,55 @@ pub unsafe extern "C" fn quark_config_set_actor_parameter(
             match methods.iter_mut().find(|(known, _)| known == method) {
                 Some((_, parameters)) => parameters.push(parameter),
                 None => methods.push((method.into(), vec![parameter])),
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Says that the actors of a type have this log. This is optional. Then a silo without a store for logs does not
+/// start, and followers of other names than those that were given are refused.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_actor_log(
+    config: *mut quark_config_t,
+    actor_type: *const c_char,
+    name: *const c_char,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or strings.
+    unsafe { add_collection(config, "actor_log", actor_type, name, true) }
+}
+
+/// The same as `quark_config_set_actor_log`, for a map.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_actor_map(
+    config: *mut quark_config_t,
+    actor_type: *const c_char,
+    name: *const c_char,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or strings.
+    unsafe { add_collection(config, "actor_map", actor_type, name, false) }
+}
+
+/// # Safety
+/// As quark.h requires.
+unsafe fn add_collection(
+    config: *mut quark_config_t,
+    setting: &str,
+    actor_type: *const c_char,
+    name: *const c_char,
+    is_log: bool,
+) -> quark_status_t {
+    // SAFETY: required of the caller.
+    unsafe {
+        // Each name keeps its own error.
+        let setting = format!("{setting} {:?}", pointer::optional_text(name, "name").ok().flatten());
+        set(config, &setting, actor_type, |actors| {
+            let name = pointer::text(name, "name")?;
+            check_collection_name(name)?;
+            actors.operations.has_collections = true;
+            let logs = actors.operations.logs.get_or_insert_default();
+            if is_log && !name.starts_with('_') {
+                logs.push(name.into());
             }
             Ok(())
         })

@@ -31,6 +31,16 @@ thread_local! {
     static NESTED_RUNS: Cell<usize> = const { Cell::new(0) };
 }
 
+/// # Errors
+/// `REENTRANT` in a callback of a loop.
+pub(crate) fn check_outside_of_loop() -> quark_core::Result<()> {
+    if NESTED_RUNS.get() == 0 {
+        return Ok(());
+    }
+    let message = "this read would block the program's event loop; use its form with a callback";
+    Err(Error::new(ErrorKind::Reentrant, message))
+}
+
 impl CallbackLoop {
     pub(crate) fn push(&self, task: CallbackTask) {
         self.mailbox.push(task);

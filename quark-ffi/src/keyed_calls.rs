@@ -12,23 +12,53 @@ use crate::silo::quark_silo_t;
 use crate::status::{quark_error_t, quark_status_t};
 use crate::{boundary, pointer};
 
-/// # Safety
-/// As quark.h requires of the arguments.
-unsafe fn keyed(
-    calls: &CallOperations,
-    key: *const c_char,
-    message: &CallArguments,
-    timeout_ms: u64,
-) -> Result<Call> {
-    // SAFETY: required of the caller.
-    let (call, key) = unsafe {
-        (message.call(&calls.caller, timeout_ms)?, pointer::optional_text(key, "idempotency_key")?)
-    };
-    calls.check_running()?;
-    Ok(match key {
-        Some(key) => call.idempotency_key(key),
-        None => call.retry(),
-    })
+/// The arguments of a call with a key, as passed by C: the key, the call and its timeout.
+struct Keyed(*const c_char, CallArguments, u64);
+
+impl Keyed {
+    /// # Safety
+    /// As quark.h requires of the arguments.
+    unsafe fn call(&self, calls: &CallOperations) -> Result<Call> {
+        let Self(key, message, timeout_ms) = self;
+        // SAFETY: required of the caller.
+        let (call, key) = unsafe {
+            (message.call(&calls.caller, *timeout_ms)?, pointer::optional_text(*key, "idempotency_key")?)
+        };
+        calls.check_running()?;
+        Ok(match key {
+            Some(key) => call.idempotency_key(key),
+            None => call.retry(),
+        })
+    }
+
+    /// # Safety
+    /// As quark.h requires of the arguments.
+    unsafe fn wait(
+        &self,
+        calls: Result<&CallOperations>,
+        reply: *mut *mut quark_bytes_t,
+        error: *mut *mut quark_error_t,
+    ) -> quark_status_t {
+        // SAFETY: required of the caller.
+        unsafe {
+            boundary::status_and_error(error, || CallOperations::wait_for_reply(self.call(calls?)?, reply))
+        }
+    }
+
+    /// # Safety
+    /// As quark.h requires of the arguments.
+    unsafe fn begin(
+        &self,
+        calls: Result<&CallOperations>,
+        callback: quark_reply_fn,
+        user_data: *mut c_void,
+        call: *mut *mut quark_call_t,
+    ) -> quark_status_t {
+        // SAFETY: required of the caller.
+        boundary::status(|| {
+            calls.and_then(|calls| unsafe { calls.begin(|| self.call(calls), callback, user_data, call) })
+        })
+    }
 }
 
 /// Calls an actor like `quark_silo_call`, so that the call takes effect once. Quark repeats it after crashes and
@@ -52,12 +82,7 @@ pub unsafe extern "C" fn quark_silo_call_with_key(
 ) -> quark_status_t {
     let message = CallArguments { actor_type, actor_id, method_name, payload };
     // SAFETY: quark.h requires NULL or valid pointers.
-    unsafe {
-        boundary::status_and_error(error, || {
-            let calls = pointer::borrow(silo, "silo")?.calls();
-            CallOperations::wait_for_reply(keyed(calls, idempotency_key, &message, timeout_ms)?, reply)
-        })
-    }
+    unsafe { Keyed(idempotency_key, message, timeout_ms).wait(CallOperations::of_silo(silo), reply, error) }
 }
 
 /// The same as `quark_silo_call_with_key`, without waiting. `quark_silo_call_async` describes `callback`, `call` and
@@ -76,13 +101,15 @@ pub unsafe extern "C" fn quark_silo_call_with_key_async(
     call: *mut *mut quark_call_t,
 ) -> quark_status_t {
     let message = CallArguments { actor_type, actor_id, method_name, payload };
-    boundary::status(|| {
-        // SAFETY: quark.h requires NULL or valid pointers, and a function that may be called with this data.
-        unsafe {
-            let calls = pointer::borrow(silo, "silo")?.calls();
-            calls.begin(|| keyed(calls, idempotency_key, &message, timeout_ms), callback, user_data, call)
-        }
-    })
+    // SAFETY: quark.h requires NULL or valid pointers, and a function that may be called with this data.
+    unsafe {
+        Keyed(idempotency_key, message, timeout_ms).begin(
+            CallOperations::of_silo(silo),
+            callback,
+            user_data,
+            call,
+        )
+    }
 }
 
 /// The same as `quark_silo_call_with_key`, for clients.
@@ -101,10 +128,7 @@ pub unsafe extern "C" fn quark_client_call_with_key(
     let message = CallArguments { actor_type, actor_id, method_name, payload };
     // SAFETY: quark.h requires NULL or valid pointers.
     unsafe {
-        boundary::status_and_error(error, || {
-            let calls = pointer::borrow(client, "client")?.calls();
-            CallOperations::wait_for_reply(keyed(calls, idempotency_key, &message, timeout_ms)?, reply)
-        })
+        Keyed(idempotency_key, message, timeout_ms).wait(CallOperations::of_client(client), reply, error)
     }
 }
 
@@ -123,11 +147,13 @@ pub unsafe extern "C" fn quark_client_call_with_key_async(
     call: *mut *mut quark_call_t,
 ) -> quark_status_t {
     let message = CallArguments { actor_type, actor_id, method_name, payload };
-    boundary::status(|| {
-        // SAFETY: quark.h requires NULL or valid pointers, and a function that may be called with this data.
-        unsafe {
-            let calls = pointer::borrow(client, "client")?.calls();
-            calls.begin(|| keyed(calls, idempotency_key, &message, timeout_ms), callback, user_data, call)
-        }
-    })
+    // SAFETY: quark.h requires NULL or valid pointers, and a function that may be called with this data.
+    unsafe {
+        Keyed(idempotency_key, message, timeout_ms).begin(
+            CallOperations::of_client(client),
+            callback,
+            user_data,
+            call,
+        )
+    }
 }

@@ -17,6 +17,8 @@ pub mod status;
 pub mod strings;
 
 pub mod byte_buffers;
+pub mod items;
+pub mod map_keys;
 
 pub mod actor_callback_types;
 pub mod callback_batches;
@@ -42,6 +44,8 @@ pub mod turn;
 pub mod turn_asking;
 pub mod turn_changes;
 pub mod turn_endings;
+pub mod turn_logs;
+pub mod turn_maps;
 pub mod turn_operations;
 
 pub mod inherited_context;
@@ -56,6 +60,7 @@ pub mod health;
 pub mod keyed_calls;
 pub mod messages;
 pub mod next_owners;
+pub mod pages;
 pub mod parts;
 pub mod weight_and_drain;
 
@@ -79,3 +84,4 @@ mod fork;
 mod pointer;
 mod process_exit;
 mod stop_and_free;
+mod turn_collections;

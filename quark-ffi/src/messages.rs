@@ -132,22 +132,32 @@ impl FromOutside {
 
     /// # Safety
     /// As quark.h requires of the arguments.
+    unsafe fn wait(&self, calls: Result<&CallOperations>, error: *mut *mut quark_error_t) -> quark_status_t {
+        // SAFETY: required of the caller.
+        unsafe { boundary::status_and_error(error, || poll_then_block(self.enqueuing(calls?)?)) }
+    }
+
+    /// # Safety
+    /// As quark.h requires of the arguments.
     unsafe fn begin(
         &self,
-        calls: &CallOperations,
+        calls: Result<&CallOperations>,
         callback: quark_reply_fn,
         user_data: *mut c_void,
-    ) -> Result<()> {
-        host::check_fork()?;
-        let (runtime, completion) = (host::handle()?, calls.host.completion(callback, user_data)?);
-        // SAFETY: required of the caller.
-        match unsafe { self.enqueuing(calls) } {
-            Ok(enqueuing) => drop(runtime.spawn(host::inheriting(async move {
-                completion.complete(enqueuing.await.map(|()| Bytes::new()));
-            }))),
-            Err(error) => completion.complete(Err(error)),
-        }
-        Ok(())
+    ) -> quark_status_t {
+        boundary::status(|| {
+            let calls = calls?;
+            host::check_fork()?;
+            let (runtime, completion) = (host::handle()?, calls.host.completion(callback, user_data)?);
+            // SAFETY: required of the caller.
+            match unsafe { self.enqueuing(calls) } {
+                Ok(enqueuing) => drop(runtime.spawn(host::inheriting(async move {
+                    completion.complete(enqueuing.await.map(|()| Bytes::new()));
+                }))),
+                Err(error) => completion.complete(Err(error)),
+            }
+            Ok(())
+        })
     }
 }
 
@@ -168,11 +178,7 @@ pub unsafe extern "C" fn quark_silo_enqueue(
 ) -> quark_status_t {
     let message = FromOutside { letter, on_error, idempotency_key, timeout_ms };
     // SAFETY: quark.h requires NULL or valid pointers.
-    unsafe {
-        boundary::status_and_error(error, || {
-            poll_then_block(message.enqueuing(pointer::borrow(silo, "silo")?.calls())?)
-        })
-    }
+    unsafe { message.wait(CallOperations::of_silo(silo), error) }
 }
 
 /// The same as `quark_silo_enqueue`, without waiting. `callback` is called exactly once, with an empty reply or the
@@ -189,7 +195,7 @@ pub unsafe extern "C" fn quark_silo_enqueue_async(
 ) -> quark_status_t {
     let message = FromOutside { letter, on_error, idempotency_key, timeout_ms };
     // SAFETY: quark.h requires NULL or valid pointers, and a function that may be called with this data.
-    boundary::status(|| unsafe { message.begin(pointer::borrow(silo, "silo")?.calls(), callback, user_data) })
+    unsafe { message.begin(CallOperations::of_silo(silo), callback, user_data) }
 }
 
 /// The same as `quark_silo_enqueue`, for clients.
@@ -204,11 +210,7 @@ pub unsafe extern "C" fn quark_client_enqueue(
 ) -> quark_status_t {
     let message = FromOutside { letter, on_error, idempotency_key, timeout_ms };
     // SAFETY: quark.h requires NULL or valid pointers.
-    unsafe {
-        boundary::status_and_error(error, || {
-            poll_then_block(message.enqueuing(pointer::borrow(client, "client")?.calls())?)
-        })
-    }
+    unsafe { message.wait(CallOperations::of_client(client), error) }
 }
 
 /// The same as `quark_silo_enqueue_async`, for clients.
@@ -224,7 +226,5 @@ pub unsafe extern "C" fn quark_client_enqueue_async(
 ) -> quark_status_t {
     let message = FromOutside { letter, on_error, idempotency_key, timeout_ms };
     // SAFETY: quark.h requires NULL or valid pointers, and a function that may be called with this data.
-    boundary::status(|| unsafe {
-        message.begin(pointer::borrow(client, "client")?.calls(), callback, user_data)
-    })
+    unsafe { message.begin(CallOperations::of_client(client), callback, user_data) }
 }

@@ -3,7 +3,7 @@
 use std::ffi::{c_char, c_void};
 
 use bytes::Bytes;
-use quark_actors::host::{Failure, Job};
+use quark_actors::host::{Failure, Job, is_refusal};
 use quark_core::{Error, ErrorKind, Result, host};
 
 use crate::actor_host::{ActorData, ActorHost};
@@ -68,9 +68,13 @@ impl quark_turn_t {
     }
 
     /// Fails the turn and discards its changes.
-    pub(crate) fn fail(self: Box<Self>, failure: Failure) {
-        let Self { job, kind, data_use, .. } = *self;
+    pub(crate) fn fail(self: Box<Self>, mut failure: Failure) {
+        let Self { job, kind, data_use, changes, .. } = *self;
         drop(data_use);
+        // The error of the turn's own read keeps its code, so that a call with a key is repeated.
+        if let Some(own) = changes.read_error().filter(|own| own.message() == failure.error.message()) {
+            failure.error = own;
+        }
         if let TurnKind::End(_) = kind {
             let (actor_id, error) = (job.actor_id(), &failure.error);
             tracing::warn!(target: quark_core::HANDLER, %actor_id, %error, "a deactivation failed, and its changes are not stored");
@@ -168,7 +172,9 @@ pub unsafe extern "C" fn quark_turn_refuse(
 /// Ends a turn with a refusal, because a call that it made has failed with `cause`, which stays yours. The caller
 /// gets `QUARK_HANDLER_FAILED` with the same message. It can read the code with `quark_error_inner`; the data of a
 /// refusal reaches it unchanged. In a message, a job or a call with a key, this is a failure like
-/// `quark_turn_fail_unchanged`, because the next attempt may succeed. Any thread; never blocks.
+/// `quark_turn_fail_unchanged`, because the next attempt may succeed, unless `cause` is a refusal with fields, as
+/// quark_json.hpp, Python and Rust make them. `QUARK_CONFLICT` and `QUARK_STORAGE_UNAVAILABLE` from the turn's own
+/// read of a log or a map reach the caller unchanged. Any thread; never blocks.
 ///
 /// Errors: as `quark_turn_refuse`.
 #[unsafe(no_mangle)]
@@ -178,12 +184,12 @@ pub unsafe extern "C" fn quark_turn_pass_on(
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live turn that is not used again, and NULL or a live error.
     unsafe {
-        let is_refusal = !read(turn, false, |turn| Some(turn.needs_explicit_refusal()));
+        let is_plain = !read(turn, false, |turn| Some(turn.needs_explicit_refusal()));
         end_with(turn, c"".as_ptr(), |_| {
             let cause = pointer::borrow(cause, "cause")?.error();
             let data = cause.clone().uncaught().data().clone();
             let error = Error::new(ErrorKind::HandlerFailed, cause.message()).with_data(data);
-            Ok(Failure { error, changed: false, is_refusal })
+            Ok(Failure { error, changed: false, is_refusal: is_plain || is_refusal(cause) })
         })
     }
 }

@@ -79,6 +79,7 @@ programs! {
     placement_in_c: "quark-ffi/tests/c/placement.c", "cc", "c11";
     lifecycle_in_c: "quark-ffi/tests/c/lifecycle.c", "cc", "c11";
     keys_messages_and_jobs_in_c: "quark-ffi/tests/c/messages.c", "cc", "c11";
+    logs_maps_and_followers_in_c: "quark-ffi/tests/c/collections.c", "cc", "c11";
     monitoring_in_c: "quark-ffi/tests/c/monitoring.c", "cc", "c11";
     ownership_in_c: "quark-ffi/tests/c/ownership.c", "cc", "c11";
     parts_in_c: "quark-ffi/tests/c/parts.c", "cc", "c11";

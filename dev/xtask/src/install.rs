@@ -19,14 +19,18 @@ const TEMPLATES: [(&str, &str); 5] = [
 ];
 
 /// Files that are installed unchanged, except for links in Markdown pages.
-const FILES: [(&str, &str); 31] = [
+const FILES: [(&str, &str); 35] = [
     ("include/quark.h", "include/quark.h"),
     ("include/quark.hpp", "include/quark.hpp"),
     ("include/quark_actors.hpp", "include/quark_actors.hpp"),
     ("include/quark_actors/actor.hpp", "include/quark_actors/actor.hpp"),
     ("include/quark_actors/actor_ref.hpp", "include/quark_actors/actor_ref.hpp"),
+    ("include/quark_actors/collections.hpp", "include/quark_actors/collections.hpp"),
+    ("include/quark_actors/following.hpp", "include/quark_actors/following.hpp"),
+    ("include/quark_actors/map_keys.hpp", "include/quark_actors/map_keys.hpp"),
     ("include/quark_actors/messages.hpp", "include/quark_actors/messages.hpp"),
     ("include/quark_actors/methods.hpp", "include/quark_actors/methods.hpp"),
+    ("include/quark_actors/reading.hpp", "include/quark_actors/reading.hpp"),
     ("include/quark_actors/reply.hpp", "include/quark_actors/reply.hpp"),
     ("include/quark_actors/running.hpp", "include/quark_actors/running.hpp"),
     ("include/quark_json.hpp", "include/quark_json.hpp"),

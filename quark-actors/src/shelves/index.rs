@@ -51,9 +51,11 @@ pub(crate) struct Shelf {
     stamp: u32,
 }
 
+/// Checks the name of a log or a map.
+///
 /// # Errors
 /// `INVALID_ARGUMENT` if no collection can have this name.
-pub(crate) fn check_name(name: &str) -> Result<()> {
+pub fn check_name(name: &str) -> Result<()> {
     if (1..=MAX_NAME).contains(&name.len()) && !name.contains(char::is_control) {
         return Ok(());
     }

@@ -10,7 +10,8 @@ mod map_key;
 mod query;
 
 pub(crate) use self::edits::{Edits, ItemChanges};
-pub(crate) use self::index::{Index, Kind, Shelf, check_name};
+pub use self::index::check_name;
+pub(crate) use self::index::{Index, Kind, Shelf};
 pub use self::item::Item;
 pub use self::map_key::{KeyPart, MapKey};
 pub use self::query::{MapRange, log_begins};

@@ -85,16 +85,25 @@ static void let_go(void *user_data) {
     count(&let_go_of);
 }
 
-static void on_reply(void *user_data, quark_bytes_t *reply, quark_error_t *error) {
+static void note_ending(void *user_data, bool has_result, quark_error_t *error) {
     CHECK(user_data == NULL || user_data == &token);
-    CHECK((reply == NULL) != (error == NULL));
+    CHECK(has_result == (error == NULL));
     pthread_mutex_lock(&check_lock);
     last_code = quark_error_code(error);
     snprintf(last_message, sizeof last_message, "%s", quark_error_message(error));
     pthread_mutex_unlock(&check_lock);
-    quark_bytes_free(reply);
     quark_error_free(error);
     count(&ended);
+}
+
+static void on_reply(void *user_data, quark_bytes_t *reply, quark_error_t *error) {
+    note_ending(user_data, reply != NULL, error);
+    quark_bytes_free(reply);
+}
+
+static void on_items(void *user_data, quark_items_t *items, quark_error_t *error) {
+    note_ending(user_data, items != NULL, error);
+    quark_items_free(items);
 }
 
 /* Count the calls made only to obtain a request or a call handle, and their outcomes. */
@@ -208,6 +217,7 @@ static void on_turn(void *actor, quark_turn_t *turn) {
 
 static const quark_actor_functions_t actors = {activate, on_turn, NULL, NULL};
 static quark_bytes_view_t view;
+static const quark_key_part_t key_part = {.text = "x"};
 static const quark_letter_t letter = {"T", "1", "message", {NULL, 0}};
 
 static void on_endings(void *user_data, const quark_ending_t *endings, size_t n) {
@@ -448,6 +458,23 @@ static quark_parts_t *make_parts(void) {
     return parts;
 }
 
+static quark_pages_t *make_pages(void) {
+    quark_error_t *error = NULL;
+    quark_pages_t *pages = NULL;
+    OK(quark_silo_states(lend_silo_with_store(), "T", 60000, &pages, &error));
+    return pages;
+}
+
+static quark_items_t *make_items(void) {
+    quark_error_t *error = NULL;
+    quark_items_t *items = NULL;
+    quark_turn_t *turn = make_turn();
+    OK(quark_turn_log_append(turn, "x", QUARK_BYTES("x"), 1, NULL, &error));
+    OK(quark_turn_log_last(turn, "x", 1, &items, &error));
+    quark_turn_free(turn);
+    return items;
+}
+
 static quark_call_t *make_call(void) {
     quark_call_t *call = NULL;
     CHECK(quark_silo_call_async(lend_silo(), "T", "1", "echo", QUARK_BYTES("x"), 60000, on_reply_aside, NULL, &call) == QUARK_OK);
@@ -514,6 +541,8 @@ LENT(quark_bytes_t, bytes)
 LENT(quark_request_t, request)
 LENT(quark_turn_t, turn)
 LENT(quark_parts_t, parts)
+LENT(quark_pages_t, pages)
+LENT(quark_items_t, items)
 LENT(quark_context_t, context)
 LENT(quark_test_network_t, test_network)
 
@@ -608,6 +637,8 @@ int main(int given, char **arguments) {
     quark_silo_free(ended_silo);
     quark_parts_free(reading);
     quark_parts_free(lent_parts);
+    quark_pages_free(lent_pages);
+    quark_items_free(lent_items);
     quark_silo_free(lent_silo);
     quark_turn_free(lent_turn);
     quark_client_free(client_with_store);

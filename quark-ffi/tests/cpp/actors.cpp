@@ -264,7 +264,10 @@ static void values_come_back() {
 
 #include "messages.hpp"
 
+#include "collections.hpp"
+
 int main() {
+    logs_and_maps_are_typed_and_followed();
     work_between_actors_takes_effect_once();
     a_program_can_have_its_own_encoding();
     actors_are_gone_when_their_silo_is();

@@ -34,6 +34,11 @@ const OPTIONAL: &[(&str, &str)] = &[
     ("quark_turn_state", "state"),
     ("quark_turn_state", "schema"),
     ("quark_turn_remind", "name"),
+    ("quark_turn_log_append", "position"),
+    ("quark_turn_log_positions", "start"),
+    ("quark_turn_log_positions", "end"),
+    ("quark_pages_begin", "position"),
+    ("quark_error_log_begins", "position"),
     ("quark_context_with_trace", "context"),
 ];
 
@@ -154,7 +159,7 @@ fn in_child(function: &Function) -> Option<&'static str> {
         "quark_status_t" if function.name == "quark_error_code" => None,
         "quark_status_t"
             if of(&CAN_STOP)
-                || of(&["request", "turn", "parts"])
+                || of(&["request", "turn", "parts", "pages"])
                 || makes
                 || function.name.contains("_log_") =>
         {
@@ -187,14 +192,25 @@ fn is_async(function: &Function) -> bool {
     ["_call_async", "_call_many", "_with_key_async", "_enqueue_async"]
         .iter()
         .any(|end| function.name.ends_with(end))
+        || function.parameters.iter().any(|parameter| parameter.kind == "quark_items_fn")
 }
 
 /// The invalid and extreme values of a parameter, with their expected results.
 fn variants(function: &Function, parameter: &Parameter) -> Vec<Variant> {
     let variant = |name, value: &str, wanted| Variant { name, value: value.to_owned(), wanted };
     // Asynchronous calls report an invalid message through the callback.
-    let of_message = ["actor_type", "actor_id", "method_name", "payload", "idempotency_key", "letter"]
-        .contains(&parameter.name.as_str());
+    let of_message = [
+        "actor_type",
+        "actor_id",
+        "method_name",
+        "payload",
+        "idempotency_key",
+        "letter",
+        "name",
+        "key",
+        "range",
+    ]
+    .contains(&parameter.name.as_str());
     let refused = if is_async(function) && of_message { "ENDS" } else { "REFUSED" };
     let any = if is_async(function) { "FINE" } else { "ANY" };
     let mut variants = Vec::new();
@@ -227,6 +243,22 @@ fn variants(function: &Function, parameter: &Parameter) -> Vec<Variant> {
         "quark_bytes_view_t" => {
             variants.push(variant("{NULL, 3}", "no_bytes", refused));
             variants.push(variant("{data, SIZE_MAX}", "endless", refused));
+        }
+        "quark_key_t" => {
+            variants.push(variant("no parts", "(quark_key_t){&key_part, 0}", refused));
+            variants.push(variant("{NULL, 1}", "(quark_key_t){NULL, 1}", refused));
+            variants.push(variant("{parts, SIZE_MAX}", "(quark_key_t){&key_part, SIZE_MAX}", refused));
+            variants.push(variant("NULL text", "QUARK_TEXT_KEY(NULL)", refused));
+            variants.push(variant("invalid UTF-8", "QUARK_TEXT_KEY(\"a\\xff\")", refused));
+            variants.push(variant("1 MiB", "QUARK_TEXT_KEY(long_text)", refused));
+        }
+        "quark_key_range_t" => {
+            variants.push(variant("start={NULL, 1}", "(quark_key_range_t){.start = {NULL, 1}}", refused));
+            variants.push(variant(
+                "stop=NULL text",
+                "(quark_key_range_t){.stop = QUARK_TEXT_KEY(NULL)}",
+                refused,
+            ));
         }
         "int32_t" | "uint32_t" | "uint64_t" | "int64_t" | "size_t" | "quark_status_t" => {
             // The arrays have one element. A count of 0 is valid, and with INT32_MAX the function would read beyond
@@ -316,9 +348,13 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         ("quark_turn_t *", _) if function.name.starts_with("quark_turn_ask") => "make_interleaved()",
         ("quark_turn_t *", _) if function.name == "quark_turn_finish_job" => "make_turn_of_job()",
         ("const quark_letter_t *", _) => "&letter",
-        // Keys and messages need actors with a store.
+        ("quark_key_t", _) => "(quark_key_t){&key_part, 1}",
+        ("quark_key_range_t", _) => "(quark_key_range_t){.limit = 10}",
+        // Keys, messages and collections need actors with a store.
         (_, name @ ("silo" | "client"))
-            if ["_with_key", "_enqueue", "_settle"].iter().any(|part| function.name.contains(part)) =>
+            if ["_with_key", "_enqueue", "_settle", "_follow", "_states"]
+                .iter()
+                .any(|part| function.name.contains(part)) =>
         {
             return Some(format!("lend_{name}_with_store()"));
         }
@@ -351,6 +387,8 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
                 "context",
                 "test_network",
                 "parts",
+                "pages",
+                "items",
             ];
             let is_changed = wants_new(function) && function.parameters[0].name == parameter.name;
             let how = if is_changed { "make" } else { "lend" };
@@ -363,6 +401,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         ("const char *", name) => match name {
             "actor_type" => "\"T\"",
             "actor_id" => "\"1\"",
+            "name" if function.name.contains("_map_") => "\"map\"",
             // The silo's `echo` must stay a method that takes calls.
             "method_name" if setter == "actor_job" => "\"work\"",
             "method_name" => "\"echo\"",
@@ -391,9 +430,9 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         },
         ("int32_t", "max_level") => "QUARK_LOG_INFO",
         ("quark_status_t", "status") => "QUARK_TIMEOUT",
-        ("size_t", "index") => "0",
+        ("size_t", "index") | ("uint64_t", "start" | "before") => "0",
         ("size_t", "count") => "1",
-        ("size_t", "at_most" | "most") => "10",
+        ("size_t", "at_most" | "most" | "limit") => "10",
         ("int64_t", "value") => "1",
         ("uint32_t", "virtual_nodes" | "min_silos") => "10",
         ("uint32_t", "threads" | "max_jobs") => "2",
@@ -423,6 +462,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         ("quark_request_fn", _) => "keep_or_echo",
         ("quark_request_batch_fn", _) => "keep_or_echo_all",
         ("quark_reply_fn", _) => "on_reply",
+        ("quark_items_fn", _) => "on_items",
         ("quark_ending_batch_fn", _) => "on_endings",
         ("quark_membership_fn", _) => "on_event",
         ("quark_ownership_fn", _) => "on_ownership",
@@ -488,7 +528,7 @@ fn call(
                 // The start may fail with `tls` and `redis_credentials`, because the sweep has neither
                 // certificates nor Redis. The programs in python-tests/interop test certificates.
                 let is_any = argument != "nothing" || ["tls", "redis_credentials"].contains(&setting);
-                if setting == "actor_job" {
+                if ["actor_job", "actor_log", "actor_map"].contains(&setting) {
                     after += "        quark_config_set_storage(made, \"memory://sweep\");\n";
                 }
                 let wanted = if wanted == "FINE" && is_any && name != "listen" { "ANY" } else { wanted };

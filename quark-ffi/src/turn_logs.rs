@@ -1,0 +1,157 @@
+//! The logs of a turn's actor.
+
+use std::ffi::{c_char, c_void};
+
+use quark_actors::host::{Collections, Item};
+use quark_core::{Result, host};
+
+use crate::boundary;
+use crate::byte_buffers::quark_bytes_view_t;
+use crate::items::{Reading, quark_items_fn, quark_items_t};
+use crate::pointer::{self, Out};
+use crate::status::{quark_error_t, quark_status_t};
+use crate::turn::quark_turn_t;
+use crate::turn_collections::{Receiver, read, write};
+
+/// Adds an entry to the actor's log `name`, as a part of this turn, activation or deactivation: it is stored with it,
+/// or not at all. `value` is copied, and `schema`, the version of its structure, is stored with it; use 1 at first.
+/// `position` gets the entry's position, from 0, and may be NULL. Never blocks. See docs/COLLECTIONS.md.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT` in an interleaved method or a job (see `quark_turn_ask`), without a store that
+/// keeps logs and maps, and for the name of a map; `QUARK_PAYLOAD_TOO_LARGE` for a value beyond `max_state`, and after
+/// 10,000 items or 8 MiB in one turn. The turn goes on without the entry, so end it with `quark_turn_pass_on`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_log_append(
+    turn: *mut quark_turn_t,
+    name: *const c_char,
+    value: quark_bytes_view_t,
+    schema: u32,
+    position: *mut u64,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers, and a valid view.
+    unsafe {
+        write("quark_turn_log_append", turn, name, error, |collections, name| {
+            let appended = collections.append(name, &Item { schema, data: value.copy("value")? })?;
+            Out::optional(position).into_iter().for_each(|position| position.set(appended));
+            Ok(())
+        })
+    }
+}
+
+/// Drops the entries before a position, as a part of this turn. The others keep their positions. Never blocks.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT` as for `quark_turn_log_append`, and if `before` is beyond the end.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_log_trim(
+    turn: *mut quark_turn_t,
+    name: *const c_char,
+    before: u64,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe {
+        write("quark_turn_log_trim", turn, name, error, |collections, name| collections.trim(name, before))
+    }
+}
+
+/// Gives the position of a log's first entry in `start`, and that of the next one in `end`. Both may be NULL. Never
+/// blocks.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT` without a store that keeps logs and maps, and for the name of a map.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_log_positions(
+    turn: *const quark_turn_t,
+    name: *const c_char,
+    start: *mut u64,
+    end: *mut u64,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe {
+        boundary::status_and_error(error, || {
+            host::check_fork()?;
+            let positions =
+                pointer::borrow(turn, "turn")?.collections().positions(pointer::text(name, "name")?)?;
+            Out::optional(start).into_iter().for_each(|start| start.set(positions.start));
+            Out::optional(end).into_iter().for_each(|end| end.set(positions.end));
+            Ok(())
+        })
+    }
+}
+
+fn entries(start: u64, limit: usize) -> impl FnOnce(&Collections, &str) -> Result<Reading> {
+    move |collections, name| {
+        let found = collections.read(name, Some(start), limit);
+        Ok(Box::pin(async move { Ok(quark_items_t::new((start..=u64::MAX).zip(found.await?))) }))
+    }
+}
+
+fn last_entries(limit: usize) -> impl FnOnce(&Collections, &str) -> Result<Reading> {
+    move |collections, name| {
+        let found = collections.last(name, limit);
+        Ok(Box::pin(async move { found.await.map(quark_items_t::of_values) }))
+    }
+}
+
+/// Reads up to `limit` entries, at most 10,000, from the position `start` on. You own `items`. A turn reads its own
+/// writes; an interleaved method or a job reads what is stored. Blocks.
+///
+/// Errors: `QUARK_REENTRANT` in a callback of an event loop; `QUARK_INVALID_ARGUMENT` as for
+/// `quark_turn_log_positions`, and if `start` is trimmed or beyond the end (see `quark_error_log_begins`);
+/// `QUARK_PAYLOAD_TOO_LARGE` beyond 64 MiB; `QUARK_STORAGE_UNAVAILABLE`; `QUARK_CONFLICT` if another activation has
+/// written. End the turn with `quark_turn_pass_on`, so that a call with a key is repeated after the last two.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_log_read(
+    turn: *const quark_turn_t,
+    name: *const c_char,
+    start: u64,
+    limit: usize,
+    items: *mut *mut quark_items_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe { read(turn, name, Receiver::Outputs(items, error), entries(start, limit)) }
+}
+
+/// The same as `quark_turn_log_read`, without waiting. The read sees the turn's writes up to now. If this returns
+/// `QUARK_OK`, `callback` is called exactly once, where those of calls are, and may go on with the turn and end it.
+/// It also gets the errors about other arguments than `turn` and `callback`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_log_read_async(
+    turn: *const quark_turn_t,
+    name: *const c_char,
+    start: u64,
+    limit: usize,
+    callback: quark_items_fn,
+    user_data: *mut c_void,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers, and a function that may be called with this data.
+    unsafe { read(turn, name, Receiver::Callback(callback, user_data), entries(start, limit)) }
+}
+
+/// Reads the last `limit` entries, the oldest first. `quark_turn_log_read` describes the rest.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_log_last(
+    turn: *const quark_turn_t,
+    name: *const c_char,
+    limit: usize,
+    items: *mut *mut quark_items_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe { read(turn, name, Receiver::Outputs(items, error), last_entries(limit)) }
+}
+
+/// The same as `quark_turn_log_last`, without waiting. `quark_turn_log_read_async` describes `callback`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_log_last_async(
+    turn: *const quark_turn_t,
+    name: *const c_char,
+    limit: usize,
+    callback: quark_items_fn,
+    user_data: *mut c_void,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers, and a function that may be called with this data.
+    unsafe { read(turn, name, Receiver::Callback(callback, user_data), last_entries(limit)) }
+}
