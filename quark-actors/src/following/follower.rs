@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use prost::Message as _;
-use quark_core::{Caller, ErrorKind, Result, Text};
+use quark_core::{Caller, Error, ErrorKind, Result, Text};
 
 use super::window::{Batch, Poll};
 use super::{FOLLOW, ask, decode};
@@ -81,7 +81,9 @@ impl Follower {
         while entries.is_empty() && !self.is_over {
             match self.poll(Some(PATIENCE)).await {
                 Ok(new) => entries = new,
-                Err(error) if !self.caller.is_running() => return Err(error),
+                Err(_) if !self.caller.is_running() => {
+                    return Err(Error::new(ErrorKind::NotRunning, "the silo or client was stopped"));
+                }
                 Err(error)
                     if matches!(
                         error.kind(),
