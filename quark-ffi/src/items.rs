@@ -181,8 +181,8 @@ pub unsafe extern "C" fn quark_items_at(items: *const quark_items_t, index: usiz
 /// NULL for NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_items_encoding(items: *const quark_items_t) -> *const c_char {
-    // SAFETY: quark.h requires NULL or live items.
     boundary::value_or(ptr::null(), || {
+        // SAFETY: quark.h requires NULL or live items.
         unsafe { items.as_ref() }.map_or(ptr::null(), |it| it.encoding.as_ptr())
     })
 }

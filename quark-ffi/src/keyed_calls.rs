@@ -54,8 +54,8 @@ impl Keyed {
         user_data: *mut c_void,
         call: *mut *mut quark_call_t,
     ) -> quark_status_t {
-        // SAFETY: required of the caller.
         boundary::status(|| {
+            // SAFETY: required of the caller.
             calls.and_then(|calls| unsafe { calls.begin(|| self.call(calls), callback, user_data, call) })
         })
     }
