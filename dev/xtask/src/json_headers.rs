@@ -13,9 +13,11 @@ fn downloads() -> PathBuf {
     target().join("nlohmann-json")
 }
 
-/// Returns the value of [`VARIABLE`], if the headers were downloaded.
+/// Returns the value of [`VARIABLE`].
+///
+/// It is the same before and after the download, because a change makes cargo rebuild all C dependencies.
 pub(crate) fn search_path() -> Option<OsString> {
-    let ours = Some(downloads().join("nlohmann_json/include")).filter(|folder| folder.is_dir())?;
+    let ours = downloads().join("nlohmann_json/include");
     let others = std::env::var_os(VARIABLE);
     std::env::join_paths(others.iter().flat_map(std::env::split_paths).chain([ours])).ok()
 }
