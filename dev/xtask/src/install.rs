@@ -19,7 +19,7 @@ const TEMPLATES: [(&str, &str); 5] = [
 ];
 
 /// Files that are installed unchanged, except for links in Markdown pages.
-const FILES: [(&str, &str); 35] = [
+const FILES: [(&str, &str); 37] = [
     ("include/quark.h", "include/quark.h"),
     ("include/quark.hpp", "include/quark.hpp"),
     ("include/quark_actors.hpp", "include/quark_actors.hpp"),
@@ -39,11 +39,13 @@ const FILES: [(&str, &str); 35] = [
     ("docs/ACTORS.md", "share/doc/quark/ACTORS.md"),
     ("docs/C.md", "share/doc/quark/C.md"),
     ("docs/CLUSTER.md", "share/doc/quark/CLUSTER.md"),
+    ("docs/COLLECTIONS.md", "share/doc/quark/COLLECTIONS.md"),
     ("docs/CONCEPTS.md", "share/doc/quark/CONCEPTS.md"),
     ("docs/CONFIGURATION.md", "share/doc/quark/CONFIGURATION.md"),
     ("docs/CPP.md", "share/doc/quark/CPP.md"),
     ("docs/ERRORS.md", "share/doc/quark/ERRORS.md"),
     ("docs/FAILURES.md", "share/doc/quark/FAILURES.md"),
+    ("docs/MESSAGES.md", "share/doc/quark/MESSAGES.md"),
     ("docs/OPERATIONS.md", "share/doc/quark/OPERATIONS.md"),
     ("docs/PLACEMENT.md", "share/doc/quark/PLACEMENT.md"),
     ("docs/REDIS.md", "share/doc/quark/REDIS.md"),
