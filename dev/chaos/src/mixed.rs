@@ -31,6 +31,8 @@ const SILOS: [&str; 5] = ["rust-1", "rust-2", "rust-3", "rust-4", "rust-guest"];
 const STEADY: usize = 4;
 /// Calls per second of each process.
 const RATE: u32 = 80;
+/// With messages, which wait for an update and then come at once.
+const MESSAGE_RATE: u32 = 8;
 /// The time limit for both versions to see all silos.
 const AGREEMENT_LIMIT: Duration = Duration::from_secs(60);
 /// Calls with a shorter timeout, in milliseconds, may time out on a loaded machine.
@@ -195,7 +197,7 @@ impl<'a> MixedCluster<'a> {
                 cluster: "chaos".to_owned(),
                 folder: Some(folder.clone()),
                 security: security.of(&id, place.is_none()),
-                rate: role.is_none().then_some(RATE),
+                rate: role.is_none().then_some(if let Load::Messages(_) = load { MESSAGE_RATE } else { RATE }),
                 id,
             })
         };
