@@ -107,9 +107,9 @@ impl TurnChanges {
     pub(crate) fn confirmation(&self) -> impl FnOnce() + use<> {
         let taken = self.edits.get().cloned().zip(self.used_edits().map(|edits| edits.index().version()));
         move || {
-            taken
-                .into_iter()
-                .for_each(|(edits, version)| edits.lock().expect("no panic while locked").confirm(version))
+            if let Some((edits, version)) = taken {
+                edits.lock().expect("no panic while locked").confirm(version);
+            }
         }
     }
 

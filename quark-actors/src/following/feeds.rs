@@ -82,7 +82,7 @@ impl Feeds {
             };
             match answer {
                 Ok(batch) => {
-                    drop(request.reply(Batch { encoding: encoding.into(), ..batch }.encode_to_vec()))
+                    drop(request.reply(Batch { encoding: encoding.into(), ..batch }.encode_to_vec()));
                 }
                 Err(error) => request.refuse(error),
             }

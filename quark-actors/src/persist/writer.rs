@@ -655,7 +655,7 @@ impl<W> RecordWriter<W> {
                 let rows = std::mem::take(&mut trouble.rows_in_doubt);
                 match trouble.doubt.take() {
                     Some(doubt) if doubt.if_stored == tag => {
-                        self.adopt_stored(doubt.state, doubt.index, doubt.deletes)
+                        self.adopt_stored(doubt.state, doubt.index, doubt.deletes);
                     }
                     _ => {
                         let later = std::mem::replace(&mut trouble.carried_rows, rows);
