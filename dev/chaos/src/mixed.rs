@@ -197,7 +197,11 @@ impl<'a> MixedCluster<'a> {
                 cluster: "chaos".to_owned(),
                 folder: Some(folder.clone()),
                 security: security.of(&id, place.is_none()),
-                rate: role.is_none().then_some(if let Load::Messages(_) = load { MESSAGE_RATE } else { RATE }),
+                rate: role.is_none().then_some(if let Load::Messages(_) = load {
+                    MESSAGE_RATE
+                } else {
+                    RATE
+                }),
                 id,
             })
         };
