@@ -591,7 +591,7 @@ typedef void (*quark_log_fn)(void *user_data, int32_t level, const char *target,
 typedef void (*quark_finalizer_fn)(void *user_data);
 
 /**
- * Provides credentials for Redis. Writes a user name and a password, each NUL-terminated, into buffers of
+ * Provides credentials for a server. Writes a user name and a password, each NUL-terminated, into buffers of
  * `QUARK_CREDENTIAL_BYTES` bytes. Both are empty initially; an empty user means the default user. Returns
  * false if there are no credentials; the connection is then retried later.
  */
@@ -1149,6 +1149,7 @@ quark_status_t quark_config_from_env(quark_config_t *config);
  *
  * - `redis://[user:password@]host[:port][/db]`, also `rediss`, `redis+sentinel` and `redis+cluster`; see docs/REDIS.md
  * - `gossip://bind-host:port?seed=host:port&seed=...`
+ * - `postgresql://user:password@host:port/database`: see docs/POSTGRES.md
  * - `static://id@host:port,id@host:port`: the other silos, possibly none
  * - `memory://name`: silos in this process, for tests
  *
@@ -1349,6 +1350,14 @@ quark_status_t quark_config_set_redis_credentials(quark_config_t *config,
                                                   quark_finalizer_fn finalizer);
 
 /**
+ * Same as `quark_config_set_redis_credentials`, for PostgreSQL. An empty user means that of the URL.
+ */
+quark_status_t quark_config_set_postgres_credentials(quark_config_t *config,
+                                                     quark_credentials_fn callback,
+                                                     void *user_data,
+                                                     quark_finalizer_fn finalizer);
+
+/**
  * Adds an actor type. Once per type. The silo owns its part of the type's actors, and other silos that have the
  * type, in any language, own the rest. `functions` is copied. `finalizer` is called with `user_data` after the
  * last function of the type has returned.
@@ -1457,8 +1466,8 @@ quark_status_t quark_config_set_actor_threads(quark_config_t *config,
 
 /**
  * Sets the store for the states, reminders, messages and keys of actors:
- * `sqlite:PATH`, `redis://HOST` (or any other Redis URL that `quark_config_set_membership` accepts), or
- * `memory://NAME` for tests. Without a store, states live in memory and move with their actors. All silos of a
+ * `postgresql://USER@HOST/DATABASE` or `redis://HOST` (in any form that `quark_config_set_membership` accepts),
+ * `sqlite:PATH`, or `memory://NAME` for tests. Without a store, states live in memory and move with their actors. All silos of a
  * cluster need the same store. See docs/STATE.md.
  */
 quark_status_t quark_config_set_storage(quark_config_t *config,

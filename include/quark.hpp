@@ -1097,6 +1097,12 @@ public:
         return set(quark_config_set_redis_credentials, give<F>, kept(std::move(function)), detail::destroy<F>);
     }
 
+    /// Same as `redis_credentials`, for PostgreSQL. An empty user means that of the URL.
+    template <class F>
+    Config &postgres_credentials(F function) {
+        return set(quark_config_set_postgres_credentials, give<F>, kept(std::move(function)), detail::destroy<F>);
+    }
+
     /// Sets the handler for all types without a handler of their own.
     template <class F>
     Config &handler(F function) {

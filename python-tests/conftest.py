@@ -11,7 +11,7 @@ from typing import Iterator
 import pytest
 
 import command_for_tests
-from support import OwnRedis
+from support import OwnRedis, own_postgres
 
 
 @pytest.fixture(scope="session")
@@ -23,6 +23,17 @@ def redis_url() -> Iterator[str]:
     else:
         with OwnRedis() as redis:
             yield redis.url
+
+
+@pytest.fixture(scope="session")
+def postgres_url() -> Iterator[str]:
+    """The URL of a PostgreSQL shared by all tests: use a unique `cluster_name`."""
+    given = os.environ.get("QUARK_TEST_POSTGRES")
+    if given:
+        yield given
+    else:
+        with own_postgres() as url:
+            yield url
 
 
 @pytest.fixture(scope="module")

@@ -1,6 +1,7 @@
 """Helpers shared by the tests."""
 
 import asyncio
+import contextlib
 import hashlib
 import json
 import os
@@ -10,7 +11,7 @@ import subprocess
 import sys
 import textwrap
 import time
-from typing import Any, Callable, Optional, Sequence
+from typing import Any, Callable, Iterator, Optional, Sequence
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 #: The folder of the library for C and of the Rust programs, which `cargo xtask test` builds.
@@ -63,6 +64,18 @@ class OwnRedis:
     def _tell(self, word: str) -> None:
         print(word, file=self._keeper.stdin, flush=True)
         assert self._keeper.stdout.readline() == f"{word}\n"
+
+
+@contextlib.contextmanager
+def own_postgres() -> Iterator[str]:
+    """Starts a PostgreSQL, and gives its URL."""
+    with subprocess.Popen([BUILT / "quark-test-postgres"], text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as keeper:
+        yield keeper.stdout.readline().rstrip("\n")
+
+
+def postgres_program(name: str) -> pathlib.Path:
+    """Returns the path of one of PostgreSQL's programs."""
+    return pathlib.Path(subprocess.check_output([BUILT / "quark-test-postgres", "--programs"], text=True).rstrip("\n")) / name
 
 
 async def until(what: str, holds: Callable[[], bool]) -> None:

@@ -91,10 +91,10 @@ class PlainLog(quark.Actor[List[str]]):
         raise ValueError("after the save")
 
 
-@pytest.fixture(params=["sqlite", "redis"])
+@pytest.fixture(params=["sqlite", "redis", "postgres"])
 def storage(request: pytest.FixtureRequest, tmp_path: Path) -> str:
     """The URL of a store, which has no records for `cluster_name`."""
-    return f"sqlite:{tmp_path}/states.db" if request.param == "sqlite" else request.getfixturevalue("redis_url")
+    return f"sqlite:{tmp_path}/states.db" if request.param == "sqlite" else request.getfixturevalue(f"{request.param}_url")
 
 
 @pytest.fixture

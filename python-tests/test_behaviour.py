@@ -43,10 +43,16 @@ class Host:
         assert answer == "done\n", self.log.read_text()[-2000:]
 
 
+@pytest.fixture(scope="module", params=["redis", "postgres"] if os.environ.get("QUARK_TEST_DEEP") else ["redis"])
+def server_url(request):
+    """The membership and the store."""
+    return request.getfixturevalue(f"{request.param}_url")
+
+
 @pytest.fixture(scope="module")
-def hosts(tmp_path_factory, redis_url):
+def hosts(tmp_path_factory, server_url):
     folder = tmp_path_factory.mktemp("probes")
-    urls, python = [redis_url, redis_url], [sys.executable, str(FOLDER / "probe.py")]
+    urls, python = [server_url, server_url], [sys.executable, str(FOLDER / "probe.py")]
     commands = {
         "async": [*python, *urls, "async"],
         "def": [*python, *urls, "def"],
@@ -526,10 +532,10 @@ async def the_conflict_of_a_read_reaches_the_caller_and_repeats_a_call_with_a_ke
     assert await stage.read(who="bob", key="a") == kept()
 
 
-async def test_a_log_and_a_map_pass_through_all_languages(hosts, redis_url, cluster_name, tmp_path):
+async def test_a_log_and_a_map_pass_through_all_languages(hosts, server_url, cluster_name, tmp_path):
     notes = []
     for host in [*hosts, hosts[0]]:
-        stage = Stage(host, redis_url, cluster_name, tmp_path)
+        stage = Stage(host, server_url, cluster_name, tmp_path)
         await stage.start(host.name)
         try:
             async with stage.client:
@@ -540,8 +546,9 @@ async def test_a_log_and_a_map_pass_through_all_languages(hosts, redis_url, clus
     assert notes == [1, 2, 3, 4, 5, 6]
 
 
-async def test_messages_jobs_and_refusals_pass_between_all_languages(hosts, redis_url, cluster_name, tmp_path):
-    stages = [Stage(host, redis_url, cluster_name, tmp_path) for host in hosts]
+@pytest.mark.parametrize("server_url", ["redis", "postgres"], indirect=True)
+async def test_messages_jobs_and_refusals_pass_between_all_languages(hosts, server_url, cluster_name, tmp_path):
+    stages = [Stage(host, server_url, cluster_name, tmp_path) for host in hosts]
     async with contextlib.AsyncExitStack() as stack:
         for stage in stages:
             await stage.start(stage.host.name)
@@ -562,9 +569,9 @@ async def test_messages_jobs_and_refusals_pass_between_all_languages(hosts, redi
 
 
 @pytest.mark.parametrize(("play", "settings"), SCENARIOS)
-async def test_every_language(play, settings, hosts, redis_url, cluster_name, tmp_path):
+async def test_every_language(play, settings, hosts, server_url, cluster_name, tmp_path):
     async def outcome(host):
-        stage = Stage(host, redis_url, f"{cluster_name}-{host.name}", tmp_path)
+        stage = Stage(host, server_url, f"{cluster_name}-{host.name}", tmp_path)
         try:
             await stage.start("a", **settings)
             async with stage.client:

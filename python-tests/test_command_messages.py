@@ -73,8 +73,8 @@ def silo_on(storage: str) -> quark.blocking.Silo:
 @pytest.fixture
 def bank(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Bank]:
     mended.clear()
-    is_in_redis = getattr(request, "param", "") == "redis"
-    storage = request.getfixturevalue("redis_url") if is_in_redis else f"sqlite:{tmp_path}/bank.db"
+    kind = getattr(request, "param", "sqlite")
+    storage = f"sqlite:{tmp_path}/bank.db" if kind == "sqlite" else request.getfixturevalue(f"{kind}_url")
     with silo_on(storage) as silo:
         yield Bank(silo, storage)
 
@@ -87,7 +87,7 @@ def until(found: Callable[[], Any]) -> Any:
     return result
 
 
-@pytest.mark.parametrize("bank", ["sqlite", "redis"], indirect=True)
+@pytest.mark.parametrize("bank", ["sqlite", "redis", "postgres"], indirect=True)
 def test_a_message_that_was_set_aside_is_listed_and_takes_effect_after_a_retry(bank: Bank) -> None:
     bank.silo.actor(Account, "ann").pay("bob", ["refused", "next"])
     until(lambda: bank.booked("bob") == ["next"])

@@ -19,8 +19,8 @@ pub use crate::simulated_network::SimulatedNetwork;
 use crate::storage::{self, StorageUrl, Store, StoreOptions};
 pub use crate::turn_changes::{Then, TurnChanges};
 
-/// Opens the store of a starting silo. A Redis store uses the Redis credentials of `config`, and removes them from
-/// `config` unless the membership uses Redis too.
+/// Opens the store of a starting silo. The store uses the credentials of `config` for its kind of server, and removes them from
+/// `config` unless the membership uses that kind too.
 ///
 /// # Errors
 /// Those of [`storage::open_with`].
@@ -30,6 +30,12 @@ pub fn open_store(url: &StorageUrl, max_state: usize, config: &mut SiloConfig) -
         options.redis_credentials = match config.membership {
             Some(MembershipUrl::Redis(_)) => config.timing.redis_credentials.clone(),
             _ => config.timing.redis_credentials.take(),
+        };
+    }
+    if let StorageUrl::Postgres(_) = url {
+        options.postgres_credentials = match config.membership {
+            Some(MembershipUrl::Postgres(_)) => config.timing.postgres_credentials.clone(),
+            _ => config.timing.postgres_credentials.take(),
         };
     }
     storage::open_with(url, &config.transport.cluster, options)

@@ -18,7 +18,7 @@
 
 // Without one of these features, some code that they share is unused.
 #![cfg_attr(
-    not(all(feature = "redis", feature = "gossip", feature = "http3")),
+    not(all(feature = "redis", feature = "postgres", feature = "gossip", feature = "http3")),
     allow(dead_code, unused_imports)
 )]
 
@@ -44,6 +44,9 @@ mod types;
 mod wakeups;
 
 #[doc(hidden)]
+#[cfg(feature = "postgres")]
+pub use membership::postgres;
+#[doc(hidden)]
 pub use tls::pem;
 #[doc(hidden)]
 pub use transport::instruction_benchmark;
@@ -52,7 +55,8 @@ pub use caller::PartStream;
 pub use caller::{Call, CallHandle, Caller, Message, Notification};
 pub use inspection::ClusterWatch;
 pub use membership::{
-    Membership, MembershipConfig, MembershipEvent, MembershipUrl, RedisCredentials, RedisUrl, Role, View,
+    Membership, MembershipConfig, MembershipEvent, MembershipUrl, PostgresCredentials, PostgresUrl,
+    RedisCredentials, RedisUrl, Role, View,
 };
 #[cfg(feature = "redis")]
 pub use membership::{RedisClient, RedisCommand, RedisConnection, RedisValue};

@@ -27,6 +27,7 @@ fn types_of_dependencies_stay_in_their_modules() {
         ("h3::", "transport/grpc/http3"),
         ("h3_quinn::", "transport/grpc/http3"),
         ("redis::", "membership/redis"),
+        ("tokio_postgres::", "membership/postgres"),
         ("chitchat::", "membership/gossip"),
         ("tokio_rustls::", "tls/"),
         ("webpki::", "tls/"),

@@ -12,6 +12,7 @@ use crate::status::quark_status_t;
 ///
 /// - `redis://[user:password@]host[:port][/db]`, also `rediss`, `redis+sentinel` and `redis+cluster`; see docs/REDIS.md
 /// - `gossip://bind-host:port?seed=host:port&seed=...`
+/// - `postgresql://user:password@host:port/database`: see docs/POSTGRES.md
 /// - `static://id@host:port,id@host:port`: the other silos, possibly none
 /// - `memory://name`: silos in this process, for tests
 ///

@@ -1,9 +1,9 @@
-//! The callback that provides the user and password for Redis.
+//! The callbacks that provide the user and password for Redis and PostgreSQL.
 
 use std::ffi::{CStr, c_char, c_void};
 
 use quark_core::host::SignalMask;
-use quark_core::{Error, ErrorKind, RedisCredentials, Result};
+use quark_core::{Error, ErrorKind, PostgresCredentials, RedisCredentials, Result};
 
 use crate::callback_types::{Callback, quark_finalizer_fn};
 use crate::callbacks_and_finalizers::UserData;
@@ -13,7 +13,7 @@ use crate::status::quark_status_t;
 /// Size of each of the two buffers filled by a `quark_credentials_fn`, in bytes.
 pub const QUARK_CREDENTIAL_BYTES: usize = 4096;
 
-/// Provides credentials for Redis. Writes a user name and a password, each NUL-terminated, into buffers of
+/// Provides credentials for a server. Writes a user name and a password, each NUL-terminated, into buffers of
 /// `QUARK_CREDENTIAL_BYTES` bytes. Both are empty initially; an empty user means the default user. Returns
 /// false if there are no credentials; the connection is then retried later.
 pub type quark_credentials_fn =
@@ -69,6 +69,27 @@ pub unsafe extern "C" fn quark_config_set_redis_credentials(
             let signals = SignalMask::of_current_thread();
             let credentials = RedisCredentials::new(move || signals.run(|| callback.credentials()));
             config.settings.timing.redis_credentials = Some(credentials);
+            Ok(())
+        })
+    }
+}
+
+/// Same as `quark_config_set_redis_credentials`, for PostgreSQL. An empty user means that of the URL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_postgres_credentials(
+    config: *mut quark_config_t,
+    callback: quark_credentials_fn,
+    user_data: *mut c_void,
+    finalizer: quark_finalizer_fn,
+) -> quark_status_t {
+    let data = UserData::new(user_data, finalizer);
+    // SAFETY: quark.h requires NULL or a live config, and a function that may be called with this data.
+    unsafe {
+        apply_setting(config, "postgres_credentials", |config| {
+            let callback: Callback<CredentialsFn> = Callback::new(callback, data, "callback")?;
+            let signals = SignalMask::of_current_thread();
+            let credentials = PostgresCredentials::new(move || signals.run(|| callback.credentials()));
+            config.settings.timing.postgres_credentials = Some(credentials);
             Ok(())
         })
     }

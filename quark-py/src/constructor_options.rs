@@ -6,7 +6,9 @@ use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict};
 use quark_core::host::SignalMask;
-use quark_core::{Endpoint, Error, ErrorKind, RedisCredentials, Setting, SiloConfig, Tls};
+use quark_core::{
+    Endpoint, Error, ErrorKind, PostgresCredentials, RedisCredentials, Setting, SiloConfig, Tls,
+};
 
 use crate::args;
 use crate::errors::{OrRaise as _, raise};
@@ -81,7 +83,12 @@ pub(crate) fn apply_option(
         "ttl" => config.timing.ttl = timeout()?,
         "heartbeat" => config.timing.heartbeat = timeout()?,
         "start_timeout" => config.timing.start_timeout = timeout()?,
-        "redis_credentials" => config.timing.redis_credentials = Some(credentials(name, value)?),
+        "redis_credentials" => {
+            config.timing.redis_credentials = Some(RedisCredentials::new(credentials(name, value)?))
+        }
+        "postgres_credentials" => {
+            config.timing.postgres_credentials = Some(PostgresCredentials::new(credentials(name, value)?))
+        }
         "handler_threads" => {
             *threads = args::number(name, value)?;
             if !(1..=256).contains(threads) {
@@ -128,14 +135,17 @@ fn tls(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Tls> {
 }
 
 /// Converts a function that returns a password or a user and a password. Its result never appears in messages.
-fn credentials(name: &str, value: &Bound<'_, PyAny>) -> PyResult<RedisCredentials> {
+fn credentials(
+    name: &str,
+    value: &Bound<'_, PyAny>,
+) -> PyResult<impl Fn() -> quark_core::Result<(Option<String>, String)> + use<>> {
     if !value.is_callable() {
         return Err(args::wrong_type_of_secret(name, value, "callable"));
     }
     let give = value.clone().unbind();
     let failed = |problem: String| Error::new(ErrorKind::MembershipUnavailable, problem);
     let signals = SignalMask::of_current_thread();
-    Ok(RedisCredentials::new(move || {
+    Ok(move || {
         let ask = |py: Python<'_>| {
             let given = call_python(give.bind(py), ()).map_err(|error| failed(error.to_string()))?;
             let pair = given.extract::<(Option<String>, String)>();
@@ -147,7 +157,7 @@ fn credentials(name: &str, value: &Bound<'_, PyAny>) -> PyResult<RedisCredential
         signals
             .run(|| Python::try_attach(ask))
             .unwrap_or_else(|| Err(failed("the interpreter is ending".to_owned())))
-    }))
+    })
 }
 
 /// Generates the id of a silo.

@@ -127,6 +127,12 @@ impl Store for CustomStore {
     }
 }
 
+/// Returns the SQL that creates the tables in PostgreSQL.
+#[pyfunction]
+pub(crate) fn postgres_schema() -> String {
+    storage::postgres_schema()
+}
+
 /// Runs the conformance suite. Returns the first rule that the store breaks.
 #[pyfunction]
 pub(crate) fn check_store(py: Python<'_>, dispatch: Py<PyAny>) -> PyResult<Option<String>> {

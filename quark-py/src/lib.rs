@@ -77,6 +77,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(ring::hash, module)?)?;
     module.add_function(wrap_pyfunction!(simulated_network::now, module)?)?;
     module.add_function(wrap_pyfunction!(custom_store::check_store, module)?)?;
+    module.add_function(wrap_pyfunction!(custom_store::postgres_schema, module)?)?;
     module.add_function(wrap_pyfunction!(certs::certs, module)?)?;
     module.add_function(wrap_pyfunction!(constructor_options::environment, module)?)?;
     module.add_function(wrap_pyfunction!(constructor_options::variable, module)?)?;

@@ -18,6 +18,7 @@ use crate::load::{CallMode, PlannedCall, Targets, by_id};
 use crate::node::Node;
 use crate::program::Arguments;
 use crate::record::{Record, now};
+use crate::replicated::Replicated;
 use crate::shards::Shards;
 use crate::{Result, post, queues};
 
@@ -55,6 +56,7 @@ pub(crate) enum Storage {
     Sqlite,
     Redis,
     RedisCluster,
+    Postgres,
 }
 
 impl Storage {
@@ -64,7 +66,11 @@ impl Storage {
             "sqlite" => Ok(Self::Sqlite),
             "redis" => Ok(Self::Redis),
             "redis-cluster" => Ok(Self::RedisCluster),
-            other => Err(format!("storage is sqlite, redis, redis-cluster or none, not {other:?}").into()),
+            "postgres" => Ok(Self::Postgres),
+            other => {
+                Err(format!("storage is postgres, sqlite, redis, redis-cluster or none, not {other:?}")
+                    .into())
+            }
         }
     }
 
@@ -74,6 +80,7 @@ impl Storage {
             Self::Sqlite => "sqlite",
             Self::Redis => "redis",
             Self::RedisCluster => "redis-cluster",
+            Self::Postgres => "postgres",
         }
     }
 
@@ -84,6 +91,7 @@ impl Storage {
             Self::Sqlite => format!("sqlite:{}", folder.join("states.db").display()),
             Self::Redis => redis.to_owned(),
             Self::RedisCluster => Shards::url(),
+            Self::Postgres => Replicated::url(),
         }
     }
 }

@@ -55,6 +55,8 @@ pub(crate) struct Layout {
     pub(crate) redis_data: Option<PathBuf>,
     /// A Redis Cluster stores actor state.
     pub(crate) has_shards: bool,
+    /// PostgreSQL stores actor state.
+    pub(crate) has_postgres: bool,
 }
 
 /// Returns the language prefix of an id or a name.
@@ -91,8 +93,11 @@ impl Cluster {
         transport: Option<&str>,
     ) -> Result<Self> {
         let security = Security::new(folder, transport)?;
-        let Layout { silos, clients, programs, rate, redis_data, has_shards } = layout;
-        let site = Site::new(membership, redis_data.clone(), silos.len(), clients.len())?;
+        let Layout { silos, clients, programs, rate, redis_data, has_shards, has_postgres } = layout;
+        let mut site = Site::new(membership, redis_data.clone(), silos.len(), clients.len())?;
+        if *has_postgres {
+            site.need_postgres()?;
+        }
         let shards = if *has_shards { Some(Shards::start(&site.hub(), folder).await?) } else { None };
         let process = |(number, id): (usize, &&str)| {
             let is_client = number >= silos.len();
@@ -203,6 +208,13 @@ impl Cluster {
                 redis.suspend()?;
                 tokio::time::sleep(lasting).await;
                 redis.resume()?;
+            }
+            Fault::PostgresRestart { is_killed, .. } => {
+                self.site.postgres().lock().await.restart(is_killed, lasting).await?;
+            }
+            Fault::PostgresPause { .. } => self.site.postgres().lock().await.pause(lasting).await?,
+            Fault::Promotion { failure, .. } => {
+                self.site.postgres().lock().await.fail_over(failure, lasting).await?;
             }
             Fault::PrimaryKill { shard, .. } => self.fail_over(shard, Failure::Kill, lasting).await?,
             Fault::PrimaryPause { shard, .. } => self.fail_over(shard, Failure::Pause, lasting).await?,

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use crate::Result;
 use crate::cluster::{Cluster, Layout, Programs};
 use crate::ledger::Ledger;
-use crate::plan::PlannedFault;
+use crate::plan::{self, PlannedFault};
 use crate::process::fresh_folder;
 use crate::report::{self, Outcome};
 use crate::site::MembershipKind;
@@ -52,7 +52,10 @@ pub(crate) async fn run(config: &FaultsConfig) -> Result<()> {
         let has_redis = *membership == MembershipKind::Redis || layout.redis_data.is_some();
         // The two clusters of a run get different plans.
         let seed = config.seed.wrapping_mul(2) + u64::from(*membership == MembershipKind::Redis);
-        let planned = config.workload.plan(seed, count, &layout, has_redis);
+        let mut planned = config.workload.plan(seed, count, &layout, has_redis);
+        if *membership == MembershipKind::Postgres || layout.has_postgres {
+            plan::mix_in_postgres(seed, &mut planned);
+        }
         println!("== {count} faults, membership by {}", membership.name());
         outcomes.push(one_cluster(config, *membership, &layout, &planned, &folder).await?);
     }

@@ -1,5 +1,5 @@
 //! Tests and measures clusters of separate processes. Started by `cargo xtask chaos`, `soak`, `detect`,
-//! `mixed` and `backlog`.
+//! `mixed`, `backlog` and `steady`.
 //!
 //! - `quark-chaos faults …` injects faults into a cluster of silos in Rust, C and Python, and checks every call
 //!   against the delivery rules. Given a storage backend, the silos run actors, whose states are checked too, or the bank.
@@ -9,6 +9,7 @@
 //! - `quark-chaos mixed …` runs silos of an earlier version and of this one in one cluster.
 //! - `quark-chaos backlog …` measures what messages behind a failing one cost other senders and the silo.
 //! - `quark-chaos rows …` measures what the rows of large collections cost their actor.
+//! - `quark-chaos steady …` sends messages through PostgreSQL for a long time, and compares the end with the beginning.
 //!
 //! These commands start other processes: `quark-chaos silo|client …` makes and handles calls,
 //! `quark-chaos actors … silo|client …` does so with actors, `quark-chaos bank …` with accounts,
@@ -34,6 +35,7 @@ mod process;
 mod program;
 mod queues;
 mod record;
+mod replicated;
 mod report;
 mod resp;
 mod restarts;
@@ -43,6 +45,7 @@ mod security;
 mod shards;
 mod site;
 mod soak;
+mod steady;
 mod trend;
 mod workload;
 
@@ -125,6 +128,7 @@ fn main() -> ExitCode {
             }
             ["backlog", storage, count] => until_interrupted(backlog::run(Storage::named(storage)?, count.parse()?)).await,
             ["rows", storage, count] => until_interrupted(rows::run(Storage::named(storage)?, count.parse()?)).await,
+            ["steady", minutes, rate] => until_interrupted(steady::run(minutes.parse()?, rate.parse()?)).await,
             ["observed", ..] => observed::run(&words[1..]).await,
             ["hog"] => detect::hog(),
             ["detect", folder, minutes, membership, figure] => {
@@ -137,13 +141,13 @@ fn main() -> ExitCode {
                 until_interrupted(detect::run(&config)).await
             }
             _ => Err("usage: quark-chaos silo|client … | actors STORAGE ACTORS LONG_TURN TIMEOUT silo|client … | \
-                      faults C PYTHON SCRIPT FOLDER COUNT SEED redis|gossip|both \
-                      plain|http2|http3|http2+http3 [sqlite|redis|none | bank sqlite|redis|redis-cluster] | \
+                      faults C PYTHON SCRIPT FOLDER COUNT SEED redis|gossip|both|postgres \
+                      plain|http2|http3|http2+http3 [sqlite|redis|postgres|none | bank STORAGE] | \
                       bank STORAGE silo|client … | \
                       restarts C PYTHON SCRIPT FOLDER SILOS ROUNDS LONGEST_PAUSE_MS none+sqlite | \
                       soak C PYTHON SCRIPT MINUTES | \
                       mixed FOLDER EARLIER SECONDS redis|gossip|both plain|http2|http3|http2+http3 handlers+sqlite | \
-                      backlog|rows sqlite|redis COUNT | observed silo|client … | hog | \
+                      backlog|rows sqlite|redis COUNT | steady MINUTES RATE | observed silo|client … | hog | \
                       detect FOLDER MINUTES redis|gossip|both FIGURE|all"
                 .into()),
         }
@@ -183,7 +187,8 @@ fn memberships(membership: &str) -> Result<Vec<MembershipKind>> {
     match membership {
         "redis" => Ok(vec![MembershipKind::Redis]),
         "gossip" => Ok(vec![MembershipKind::Gossip]),
+        "postgres" => Ok(vec![MembershipKind::Postgres]),
         "both" => Ok(vec![MembershipKind::Redis, MembershipKind::Gossip]),
-        other => Err(format!("membership is redis, gossip or both, not {other:?}").into()),
+        other => Err(format!("membership is redis, gossip, both or postgres, not {other:?}").into()),
     }
 }

@@ -180,6 +180,7 @@ impl<'a> MixedCluster<'a> {
             let place = SILOS.iter().position(|silo| *silo == id);
             let url = match membership {
                 MembershipKind::Redis => redis.to_owned(),
+                MembershipKind::Postgres => unreachable!("the release has no membership in PostgreSQL"),
                 MembershipKind::Gossip => {
                     let own = place.map_or("127.0.0.1:0", |place| gossip[place].as_str());
                     let seeds = gossip[..STEADY].iter().filter(|seed| *seed != own);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use crate::shards::SHARDS;
+use crate::shards::{Failure, SHARDS};
 
 /// A fault. Silos are identified by their index; the duration is the time until the fault ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +32,12 @@ pub(crate) enum Fault {
     PrimaryKill { shard: usize, away: Duration },
     /// A primary is stopped by a signal, and continues `lasting` after its replica has taken over.
     PrimaryPause { shard: usize, lasting: Duration },
+    /// PostgreSQL is killed or shut down, and restarted after `away`.
+    PostgresRestart { is_killed: bool, away: Duration },
+    /// PostgreSQL is stopped by a signal, and continues after `lasting`.
+    PostgresPause { lasting: Duration },
+    /// PostgreSQL fails, and its synchronous standby is promoted. That gets a standby of its own after `lasting`.
+    Promotion { failure: Failure, lasting: Duration },
 }
 
 /// A fault, and its delay after the start of the previous fault.
@@ -54,8 +60,13 @@ impl Fault {
             Self::Slow { .. } => "slow link",
             Self::RedisRestart { .. } => "redis restart",
             Self::RedisPause { .. } => "redis pause",
-            Self::PrimaryKill { .. } => "failover by kill",
-            Self::PrimaryPause { .. } => "failover by pause",
+            Self::PrimaryKill { .. } | Self::Promotion { failure: Failure::Kill, .. } => "failover by kill",
+            Self::PrimaryPause { .. } | Self::Promotion { failure: Failure::Pause, .. } => {
+                "failover by pause"
+            }
+            Self::PostgresRestart { is_killed: true, .. } => "postgres kill",
+            Self::PostgresRestart { is_killed: false, .. } => "postgres restart",
+            Self::PostgresPause { .. } => "postgres pause",
         }
     }
 
@@ -71,6 +82,9 @@ impl Fault {
             Self::RedisRestart { .. }
             | Self::RedisPause { .. }
             | Self::PrimaryKill { .. }
+            | Self::PostgresRestart { .. }
+            | Self::PostgresPause { .. }
+            | Self::Promotion { .. }
             | Self::PrimaryPause { .. } => &[],
         }
     }
@@ -81,6 +95,7 @@ impl Fault {
             Self::Kill { away, .. }
             | Self::Leave { away, .. }
             | Self::RedisRestart { away }
+            | Self::PostgresRestart { away, .. }
             | Self::PrimaryKill { away, .. } => away,
             Self::Stop { lasting, .. }
             | Self::CutOff { lasting, .. }
@@ -88,6 +103,8 @@ impl Fault {
             | Self::CutOneWay { lasting, .. }
             | Self::Slow { lasting, .. }
             | Self::PrimaryPause { lasting, .. }
+            | Self::PostgresPause { lasting }
+            | Self::Promotion { lasting, .. }
             | Self::RedisPause { lasting } => lasting,
         }
     }
@@ -134,6 +151,22 @@ pub(crate) fn mix_in_failovers(seed: u64, planned: &mut [PlannedFault]) {
         planned.fault = match random.bool() {
             true => Fault::PrimaryKill { shard, away: lasting },
             false => Fault::PrimaryPause { shard, lasting },
+        };
+    }
+}
+
+/// Replaces every sixth fault by one of PostgreSQL; their kinds take turns. Planned leaves at the beginning stay.
+pub(crate) fn mix_in_postgres(seed: u64, planned: &mut [PlannedFault]) {
+    let mut random = Rng::with_seed(seed);
+    let others = planned.iter_mut().skip_while(|planned| matches!(planned.fault, Fault::Leave { .. }));
+    for (number, planned) in others.skip(2).step_by(6).enumerate() {
+        let lasting = between(&mut random, 0.0, 3.0);
+        planned.fault = match number % 5 {
+            0 => Fault::Promotion { failure: Failure::Kill, lasting },
+            1 => Fault::PostgresRestart { is_killed: true, away: lasting },
+            2 => Fault::Promotion { failure: Failure::Pause, lasting },
+            3 => Fault::PostgresRestart { is_killed: false, away: lasting },
+            _ => Fault::PostgresPause { lasting: between(&mut random, 1.0, 10.0) },
         };
     }
 }

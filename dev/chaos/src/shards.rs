@@ -20,7 +20,7 @@ const SETTINGS: &str = "--cluster-enabled yes --cluster-node-timeout 2000 --clus
 pub(crate) struct Shards(Vec<Redis>);
 
 /// How a primary fails.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
     Kill,
     Pause,

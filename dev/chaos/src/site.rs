@@ -1,4 +1,4 @@
-//! The environment of a cluster: a namespace for each process, a Redis if membership or actors use it, and the
+//! The environment of a cluster: a namespace for each process, the servers that membership or actors use, and the
 //! membership URLs.
 
 use std::path::PathBuf;
@@ -7,6 +7,7 @@ use quark_testbed::{HUB_ADDRESS, Network, Place, Redis, Undo};
 use tokio::sync::Mutex;
 
 use crate::Result;
+use crate::replicated::Replicated;
 
 const GOSSIP_PORT: u16 = 7946;
 
@@ -15,6 +16,7 @@ const GOSSIP_PORT: u16 = 7946;
 pub(crate) enum MembershipKind {
     Redis,
     Gossip,
+    Postgres,
 }
 
 impl MembershipKind {
@@ -22,6 +24,7 @@ impl MembershipKind {
         match self {
             Self::Redis => "redis",
             Self::Gossip => "gossip",
+            Self::Postgres => "postgres",
         }
     }
 }
@@ -32,6 +35,7 @@ pub(crate) struct Site {
     /// The number of silos, which come first in `places`.
     silos: usize,
     redis: Option<Mutex<Redis>>,
+    postgres: Option<Mutex<Replicated>>,
     places: Vec<Place>,
     network: Network,
 }
@@ -53,7 +57,24 @@ impl Site {
         let server =
             needs_redis.then(|| Redis::start_in(&network.hub(), &durable.collect::<Vec<_>>())).transpose()?;
         let places = (0..silos + clients).map(|_| network.add_place()).collect::<std::io::Result<_>>()?;
-        Ok(Self { membership, silos, redis: server.map(Mutex::new), places, network })
+        let mut site =
+            Self { membership, silos, redis: server.map(Mutex::new), postgres: None, places, network };
+        if membership == MembershipKind::Postgres {
+            site.need_postgres()?;
+        }
+        Ok(site)
+    }
+
+    /// Starts a PostgreSQL with its standby, unless there is one.
+    pub(crate) fn need_postgres(&mut self) -> Result<()> {
+        if self.postgres.is_none() {
+            self.postgres = Some(Mutex::new(Replicated::start(&self.hub())?));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn postgres(&self) -> &Mutex<Replicated> {
+        self.postgres.as_ref().expect("only called for clusters with PostgreSQL")
     }
 
     /// The namespace and address of the process with this number.
@@ -70,6 +91,7 @@ impl Site {
     pub(crate) fn url(&self, number: usize) -> String {
         match self.membership {
             MembershipKind::Redis => Self::redis_url(),
+            MembershipKind::Postgres => Replicated::url(),
             MembershipKind::Gossip => self.gossip_url(number),
         }
     }

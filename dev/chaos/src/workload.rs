@@ -70,6 +70,7 @@ impl Workload {
                 rate: HANDLER_RATE,
                 redis_data: None,
                 has_shards: false,
+                has_postgres: false,
             };
         };
         let has_store = storage != Storage::None;
@@ -91,6 +92,7 @@ impl Workload {
             rate,
             redis_data: (storage == Storage::Redis).then(|| folder.to_owned()),
             has_shards: storage == Storage::RedisCluster,
+            has_postgres: storage == Storage::Postgres,
         }
     }
 

@@ -1,7 +1,8 @@
-//! What tests and tools need around them: Redis servers, network namespaces and temporary folders.
+//! What tests and tools need around them: Redis and PostgreSQL servers, network namespaces and temporary folders.
 
 mod folder;
 mod network;
+mod postgres;
 mod redis;
 
 use std::os::unix::process::CommandExt as _;
@@ -9,6 +10,7 @@ use std::process::Command;
 
 pub use folder::Folder;
 pub use network::{HUB_ADDRESS, Network, Place, Undo};
+pub use postgres::{PgBouncer, Postgres};
 pub use redis::{Redis, free_port};
 
 /// Reports that a test is skipped. `cargo xtask test` reads the line and decides whether it may be.

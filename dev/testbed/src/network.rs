@@ -10,7 +10,7 @@ use std::fs::File;
 use std::io::{Error, Result};
 use std::net::TcpStream;
 use std::os::fd::AsRawFd as _;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The prefix of all namespace names. It is followed by the id of the creating process.
@@ -109,19 +109,30 @@ impl Place {
         command
     }
 
+    /// Starts a process in this namespace that gives up root's rights before it runs, and so could not run `ip`.
+    pub(crate) fn spawn(&self, command: &mut Command) -> Result<Child> {
+        self.within(|| command.spawn())
+    }
+
     /// Opens a connection from this namespace for use in this process.
     pub fn connect(&self, address: &str) -> Result<TcpStream> {
-        let (namespace, address) = (format!("/var/run/netns/{}", self.namespace), address.to_owned());
-        // A socket stays in the namespace in which its thread created it. The thread ends afterwards.
-        let dialling = std::thread::spawn(move || {
-            let namespace = File::open(namespace)?;
+        self.within(|| TcpStream::connect(address))
+    }
+
+    /// Sockets and processes stay in the namespace in which their thread created them.
+    fn within<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        let enter = |namespace: &File| {
             // SAFETY: the descriptor is open, and only this thread changes its namespace.
-            if unsafe { libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNET) } != 0 {
-                return Err(Error::last_os_error());
+            if unsafe { libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNET) } == 0 {
+                Ok(())
+            } else {
+                Err(Error::last_os_error())
             }
-            TcpStream::connect(address)
-        });
-        dialling.join().map_err(|_| Error::other("the thread that dialled has panicked"))?
+        };
+        let own = File::open("/proc/thread-self/ns/net")?;
+        enter(&File::open(format!("/var/run/netns/{}", self.namespace))?)?;
+        let result = work();
+        enter(&own).and(result)
     }
 
     /// Drops all packets from `other`, until the result is dropped.

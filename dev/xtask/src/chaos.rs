@@ -1,4 +1,4 @@
-//! `chaos`, `soak` and `backlog`: run silos under faults, for a long time, or with many waiting messages.
+//! `chaos`, `soak`, `steady` and `backlog`: run silos under faults, for a long time, or with many waiting messages.
 //!
 //! The crate `quark-chaos` does the work; this module builds and starts its programs.
 
@@ -11,7 +11,7 @@ use quark_testbed::Network;
 use crate::args::Args;
 use crate::process::{self, Failure, Result, cargo, compile_c, step, target};
 use crate::python::{Needs, Profile, Venv};
-use crate::redis;
+use crate::{postgres, redis};
 
 /// The Python programs.
 const HANDLERS: &str = "dev/chaos/silo.py";
@@ -42,12 +42,17 @@ pub(crate) fn chaos(mut args: Args) -> Result<()> {
         Some(seed) => seed,
         None => fresh_seed(),
     };
-    let membership = args.value("--membership")?.unwrap_or_else(|| "both".to_owned());
+    let is_in_postgres = storage.as_deref() == Some("postgres");
+    let usual = if is_in_postgres { "postgres" } else { "both" };
+    let membership = args.value("--membership")?.unwrap_or_else(|| usual.to_owned());
     let transport = args.value("--transport")?.unwrap_or_else(|| "plain".to_owned());
     args.finish()?;
-    check_membership(&membership)?;
+    provide_membership(&membership)?;
     check_transport(&transport)?;
-    check_storage(storage.as_deref(), if script == BANK { "redis-cluster" } else { "none" })?;
+    match is_in_postgres {
+        true => postgres::install()?,
+        false => check_storage(storage.as_deref(), if script == BANK { "redis-cluster" } else { "none" })?,
+    }
     // Fail before the slow build.
     network()?;
     let built = build()?;
@@ -94,11 +99,23 @@ fn with_a_million(mut args: Args, command: &str, option: &str) -> Result<()> {
         return Err(Failure::new(format!("--storage is sqlite or redis, not {storage:?}")));
     }
     redis::install()?;
+    run_alone(&[command, &storage, &count.to_string()])
+}
+
+pub(crate) fn steady(mut args: Args) -> Result<()> {
+    let minutes = args.number("--minutes")?.unwrap_or(20);
+    let rate = args.number("--rate")?.unwrap_or(100);
+    args.finish()?;
+    postgres::install()?;
+    run_alone(&["steady", &minutes.to_string(), &rate.to_string()])
+}
+
+/// Runs a command of `quark-chaos` that needs no programs in other languages.
+fn run_alone(words: &[&str]) -> Result<()> {
     let build =
         ["build", "--locked", "--package", "quark-chaos", "--features", &process::tokio_of_the_tests()];
     step("the program", || process::run(&mut cargo(&build)))?;
-    let mut program = process::command(target().join("debug/quark-chaos"));
-    process::run(program.args([command, &storage, &count.to_string()]))
+    process::run(process::command(target().join("debug/quark-chaos")).args(words))
 }
 
 /// The built programs of a run.
@@ -140,6 +157,14 @@ fn check_storage(storage: Option<&str>, third: &str) -> Result<()> {
         None | Some("sqlite" | "redis") => Ok(()),
         Some(other) if other == third => Ok(()),
         Some(other) => Err(Failure::new(format!("--storage is sqlite, redis or {third}, not {other:?}"))),
+    }
+}
+
+/// Checks the option `--membership` of a command that can also use PostgreSQL, and installs that if it is needed.
+pub(crate) fn provide_membership(membership: &str) -> Result<()> {
+    match membership {
+        "postgres" => postgres::install(),
+        other => check_membership(other).map_err(|failure| failure.hint("this command also takes postgres")),
     }
 }
 

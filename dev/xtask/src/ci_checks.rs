@@ -76,9 +76,10 @@ fn lints() -> Result<()> {
 /// together.
 fn features(most: usize) -> Result<()> {
     // With these features of tokio, quark-actors finds all of its dependencies checked by `lints`.
-    let of_actors = ["", "redis", "sqlite"].map(|one| format!("{one},{}", process::tokio_of_the_tests()));
+    let of_actors =
+        ["", "postgres,redis", "sqlite"].map(|one| format!("{one},{}", process::tokio_of_the_tests()));
     let packages = [
-        ("quark-core", ["", "redis", "gossip", "http3"].map(str::to_owned).to_vec()),
+        ("quark-core", ["", "redis", "postgres", "gossip", "http3"].map(str::to_owned).to_vec()),
         ("quark-actors", of_actors.to_vec()),
     ];
     step("features", || {

@@ -3,7 +3,7 @@
 //! The crate `quark-chaos` does the measuring; this module builds and starts it.
 
 use crate::args::Args;
-use crate::chaos::{check_membership, network};
+use crate::chaos::{network, provide_membership};
 use crate::process::{self, Failure, Result, cargo, step, target};
 use crate::redis;
 
@@ -16,7 +16,7 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     let membership = args.value("--membership")?.unwrap_or_else(|| "both".to_owned());
     let only = args.value("--only")?;
     args.finish()?;
-    check_membership(&membership)?;
+    provide_membership(&membership)?;
     if let Some(only) = &only
         && !FIGURES.contains(&only.as_str())
     {

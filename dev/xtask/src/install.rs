@@ -19,7 +19,7 @@ const TEMPLATES: [(&str, &str); 5] = [
 ];
 
 /// Files that are installed unchanged, except for links in Markdown pages.
-const FILES: [(&str, &str); 37] = [
+const FILES: [(&str, &str); 38] = [
     ("include/quark.h", "include/quark.h"),
     ("include/quark.hpp", "include/quark.hpp"),
     ("include/quark_actors.hpp", "include/quark_actors.hpp"),
@@ -48,6 +48,7 @@ const FILES: [(&str, &str); 37] = [
     ("docs/MESSAGES.md", "share/doc/quark/MESSAGES.md"),
     ("docs/OPERATIONS.md", "share/doc/quark/OPERATIONS.md"),
     ("docs/PLACEMENT.md", "share/doc/quark/PLACEMENT.md"),
+    ("docs/POSTGRES.md", "share/doc/quark/POSTGRES.md"),
     ("docs/REDIS.md", "share/doc/quark/REDIS.md"),
     ("docs/STATE.md", "share/doc/quark/STATE.md"),
     ("docs/TRANSPORT.md", "share/doc/quark/TRANSPORT.md"),

@@ -1,7 +1,7 @@
 //! The development commands of the project: `cargo xtask COMMAND`.
 //!
 //! Most commands have their own module. The main shared modules are `process` (running programs), `python` (the
-//! environment and the wheel), `interpreter`, `json_headers` and `redis`.
+//! environment and the wheel), `interpreter`, `json_headers`, `postgres` and `redis`.
 
 mod args;
 mod artifact_size;
@@ -22,6 +22,7 @@ mod json_headers;
 mod markdown_links;
 mod membership_scale;
 mod mixed_versions;
+mod postgres;
 mod process;
 mod python;
 mod readme;
@@ -46,7 +47,7 @@ cargo xtask COMMAND
   demo [--release] [--membership URL]
                                  builds and runs the demo
   test [rust|c|python] [FILTER] [--deep] [--dist] [--no-run]
-                                 runs the tests with a temporary Redis, all of them by default; --deep adds all
+                                 runs the tests with temporary servers, all of them by default; --deep adds all
                                  compilers and Pythons, valgrind, and many exits and seeds; --dist tests what
                                  `dist` has built; --no-run only builds
   gen [--check]                  writes the generated files; --check only compares them
@@ -72,15 +73,15 @@ cargo xtask COMMAND
                                  simulates clusters with faults and checks the delivery rules; default 10000
                                  seeds
   fuzz [TARGET] [--seconds N]    runs libFuzzer on one or all parsers of untrusted bytes; default 300 s in total
-  chaos [--faults N] [--seed S] [--membership redis|gossip|both] [--transport plain|http2|http3|http2+http3]
+  chaos [--faults N] [--seed S] [--membership redis|gossip|both|postgres] [--transport plain|http2|http3|http2+http3]
                                  causes faults in a cluster of processes and checks each call against the
                                  delivery rules
-  chaos --actors [--storage sqlite|redis|none] [--faults N] …
+  chaos --actors [--storage postgres|sqlite|redis|none] [--faults N] …
                                  the same with actors in Rust and Python: no answered change of a state may be
                                  lost
-  chaos --bank [--storage sqlite|redis|redis-cluster] [--faults N] …
+  chaos --bank [--storage postgres|sqlite|redis|redis-cluster] [--faults N] …
                                  the same with transfers between accounts: each takes effect once and in order,
-                                 and no keyed call may fail
+                                 and no keyed call may fail; postgres is the membership too, and fails over to a standby
   chaos --restarts [--silos N] [--rounds N] [--storage sqlite|redis|none]
                                  restarts silos one after another, with 2,000 actors under load, without a store
                                  and then with one: no call may fail or wait for more than 1 s beside a turn
@@ -89,13 +90,16 @@ cargo xtask COMMAND
                                  gets slower or the silo's memory grows
   rows [--rows N] [--storage sqlite|redis]
                                  gives an actor N rows (default 1000000) in a log and a map; fails if it gets slower
+  steady [--minutes N] [--rate R]
+                                 sends R messages a second (default 100) through PostgreSQL for N minutes
+                                 (default 20); fails if the size of the tables or the latency doubles
   soak [--minutes N]             runs the same programs for a long time and looks for leaks
   mixed [--with COMMIT] [--seconds N] [--membership redis|gossip|both] [--transport plain|http2|http3|http2+http3]
         [--load handlers|sqlite|redis|none|messages-sqlite|messages-redis]
                                  rolling update from the release, or from COMMIT, to the current source and back,
                                  with handlers and with actors in each store, each for at least N seconds
                                  (default 10); no call may fail, and no state or message may be lost
-  detect [--minutes N] [--membership redis|gossip|both] [--only FIGURE]
+  detect [--minutes N] [--membership redis|gossip|both|postgres] [--only FIGURE]
                                  measures the reaction time of membership, and N minutes (default 20) without a
                                  false eviction; FIGURE is killed, killed-together, stopped, cut-off, leave,
                                  lost-row or false-eviction
@@ -122,7 +126,8 @@ cargo xtask COMMAND
   sbom                           writes the crates in the libraries and the wheel, as CycloneDX, to dist/
 
 Variables: QUARK_PYTHON selects the Python (3.9 or later), QUARK_TEST_REDIS the URL of an existing Redis, and
-QUARK_TEST_REDIS_SERVER the program of those that are started.
+QUARK_TEST_REDIS_SERVER the program of those that are started. QUARK_TEST_POSTGRES and QUARK_TEST_POSTGRES_BIN (the
+folder of initdb) do the same for PostgreSQL.
 ";
 
 fn main() -> ExitCode {
@@ -139,6 +144,7 @@ fn main() -> ExitCode {
         Some("chaos") => chaos::chaos(args),
         Some("backlog") => chaos::backlog(args),
         Some("rows") => chaos::rows(args),
+        Some("steady") => chaos::steady(args),
         Some("soak") => chaos::soak(args),
         Some("mixed") => mixed_versions::run(args),
         Some("detect") => detection_times::run(args),

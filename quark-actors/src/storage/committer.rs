@@ -288,7 +288,8 @@ pub(super) fn only(mut results: Vec<Result<Outcome>>) -> Result<Outcome> {
 
 /// The error of a store that keeps no messages and keys.
 pub(crate) fn no_queues() -> Error {
-    let message = "storage: this store keeps no messages and keys; SQLite, Redis and memory:// do";
+    let message =
+        "storage: this store keeps no messages and keys; PostgreSQL, SQLite, Redis and memory:// do";
     Error::new(ErrorKind::InvalidArgument, message)
 }
 

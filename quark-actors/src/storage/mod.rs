@@ -3,7 +3,7 @@
 //! A [`Store`] keeps one [`Record`] for each actor. Each write names the tag of the record that it replaces, and is refused if
 //! another write came first. So two silos that both run an actor cannot overwrite each other's states.
 //!
-//! [`open`] opens the store of a [`StorageUrl`]: a SQLite file, Redis, or the memory of this process. Programs can implement
+//! [`open`] opens the store of a [`StorageUrl`]: PostgreSQL, a SQLite file, Redis, or the memory of this process. Programs can implement
 //! [`Store`] for other databases, and test it with [`check_store`].
 //!
 //! ```
@@ -20,7 +20,10 @@
 //! # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(example()).unwrap();
 //! ```
 
-#![cfg_attr(not(all(feature = "sqlite", feature = "redis")), allow(dead_code, unused_imports))]
+#![cfg_attr(
+    not(all(feature = "sqlite", feature = "redis", feature = "postgres")),
+    allow(dead_code, unused_imports)
+)]
 
 mod adapter;
 #[doc(hidden)]
@@ -34,6 +37,8 @@ pub(crate) mod measured;
 mod memory;
 mod names;
 mod options;
+#[cfg(feature = "postgres")]
+mod postgres;
 #[doc(hidden)]
 pub mod queues;
 mod record;
@@ -133,7 +138,12 @@ pub fn open_with(url: &StorageUrl, cluster: &str, options: StoreOptions) -> Resu
     if options.redis_credentials.is_some() && !matches!(url, StorageUrl::Redis { .. }) {
         return Err(Error::invalid("redis_credentials", "", "the storage is not in Redis"));
     }
+    if options.postgres_credentials.is_some() && !matches!(url, StorageUrl::Postgres(_)) {
+        return Err(Error::invalid("postgres_credentials", "", "the storage is not in PostgreSQL"));
+    }
     match url {
+        #[cfg(feature = "postgres")]
+        StorageUrl::Postgres(url) => Ok(Arc::new(postgres::PostgresStore::new(url, cluster, options)?)),
         #[cfg(feature = "sqlite")]
         StorageUrl::Sqlite(path) => Ok(Arc::new(sqlite::SqliteStore::open(path, cluster, &options)?)),
         #[cfg(feature = "redis")]
@@ -141,9 +151,16 @@ pub fn open_with(url: &StorageUrl, cluster: &str, options: StoreOptions) -> Resu
             Ok(Arc::new(redis::RedisStore::new(server, *replicas, cluster, options)?))
         }
         StorageUrl::Memory(name) => Ok(Arc::new(MemoryStore::named(name, cluster, &options))),
-        #[cfg(not(all(feature = "sqlite", feature = "redis")))]
+        #[cfg(not(all(feature = "sqlite", feature = "redis", feature = "postgres")))]
         _ => Err(Error::invalid("storage", url.to_string(), "this build of Quark lacks the feature for it")),
     }
+}
+
+/// Returns the SQL that creates the schema `quark` for the membership and the store, for administrators. It leaves alone what exists.
+#[cfg(feature = "postgres")]
+#[must_use]
+pub fn postgres_schema() -> String {
+    [quark_core::postgres::MEMBERSHIP_PART.script(), postgres::STORE_PART.script()].join("\n")
 }
 
 /// The error of an operation that was not carried out.

@@ -1,6 +1,6 @@
 //! The settings of a store, and the size limits of states and listings.
 
-use quark_core::{Error, ErrorKind, RedisCredentials, Result};
+use quark_core::{Error, ErrorKind, PostgresCredentials, RedisCredentials, Result};
 
 use super::{ActorKey, Record};
 
@@ -15,11 +15,13 @@ pub struct StoreOptions {
     pub max_state: usize,
     /// Supplies the credentials for Redis if the URL has none. Default none.
     pub redis_credentials: Option<RedisCredentials>,
+    /// Supplies the credentials for PostgreSQL if the URL has no password. Default none.
+    pub postgres_credentials: Option<PostgresCredentials>,
 }
 
 impl Default for StoreOptions {
     fn default() -> Self {
-        Self { max_state: 1 << 20, redis_credentials: None }
+        Self { max_state: 1 << 20, redis_credentials: None, postgres_credentials: None }
     }
 }
 

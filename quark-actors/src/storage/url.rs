@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use quark_core::{Error, RedisUrl, Result, Setting, settings_from_env};
+use quark_core::{Error, PostgresUrl, RedisUrl, Result, Setting, settings_from_env};
 
 /// The URL of a store. `Display` hides passwords.
 #[derive(Clone, PartialEq, Eq)]
@@ -21,9 +21,11 @@ pub enum StorageUrl {
     },
     /// `memory://name`: the memory of this process, for tests.
     Memory(String),
+    /// `postgresql://…` in all forms of [`MembershipUrl::Postgres`](quark_core::MembershipUrl::Postgres).
+    Postgres(PostgresUrl),
 }
 
-const FORMS: &str = "must be sqlite:PATH, memory://name, or one of redis://host:port, redis+sentinel://host:port,…/service \
+const FORMS: &str = "must be postgresql://user@host/database, sqlite:PATH, memory://name, or one of redis://host:port, redis+sentinel://host:port,…/service \
                      and redis+cluster://host:port,… (each also with rediss for TLS)";
 
 impl StorageUrl {
@@ -61,6 +63,9 @@ impl FromStr for StorageUrl {
             let invalid = |_| Error::invalid("storage", server.to_string(), "replicas= must be a number");
             return Ok(Self::Redis { replicas: number.map_err(invalid)?, server });
         }
+        if PostgresUrl::is_meant(text) {
+            return PostgresUrl::new("storage", text).map(Self::Postgres);
+        }
         // The URL is not echoed, because it may contain a password.
         Err(Error::invalid("storage", "…", FORMS))
     }
@@ -96,6 +101,7 @@ impl fmt::Display for StorageUrl {
         match self {
             Self::Sqlite(path) => write!(f, "sqlite:{}", path.display()),
             Self::Memory(name) => write!(f, "memory://{name}"),
+            Self::Postgres(url) => url.fmt(f),
             Self::Redis { server, replicas: 0 } => server.fmt(f),
             Self::Redis { server, replicas } => {
                 let server = server.to_string();
@@ -122,6 +128,7 @@ mod tests {
             "sqlite:carts.db",
             "sqlite:/var/lib/my carts.db",
             "memory://test",
+            "postgresql://ann@localhost:5432/shop",
             "redis://localhost:6379/0",
             "redis://localhost?replicas=2",
             "rediss+sentinel://a:1,b:2/service/0?ca=/x/ca.pem&replicas=1",
@@ -139,7 +146,7 @@ mod tests {
         for (text, said) in [
             ("", "sqlite:PATH"),
             ("carts.db", "sqlite:PATH"),
-            ("postgres://h", "sqlite:PATH"),
+            ("mysql://h", "sqlite:PATH"),
             ("sqlite:", "must name a file"),
             ("sqlite:folder/", "must name a file"),
             ("sqlite://carts.db", "has no //"),
@@ -167,7 +174,8 @@ mod tests {
             "redis://ann:canary-s3cret@h?replicas=x",
             "redis:/ann:canary-s3cret@h",
             "valkey://ann:canary-s3cret@h:99999",
-            "postgres://ann:canary-s3cret@h",
+            "mysql://ann:canary-s3cret@h",
+            "postgres://ann:canary-s3cret@h:99999",
             "ann:canary-s3cret@h",
             "redis+sentinel://h:1/s?sentinel_password=canary-s3cret&replicas=x",
         ] {

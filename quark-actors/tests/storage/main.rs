@@ -1,4 +1,4 @@
-//! Stores for the states of actors: the rules of all stores, and the behaviour of SQLite and Redis under faults.
+//! Stores for the states of actors: the rules of all stores, and the behaviour of PostgreSQL, SQLite and Redis under faults.
 //!
 //! The Redis tests need `QUARK_TEST_REDIS` (a URL), and start servers of their own with the binary `QUARK_TEST_REDIS_SERVER` or
 //! the `redis-server` on the PATH.
@@ -8,6 +8,7 @@ mod kept_collections;
 mod kept_messages;
 mod killed;
 mod messages;
+mod postgres;
 mod redis_faults;
 mod redis_forms;
 mod redis_relay;

@@ -10,7 +10,7 @@ use quark_actors::storage::{
 use quark_actors::{BoxFuture, ErrorKind, Result, Text};
 
 use crate::servers::Folder;
-use crate::support::{redis_url, unique};
+use crate::support::{postgres_url, redis_url, unique};
 use crate::{ann, sqlite_url, store};
 
 #[tokio::test]
@@ -31,9 +31,15 @@ async fn redis_keeps_all_rules() {
 }
 
 #[tokio::test]
+async fn postgres_keeps_all_rules() {
+    let store = quark_actors::storage::open(&postgres_url().parse().unwrap(), &unique("rules"));
+    check_store(&*store.unwrap()).await.unwrap();
+}
+
+#[tokio::test]
 async fn every_store_separates_clusters_and_limits_states() {
     let folder = Folder::new();
-    for url in [sqlite_url(&folder), redis_url(), "memory://separate".to_owned()] {
+    for url in [sqlite_url(&folder), redis_url(), postgres_url(), "memory://separate".to_owned()] {
         let (url, clusters) = (url.parse().unwrap(), [unique("a"), unique("b")]);
         let [one, other] =
             clusters.each_ref().map(|cluster| quark_actors::storage::open(&url, cluster).unwrap());

@@ -124,6 +124,9 @@ fn plain_url(text: &str) {
             let url = MembershipUrl::Redis(url);
             assert_eq!(url.to_string().parse::<MembershipUrl>().unwrap().to_string(), url.to_string());
         }
+        Ok(url @ MembershipUrl::Postgres(_)) => {
+            assert_eq!(url.to_string().parse::<MembershipUrl>().unwrap().to_string(), url.to_string());
+        }
         Ok(url) => check_round_trip(&url),
         Err(error) => {
             assert!(error.message().starts_with("membership="), "{error}");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::RedisCredentials;
+use super::{PostgresCredentials, RedisCredentials};
 use crate::silo_info::common_transport::Transports;
 use crate::types::error::{Error, Result};
 
@@ -12,7 +12,7 @@ use crate::types::error::{Error, Result};
 pub struct MembershipConfig {
     /// The cluster's name, `[A-Za-z0-9._-]{1,64}`. Default `quark`.
     pub cluster: String,
-    /// Time until a silo's row in Redis expires without a heartbeat. Default 30 s.
+    /// Time until a silo's row in Redis or PostgreSQL expires without a heartbeat. Default 30 s.
     pub ttl: Duration,
     /// Interval between heartbeats, which rewrite the row. Default 10 s.
     pub heartbeat: Duration,
@@ -32,6 +32,8 @@ pub struct MembershipConfig {
     pub allow_plaintext: bool,
     /// Supplies the credentials for Redis if the URL has none. Default none.
     pub redis_credentials: Option<RedisCredentials>,
+    /// Supplies the credentials for PostgreSQL if the URL has no password. Default none.
+    pub postgres_credentials: Option<PostgresCredentials>,
     /// Transports of all silos in a `static://` list, which names only ids and endpoints. Silos and clients set this to
     /// their own transports. Default HTTP/2.
     pub transports: Transports,
@@ -50,6 +52,7 @@ impl Default for MembershipConfig {
             gossip_interval: Duration::from_millis(250),
             allow_plaintext: false,
             redis_credentials: None,
+            postgres_credentials: None,
             transports: Transports::HTTP2,
         }
     }

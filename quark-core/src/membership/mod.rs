@@ -1,6 +1,6 @@
 //! Cluster membership: discovery, failure detection and views.
 //!
-//! [`Membership`] is the handle for all providers: Redis, gossip, a static list, and the memory of a single process. A
+//! [`Membership`] is the handle for all providers: Redis, PostgreSQL, gossip, a static list, and the memory of a single process. A
 //! provider performs the I/O and publishes immutable [`View`]s through a [`ViewPublisher`]. The rest of the core only
 //! reads views, with one exception: it reports broken links to the provider, which then checks the silo early
 //! ([`Membership::suspect`]).
@@ -8,6 +8,7 @@
 //! `weight_and_drain` has the methods of [`Membership`] that change the local silo.
 
 mod config;
+mod credentials;
 mod failure_detector;
 #[cfg(feature = "gossip")]
 mod gossip;
@@ -16,14 +17,17 @@ mod isolation;
 mod memory;
 mod min_silos;
 mod placement_candidates;
+#[cfg(feature = "postgres")]
+pub mod postgres;
 mod probing;
 mod provider;
 #[cfg(feature = "redis")]
 mod redis;
-mod redis_credentials;
 mod rejoin_backoff;
 mod rings_by_type;
 mod serving_lease;
+#[cfg(any(feature = "redis", feature = "postgres"))]
+mod shared_rows;
 mod static_list;
 mod successors;
 mod url;
@@ -48,7 +52,7 @@ use tokio::task::JoinSet;
 
 use self::http2_prober::Http2Prober;
 #[cfg(feature = "redis")]
-use self::redis::redis_membership;
+use self::redis::RedisBackend;
 use crate::metrics::Durations;
 use crate::process::fork::RunningGuard;
 use crate::silo_info::SiloInfo;
@@ -59,12 +63,12 @@ use crate::types::health::Health;
 use crate::types::names::{SiloId, check_zone_and_labels};
 
 pub use self::config::MembershipConfig;
+pub use self::credentials::{PostgresCredentials, RedisCredentials};
 pub use self::provider::Role;
 pub(crate) use self::provider::{Provider, ProviderFuture};
 #[cfg(feature = "redis")]
 pub use self::redis::{RedisClient, RedisCommand, RedisConnection, RedisValue};
-pub use self::redis_credentials::RedisCredentials;
-pub use self::url::{MembershipUrl, RedisUrl};
+pub use self::url::{MembershipUrl, PostgresUrl, RedisUrl};
 pub use self::view::{MembershipEvent, View};
 pub(crate) use self::view_and_health::ViewPublisher;
 
@@ -109,15 +113,24 @@ impl Membership {
     /// `INVALID_ARGUMENT` if the configuration is invalid.
     pub fn new(url: &MembershipUrl, config: MembershipConfig) -> Result<Self> {
         config.validate()?;
-        if config.redis_credentials.is_some() {
-            redis_credentials::check_url(url)?;
-        }
+        credentials::check_url(url, &config)?;
         let (min_silos, start_timeout) = (config.min_silos, config.start_timeout);
         min_silos::check_attainable(min_silos, url)?;
         let store_durations = Arc::<Durations>::default();
         let provider: Arc<dyn Provider> = match url {
             #[cfg(feature = "redis")]
-            MembershipUrl::Redis(url) => redis_membership(url.clone(), config, store_durations.clone())?,
+            MembershipUrl::Redis(url) => {
+                let (credentials, durations) = (config.redis_credentials.clone(), store_durations.clone());
+                let rows = RedisBackend::new(url.clone(), credentials, &config.cluster, durations)?;
+                Arc::new(shared_rows::RowMembership::at(rows, config))
+            }
+            #[cfg(feature = "postgres")]
+            MembershipUrl::Postgres(url) => {
+                let rows = postgres::PostgresRows::new(url.clone(), &config, store_durations.clone())?;
+                Arc::new(shared_rows::RowMembership::at(rows, config))
+            }
+            #[cfg(not(feature = "postgres"))]
+            MembershipUrl::Postgres(_) => return Err(lacks_feature(url, "postgres")),
             #[cfg(not(feature = "redis"))]
             MembershipUrl::Redis(_) => return Err(lacks_feature(url, "redis")),
             #[cfg(feature = "gossip")]
@@ -196,7 +209,7 @@ impl Membership {
     /// Leaves the cluster and ends all tasks. Has no effect before the start or if already stopped.
     ///
     /// # Errors
-    /// `MEMBERSHIP_UNAVAILABLE` if the leave could not be announced in Redis. The other silos then detect the failure.
+    /// `MEMBERSHIP_UNAVAILABLE` if the leave could not be announced in the store. The other silos then detect the failure.
     pub async fn stop(&self) -> Result<()> {
         {
             let mut lifecycle = self.lifecycle.lock().expect("no panic while locked");
@@ -331,7 +344,7 @@ impl Membership {
     }
 }
 
-#[cfg(not(all(feature = "redis", feature = "gossip")))]
+#[cfg(not(all(feature = "redis", feature = "postgres", feature = "gossip")))]
 fn lacks_feature(url: &MembershipUrl, feature: &str) -> Error {
     Error::invalid(
         "membership",

@@ -1,4 +1,4 @@
-//! The monitor that the Redis and gossip providers share. It schedules and runs probes, passes their results to the
+//! The monitor that the providers with a failure detector share. It schedules and runs probes, passes their results to the
 //! failure detector, and computes the health.
 
 use std::sync::Arc;
@@ -23,8 +23,7 @@ const PROBED_SUCCESSORS: usize = 2;
 const MAX_CONCURRENT_PROBES: usize = 64;
 /// Maximum interval between two rounds of probes.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(2);
-/// Minimum number of probe rounds per Redis heartbeat.
-#[cfg(feature = "redis")]
+/// Minimum number of probe rounds per heartbeat.
 pub(super) const PROBE_ROUNDS_PER_HEARTBEAT: u32 = 5;
 /// Maximum number of gossip rounds between two rounds of probes.
 #[cfg(feature = "gossip")]

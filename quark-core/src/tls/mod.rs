@@ -11,8 +11,12 @@ pub(crate) mod fuzzing;
 mod handshake_error;
 mod identity;
 mod loaded_certificates;
+#[cfg(any(feature = "redis", feature = "postgres"))]
+mod option_files;
 mod peer_verification;
 pub mod pem;
+#[cfg(feature = "postgres")]
+mod postgres_tls;
 #[cfg(feature = "http3")]
 mod quic;
 #[cfg(feature = "redis")]
@@ -24,6 +28,8 @@ use std::path::{Path, PathBuf};
 pub(crate) use self::handshake_error::{HandshakeError, is_alert, tls_error};
 pub use self::identity::Identity;
 pub(crate) use self::loaded_certificates::{Credentials, CredentialsConfig, SERVER_NAME};
+#[cfg(feature = "postgres")]
+pub(crate) use self::postgres_tls::{PostgresTls, PostgresTlsStream, Trust};
 #[cfg(feature = "redis")]
 pub(crate) use self::redis_tls::HostnameConnector;
 pub(crate) use tokio_rustls::TlsStream;

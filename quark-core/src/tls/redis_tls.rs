@@ -4,11 +4,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use super::option_files::{certificates, read};
 use super::pem;
 use crate::process::sigpipe::NoSigpipe;
 
@@ -55,15 +56,4 @@ fn connector(ca: Option<&Path>, certificate: Option<&(PathBuf, PathBuf)>) -> Res
         }
     };
     Ok(TlsConnector::from(Arc::new(config)))
-}
-
-fn certificates(option: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let read = read(option, path, pem::certificates)?;
-    Ok(read.into_iter().map(|certificate| certificate.der).collect())
-}
-
-fn read<T>(option: &str, path: &Path, parse: fn(&Path, &[u8]) -> Result<T, String>) -> Result<T, String> {
-    let file = std::fs::read(path).map_err(|error| error.to_string());
-    file.and_then(|file| parse(path, &file))
-        .map_err(|problem| format!("{option}={}: {problem}", path.display()))
 }

@@ -1,7 +1,7 @@
-//! The contract of membership providers: one suite for Redis, gossip, memory and a fixed list, and additional tests of
+//! The contract of membership providers: one suite for Redis, PostgreSQL, gossip, memory and a fixed list, and additional tests of
 //! gossip.
 //!
-//! The Redis tests need `QUARK_TEST_REDIS` (a URL).
+//! The tests with servers need their URLs in `QUARK_TEST_REDIS` and `QUARK_TEST_POSTGRES`.
 
 /// Draining and weight changes.
 mod drains;
@@ -29,6 +29,14 @@ mod contract {
 
     contract! {
         redis = Redis:
+            a_silo_serves_once_it_has_seen_min_silos a_silo_sees_itself_at_start two_silos_see_each_other changes_come_as_events a_leave_is_seen
+            a_silo_that_shuts_down_owns_nothing_but_is_in_the_view a_dead_silo_leaves_the_view
+            a_live_id_cannot_be_taken a_restart_takes_over_with_a_higher_incarnation
+            a_client_sees_silos_and_is_not_seen two_clusters_do_not_see_each_other view_versions_grow
+            a_drain_and_a_weight_reach_all_views a_draining_silo_gains_nothing_when_others_leave
+            a_draining_silo_does_not_regain_ranges_it_lost
+            a_leave_right_after_its_announcement_is_seen a_second_stop_and_a_second_start_have_no_effect a_suspicion_of_a_live_silo_changes_nothing;
+        postgres = Postgres:
             a_silo_serves_once_it_has_seen_min_silos a_silo_sees_itself_at_start two_silos_see_each_other changes_come_as_events a_leave_is_seen
             a_silo_that_shuts_down_owns_nothing_but_is_in_the_view a_dead_silo_leaves_the_view
             a_live_id_cannot_be_taken a_restart_takes_over_with_a_higher_incarnation

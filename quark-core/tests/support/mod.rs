@@ -17,6 +17,7 @@ pub(crate) const LIMIT: Duration = Duration::from_secs(20);
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Kind {
     Redis,
+    Postgres,
     Gossip,
     Memory,
     Static,
@@ -36,6 +37,7 @@ impl Cluster {
     pub(crate) fn new(kind: Kind) -> Self {
         match kind {
             Kind::Redis => Self::at(kind, redis_url()),
+            Kind::Postgres => Self::at(kind, postgres_url()),
             _ => Self::at(kind, unique("place")),
         }
     }
@@ -66,7 +68,7 @@ impl Cluster {
 
     pub(crate) fn url(&self) -> MembershipUrl {
         let url = match self.kind {
-            Kind::Redis => self.place.clone(),
+            Kind::Redis | Kind::Postgres => self.place.clone(),
             Kind::Memory => format!("memory://{}", self.place),
             Kind::Static => "static://".to_owned(),
             Kind::Gossip => {
@@ -205,6 +207,13 @@ pub(crate) fn unique(prefix: &str) -> String {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let nanos = std::time::SystemTime::UNIX_EPOCH.elapsed().expect("the clock is set").as_nanos();
     format!("{prefix}-{}-{nanos}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed))
+}
+
+/// Returns the URL of PostgreSQL from the environment.
+pub(crate) fn postgres_url() -> String {
+    std::env::var("QUARK_TEST_POSTGRES").expect(
+        "QUARK_TEST_POSTGRES is not set: these tests need a PostgreSQL; `cargo xtask test` starts one",
+    )
 }
 
 /// Returns the Redis URL from the environment.

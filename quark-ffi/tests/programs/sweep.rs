@@ -525,9 +525,10 @@ fn call(
             let is_consumed = consumes.iter().any(|end| function.name.ends_with(end));
             if let Some(setting) = function.name.strip_prefix("quark_config_set_") {
                 let setting = setting.trim_end_matches("_ms");
-                // The start may fail with `tls` and `redis_credentials`, because the sweep has neither
-                // certificates nor Redis. The programs in python-tests/interop test certificates.
-                let is_any = argument != "nothing" || ["tls", "redis_credentials"].contains(&setting);
+                // The start may fail with `tls` and credentials, because the sweep has neither
+                // certificates nor servers. The programs in python-tests/interop test certificates.
+                let is_any = argument != "nothing"
+                    || ["tls", "redis_credentials", "postgres_credentials"].contains(&setting);
                 if ["actor_job", "actor_log", "actor_map"].contains(&setting) {
                     after += "        quark_config_set_storage(made, \"memory://sweep\");\n";
                 }

@@ -238,6 +238,7 @@ class SiloBase(Base):
         heartbeat: Optional[Seconds] = None,
         start_timeout: Optional[Seconds] = None,
         redis_credentials: Optional[Credentials] = None,
+        postgres_credentials: Optional[Credentials] = None,
         min_silos: int = 1,
     ) -> None:
         """Creates a silo; :meth:`start` starts it.
@@ -246,14 +247,15 @@ class SiloBase(Base):
 
         Args:
             silo_id: Unique in the cluster. By default, it is made of the machine's name, the process id and a random part.
-            membership: The URL to find other silos: ``redis://…``, ``gossip://…``, ``static://…`` or ``memory://…``.
+            membership: The URL to find other silos: ``postgresql://…``, ``redis://…``, ``gossip://…``, ``static://…`` or
+                ``memory://…``.
             handler: Handles requests for all actor types without a handler of their own.
             handlers: Handlers by actor type. Without ``handler``, the silo owns only these types and its ``actors``.
             actors: Classes of actors, as in ``[Cart]``; see :class:`quark.Actor`. ``functools.partial(Order, payments)`` passes
                 dependencies to the objects.
-            storage: The store for the states of the actors: ``sqlite:PATH`` for silos on one machine, ``redis://…``
-                in any form that ``membership`` accepts, or a :class:`quark.storage.Store`. Without a store, states live in
-                memory: they move with the actors, but a crash loses them.
+            storage: The store for the states of the actors: ``postgresql://…`` or ``redis://…`` in any form that
+                ``membership`` accepts, ``sqlite:PATH`` for silos on one machine, or a :class:`quark.storage.Store`.
+                Without a store, states live in memory: they move with the actors, but a crash loses them.
             max_state: The maximum size of an actor's encoded state (default 1 MiB). Use the same value on all silos.
             handler_threads: Threads per ``def`` handler (default 4). All requests for one actor run on the same thread,
                 so a handler that never returns blocks all actors assigned to that thread.
@@ -305,6 +307,7 @@ class SiloBase(Base):
             redis_credentials: A function that returns the password, or user and password, for the Redis of
                 ``membership`` or ``storage`` if its URL has none. Called before each connection, on a thread where it
                 may block.
+            postgres_credentials: The same for PostgreSQL.
         """
         _require_str("silo_id", silo_id)
         _require_str("membership", membership)
@@ -341,6 +344,7 @@ class SiloBase(Base):
             "heartbeat": heartbeat,
             "start_timeout": start_timeout,
             "redis_credentials": redis_credentials,
+            "postgres_credentials": postgres_credentials,
             "min_silos": min_silos,
             "storage": storage,
             "max_state": max_state,
@@ -412,6 +416,7 @@ class ClientBase(Base):
         max_pending: Optional[int] = None,
         start_timeout: Optional[Seconds] = None,
         redis_credentials: Optional[Credentials] = None,
+        postgres_credentials: Optional[Credentials] = None,
         transport: str = "http2",
         tls: Optional[Tls] = None,
         allow_plaintext: bool = False,
@@ -433,6 +438,7 @@ class ClientBase(Base):
             "max_pending": max_pending,
             "start_timeout": start_timeout,
             "redis_credentials": redis_credentials,
+            "postgres_credentials": postgres_credentials,
             "transport": transport,
             "tls": tls,
             "allow_plaintext": allow_plaintext,
@@ -481,6 +487,7 @@ class MembershipBase:
         heartbeat: Optional[Seconds] = None,
         start_timeout: Optional[Seconds] = None,
         redis_credentials: Optional[Credentials] = None,
+        postgres_credentials: Optional[Credentials] = None,
         allow_plaintext: bool = False,
     ) -> None:
         options = {
@@ -489,6 +496,7 @@ class MembershipBase:
             "heartbeat": heartbeat,
             "start_timeout": start_timeout,
             "redis_credentials": redis_credentials,
+            "postgres_credentials": postgres_credentials,
             "allow_plaintext": allow_plaintext,
         }
         self._native = _quark.Membership(url, options)

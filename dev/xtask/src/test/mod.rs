@@ -1,4 +1,4 @@
-//! `test`: runs the tests in Rust, C, C++ and Python side by side, with one Redis, and prints their counts in the last
+//! `test`: runs the tests in Rust, C, C++ and Python side by side, with one Redis and one PostgreSQL, and prints their counts in the last
 //! line.
 //!
 //! `rust` and `python` make the jobs, `pool` runs them, and `counts` reads their output.
@@ -18,7 +18,7 @@ use rust::Program;
 use crate::args::Args;
 use crate::process::{self, Failure, Result, step, target};
 use crate::python::{Needs, Profile, Venv};
-use crate::{dist, dist_wheel, json_headers, redis};
+use crate::{dist, dist_wheel, json_headers, postgres, redis};
 
 /// Failed jobs are run a second time only if there are at most this many.
 const MAX_RETRIES: usize = 8;
@@ -57,9 +57,14 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     }
     let redis = redis::start()?;
     let url = std::env::var("QUARK_TEST_REDIS").unwrap_or_else(|_| redis.url());
+    let postgres = postgres::start()?;
+    let postgres_url = std::env::var("QUARK_TEST_POSTGRES").unwrap_or_else(|_| postgres.url());
     let depth = DEEP.into_iter().filter(|(name, _)| deep && std::env::var_os(name).is_none());
     for job in &mut jobs {
-        job.command.env("QUARK_TEST_REDIS", &url).envs(depth.clone());
+        job.command
+            .env("QUARK_TEST_REDIS", &url)
+            .env("QUARK_TEST_POSTGRES", &postgres_url)
+            .envs(depth.clone());
     }
     let name = if dist { "dist-test" } else { "test" };
     let mut pool =

@@ -19,7 +19,16 @@ pub(super) struct Program {
 impl Program {
     /// Builds all programs of tests, and what they start.
     pub(super) fn build_all() -> Result<Vec<Self>> {
-        let mut build = cargo(&["build", "--lib", "--tests", "--examples", "--bin", "quark-test-redis"]);
+        let mut build = cargo(&[
+            "build",
+            "--lib",
+            "--tests",
+            "--examples",
+            "--bin",
+            "quark-test-redis",
+            "--bin",
+            "quark-test-postgres",
+        ]);
         build.args(WORKSPACE).arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
         step("Rust build", || {
             let output = build.output().map_err(|error| process::not_started(&build, &error))?;

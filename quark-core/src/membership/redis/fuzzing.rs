@@ -4,7 +4,7 @@ use ::redis::{RedisError, Value};
 
 pub(crate) use super::connection::fuzzing::read_slots_and_redirects;
 use super::store_error::StoreError;
-use super::subscription::ChannelEvents;
+use crate::membership::shared_rows::subscription::ChannelEvents;
 use crate::types::names::SiloId;
 
 /// Channel messages, one per line.
@@ -43,7 +43,7 @@ pub(crate) fn redis_answers(bytes: &[u8]) {
     read_slots_and_redirects(&value);
     if let Value::ServerError(error) = value {
         let error = StoreError::from(RedisError::from(error));
-        let _ = (error.is_permanent(), error.is_permission_denied(), error.is_disconnect());
+        let _ = (error.is_permanent(), error.is_disconnect());
         assert!(!error.to_string().is_empty());
     }
 }

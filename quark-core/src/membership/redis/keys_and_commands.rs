@@ -3,38 +3,38 @@
 //! Each command uses at most one key, because a Redis Cluster has its keys on several nodes. The exception is the read
 //! of many rows from a single server. Pipelines are not transactions; operations that must be atomic are scripts.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ::redis::aio::{PubSubSink, PubSubStream};
 use ::redis::{Pipeline, Value};
 use futures_util::StreamExt as _;
 
-use super::agent::{MAX_OVERDUE, SCAN_COUNT, VOTE_TTL};
-use super::change_log::{self, ChangeRecord, ChangeSet};
 use super::connection::{CommandConnection, Connector, RESPONSE_TIMEOUT, ScanCursor};
 use super::lua_scripts::{CLAIM_ROW, DELETE_ROW, RAISE_COUNTER, VOTE, WRITE_ROW};
-use super::store::{Announcement, MembershipStore, StoreBackend, StoreState, Subscription, WriteOutcome};
-use super::store_error::StoreResult;
+use super::store_error::{PERMISSION_ADVICE, StoreError as RedisStoreError};
 use crate::membership::failure_detector::SiloRow;
+use crate::membership::shared_rows::agent::{MAX_OVERDUE, SCAN_COUNT, VOTE_TTL};
+use crate::membership::shared_rows::change_log::{self, ChangeRecord, ChangeSet};
+use crate::membership::shared_rows::store::{
+    Announcement, MembershipStore, StoreBackend, StoreState, Subscription, WriteOutcome, millis,
+};
+use crate::membership::shared_rows::store_error::{StoreError, StoreResult};
+use crate::membership::shared_rows::unreadable_rows::UnreadableRows;
 use crate::membership::{RedisCredentials, RedisUrl};
 use crate::metrics::Durations;
 use crate::silo_info::SiloInfo;
-use crate::telemetry::MEMBERSHIP;
 use crate::types::error::{ErrorKind, Result};
 use crate::types::names::SiloId;
 
 /// Maximum number of rows read by one command.
 const MAX_ROWS_PER_COMMAND: usize = 256;
-/// Maximum number of ids whose unreadable rows are logged.
-const MAX_LOGGED_IDS: usize = 1_024;
 
 /// The address of Redis and the names of the cluster's keys. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct RedisBackend(Arc<RedisBackendInner>);
+pub(in crate::membership) struct RedisBackend(Arc<RedisBackendInner>);
 
 struct RedisBackendInner {
     connector: Connector,
@@ -44,7 +44,7 @@ struct RedisBackendInner {
 }
 
 impl RedisBackend {
-    pub(super) fn new(
+    pub(in crate::membership) fn new(
         url: RedisUrl,
         credentials: Option<RedisCredentials>,
         cluster: &str,
@@ -93,16 +93,6 @@ impl RedisBackend {
     }
 }
 
-impl Announcement {
-    /// The prefix of the message: `join:<silo id>` or `leave:<silo id>`.
-    pub(super) const fn as_str(self) -> &'static str {
-        match self {
-            Self::Join => "join",
-            Self::Leave => "leave",
-        }
-    }
-}
-
 impl fmt::Display for RedisBackend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.connector.url().fmt(f)
@@ -110,6 +100,7 @@ impl fmt::Display for RedisBackend {
 }
 
 impl StoreBackend for RedisBackend {
+    const NAME: &'static str = "redis";
     type Store = RedisMembershipStore;
     type Subscription = RedisSubscription;
 
@@ -129,9 +120,17 @@ impl StoreBackend for RedisBackend {
         let (sink, messages) = self.0.connector.subscribe(&channels).await?.split();
         Ok(RedisSubscription { sink, messages })
     }
+
+    fn advice(&self, error: &StoreError) -> String {
+        let cluster = &self.0.cluster;
+        match error.to_string().ends_with(PERMISSION_ADVICE) {
+            true => format!(", with the keys ~{cluster}:* and the channels &{cluster}:*"),
+            false => String::new(),
+        }
+    }
 }
 
-pub(super) struct RedisSubscription {
+pub(in crate::membership) struct RedisSubscription {
     sink: PubSubSink,
     messages: PubSubStream,
 }
@@ -163,10 +162,10 @@ fn first_command(pipe: &Pipeline) -> String {
 
 /// A timestamp from Redis's clock, in milliseconds.
 #[derive(Clone, Copy)]
-pub(super) struct RedisTime(i64);
+pub(in crate::membership) struct RedisTime(i64);
 
 #[derive(Clone)]
-pub(super) struct RedisMembershipStore {
+pub(in crate::membership) struct RedisMembershipStore {
     backend: RedisBackend,
     connection: CommandConnection,
 }
@@ -177,7 +176,7 @@ impl RedisMembershipStore {
         let result = pipe.query_async(&mut self.connection.clone()).await;
         let error = result.as_ref().err().map(|_| ErrorKind::MembershipUnavailable);
         self.backend.0.durations.record("redis", &first_command(&pipe), error, began.elapsed());
-        Ok(result?)
+        Ok(result.map_err(RedisStoreError::from)?)
     }
 
     async fn time(&self) -> StoreResult<RedisTime> {
@@ -222,23 +221,15 @@ impl RedisMembershipStore {
     }
 
     fn parse_row(&self, id: &SiloId, value: &Value, counter: u64) -> SiloRow {
-        let read = match value {
-            Value::Nil => return SiloRow::Missing { counter },
-            Value::BulkString(bytes) => std::str::from_utf8(bytes)
-                .map_err(|error| error.to_string())
-                .and_then(|json| SiloInfo::from_json(json).map_err(|error| error.message().to_owned())),
-            _ => Err("it is no text".to_owned()),
-        };
-        match read {
-            Ok(info) if info.silo_id == *id => SiloRow::Readable(Arc::new(info)),
-            Ok(_) => self.unreadable(id, "it is the row of another silo"),
-            Err(reason) => self.unreadable(id, &reason),
+        let unreadable = &self.backend.0.unreadable;
+        match value {
+            Value::Nil => SiloRow::Missing { counter },
+            Value::BulkString(bytes) => match std::str::from_utf8(bytes) {
+                Ok(json) => unreadable.parse(id, json),
+                Err(error) => unreadable.record(id, &error.to_string()),
+            },
+            _ => unreadable.record(id, "it is no text"),
         }
-    }
-
-    fn unreadable(&self, id: &SiloId, reason: &str) -> SiloRow {
-        self.backend.0.unreadable.record(id, reason);
-        SiloRow::Unreadable
     }
 
     /// Reads the incarnation counters of these ids.
@@ -363,7 +354,7 @@ impl MembershipStore for RedisMembershipStore {
     async fn announce(&self, announcement: Announcement, id: &SiloId) -> StoreResult<()> {
         self.raise_version(std::slice::from_ref(id)).await?;
         let mut pipe = ::redis::pipe();
-        let message = format!("{}:{id}", announcement.as_str());
+        let message = announcement.message(id);
         pipe.cmd("PUBLISH").arg(self.backend.membership_channel()).arg(message).ignore();
         self.run(pipe).await
     }
@@ -494,25 +485,4 @@ fn row_content(value: Value) -> Vec<u8> {
         Value::BulkString(bytes) => bytes,
         _ => Vec::new(),
     }
-}
-
-/// Counts unreadable rows and logs each id once.
-#[derive(Default)]
-struct UnreadableRows {
-    count: AtomicU64,
-    logged: Mutex<HashSet<SiloId>>,
-}
-
-impl UnreadableRows {
-    fn record(&self, id: &SiloId, reason: &str) {
-        let count = self.count.fetch_add(1, Ordering::Relaxed) + 1;
-        let mut logged = self.logged.lock().expect("no panic while locked");
-        if logged.len() < MAX_LOGGED_IDS && logged.insert(id.clone()) {
-            tracing::warn!(target: MEMBERSHIP, silo = %id, error = reason, count, "silo row skipped: it cannot be read");
-        }
-    }
-}
-
-fn millis(duration: Duration) -> i64 {
-    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX).max(1)
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ::redis::{ErrorKind, RedisError, ServerError};
 
+use crate::membership::shared_rows;
 use crate::types::endpoint::Endpoint;
 
 /// A Redis error. The connection is dropped after any error, because it does not recover from a timeout, a read-only
@@ -88,10 +89,6 @@ impl StoreError {
         error.clone().into_server_errors()?.first().map(|(_, error)| error.clone())
     }
 
-    pub(super) fn is_permission_denied(&self) -> bool {
-        matches!(&self.cause, Cause::Redis(error) if code_and_message(error).0 == "NOPERM")
-    }
-
     /// Returns true if the server refused a command because of its role or state. Another server, or this one after a
     /// moment, may accept it.
     pub(super) fn is_refused_by_state(&self) -> bool {
@@ -108,6 +105,9 @@ impl StoreError {
 
 /// Parts of `ERR` messages that mean a permanent error, because the server is not of the expected kind.
 const PERMANENT_MESSAGES: [&str; 4] = ["AUTH", "DB index", "unknown command", "cluster support disabled"];
+
+pub(super) const PERMISSION_ADVICE: &str =
+    "; docs/REDIS.md has the ACL line of a user that may do all that is needed";
 
 const UNEXPECTED_RESPONSE: &str = "an answer of another kind than expected; is this a Redis, and are the cluster's keys used by nothing else?";
 
@@ -146,7 +146,7 @@ fn advice(error: &RedisError, code: &str, message: &str) -> &'static str {
     match code {
         "NOAUTH" => "; the URL needs user:password@, or :password@ for the default user",
         "WRONGPASS" => "; the user or the password in the URL is wrong",
-        "NOPERM" => "; docs/REDIS.md has the ACL line of a user that may do all that is needed",
+        "NOPERM" => PERMISSION_ADVICE,
         "MOVED" | "CROSSSLOT" => "; this is a node of a cluster, which needs redis+cluster://",
         "READONLY" => "; this is a replica, and the primary is needed",
         "NOREPLICAS" => "; fewer replicas are connected than min-replicas-to-write demands",
@@ -158,6 +158,12 @@ fn advice(error: &RedisError, code: &str, message: &str) -> &'static str {
              certificate names"
         }
         _ => "",
+    }
+}
+
+impl From<StoreError> for shared_rows::store_error::StoreError {
+    fn from(error: StoreError) -> Self {
+        Self::new(error.to_string(), error.is_permanent()).with_disconnect(error.is_disconnect())
     }
 }
 

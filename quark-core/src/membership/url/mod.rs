@@ -2,6 +2,7 @@
 
 mod gossip;
 mod password_redaction;
+pub(super) mod postgres;
 pub(super) mod redis;
 mod static_and_memory;
 
@@ -10,6 +11,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use self::password_redaction::{redacted, scheme_only};
+pub use self::postgres::PostgresUrl;
 pub use self::redis::RedisUrl;
 use self::redis::is_redis_scheme;
 use crate::types::endpoint::Endpoint;
@@ -45,9 +47,11 @@ pub enum MembershipUrl {
         /// Maximum delay before each silo sees a change. Default 0.
         lag: Duration,
     },
+    /// Rows in PostgreSQL: `postgresql://user:password@host:port/database?option=value`, and the other forms that its clients read.
+    Postgres(PostgresUrl),
 }
 
-const FORMS: &str = "must be one of redis://host:port, redis+sentinel://host:port,…/service, \
+const FORMS: &str = "must be one of postgresql://user@host/database, redis://host:port, redis+sentinel://host:port,…/service, \
                      redis+cluster://host:port,… (each also with rediss for TLS), gossip://host:port?seed=host:port, \
                      static://id@host:port,… or memory://name";
 
@@ -55,6 +59,9 @@ impl FromStr for MembershipUrl {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
+        if PostgresUrl::is_meant(text) {
+            return PostgresUrl::new("membership", text).map(Self::Postgres);
+        }
         let (scheme, rest) =
             text.split_once("://").ok_or_else(|| Error::invalid("membership", redacted(text), FORMS))?;
         // The error must not quote the text, which may be a mistyped Redis URL with a password.
@@ -81,6 +88,7 @@ impl fmt::Display for MembershipUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Redis(url) => url.fmt(f),
+            Self::Postgres(url) => url.fmt(f),
             Self::Gossip { bind, seeds } => {
                 write!(f, "gossip://{bind}")?;
                 seeds

@@ -13,7 +13,11 @@ pub(super) fn scheme_only(text: &str) -> String {
 /// The text, or only its scheme if it may contain a password.
 pub(super) fn redacted(text: &str) -> String {
     let has_options = text.split(['?', '&']).skip(1).any(|option| !option.starts_with("seed="));
-    if has_options || text.contains('@') { scheme_only(text) } else { text.to_owned() }
+    if has_options || text.contains('@') || text.to_lowercase().contains("password") {
+        scheme_only(text)
+    } else {
+        text.to_owned()
+    }
 }
 
 /// The URL without its passwords. The rest is unchanged, so that parsing it again gives the same settings.

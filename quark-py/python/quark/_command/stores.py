@@ -14,7 +14,7 @@ def add_option(sub: argparse.ArgumentParser) -> None:
         "--storage",
         metavar="URL",
         default=_quark.variable("QUARK_STORAGE"),
-        help="sqlite:PATH or redis://HOST, as the silos have it (default: QUARK_STORAGE)",
+        help="postgresql://USER@HOST/DATABASE, sqlite:PATH or redis://HOST, as the silos have it (default: QUARK_STORAGE)",
     )
 
 

@@ -12,7 +12,7 @@ use crate::types::endpoint::Endpoint;
 
 /// The position of a scan. In a cluster the nodes are scanned one after the other.
 #[derive(Default)]
-pub(in crate::membership::redis) struct ScanCursor {
+pub(in crate::membership) struct ScanCursor {
     position: u64,
     /// The remaining nodes, the current one last. `None` at the start, and for a single server.
     nodes: Option<Vec<Endpoint>>,

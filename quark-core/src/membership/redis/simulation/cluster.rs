@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::process::Process;
 use super::store::{SimulatedBackend, SimulatedStore};
-use crate::membership::redis::RedisMembership;
+use crate::membership::shared_rows::RowMembership;
 use crate::membership::{MembershipConfig, Provider as _, Role, ViewPublisher};
 use crate::silo_info::SiloInfo;
 use crate::silo_info::probe_result::{Probe, Prober};
@@ -107,7 +107,7 @@ pub(super) struct SimulatedSilo {
     pub(super) endpoint: Endpoint,
     pub(super) process: Arc<Process>,
     pub(super) views: ViewPublisher,
-    provider: Arc<RedisMembership<SimulatedBackend>>,
+    provider: Arc<RowMembership<SimulatedBackend>>,
     network: SimulatedNetwork,
 }
 
@@ -139,7 +139,7 @@ impl SimulatedSilo {
         let id = &role.id().clone();
         let process = Arc::new(Process::default());
         let backend = store.backend_for(id, &process, skew);
-        let provider = Arc::new(RedisMembership::at(backend, MembershipConfig::default()));
+        let provider = Arc::new(RowMembership::at(backend, MembershipConfig::default()));
         let views = ViewPublisher::default();
         let host = ListeningSilo { id: id.clone(), process: process.clone(), views: views.clone() };
         let previous = network.lock().listening.insert(endpoint.clone(), host.clone());

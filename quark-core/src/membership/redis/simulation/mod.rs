@@ -16,7 +16,7 @@ use std::ops::Range;
 use self::random_faults::{RunReport, simulate};
 
 /// A store for the contract tests.
-pub(super) fn test_store() -> impl super::store::StoreBackend {
+pub(in crate::membership) fn test_store() -> impl crate::membership::shared_rows::store::StoreBackend {
     let store = store::SimulatedStore::default();
     store.backend_for(&"somebody".parse().unwrap(), &Default::default(), time::Duration::ZERO)
 }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::cluster::{SimulatedNetwork, SimulatedSilo};
 use super::process::Process;
 use super::store::SimulatedStore;
-use crate::membership::redis::store::{MembershipStore as _, StoreBackend as _, WriteOutcome};
+use crate::membership::shared_rows::store::{MembershipStore as _, StoreBackend as _, WriteOutcome};
 use crate::silo_info::SiloInfo;
 use crate::types::names::SiloId;
 
@@ -165,7 +165,7 @@ async fn row_18_a_restart_takes_over_at_once_and_late_writes_of_the_earlier_inca
     let state = late.read_state(None, Duration::from_secs(30)).await.unwrap();
     let written = late.write_row(&earlier, state.now, Duration::from_secs(30)).await.unwrap();
     assert!(matches!(written, WriteOutcome::Conflict(_)));
-    late.announce(crate::membership::redis::store::Announcement::Leave, &id("b")).await.unwrap();
+    late.announce(crate::membership::shared_rows::store::Announcement::Leave, &id("b")).await.unwrap();
     late.connect().await.unwrap();
     cluster.assert_stable(Duration::from_secs(60)).await;
     assert!(cluster.silos.iter().all(|silo| silo.visible_silos().contains(&(id("b"), later))));

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 pub(super) use self::operations::SimulatedBackend;
 use super::process::Process;
 use crate::membership::failure_detector::SiloRow;
-use crate::membership::redis::change_log::{self, ChangeRecord};
+use crate::membership::shared_rows::change_log::{self, ChangeRecord};
 use crate::silo_info::SiloInfo;
 use crate::types::names::SiloId;
 

@@ -12,13 +12,13 @@ use tokio::time::Instant;
 
 use super::{SimulatedStore, StoreData, StoredRow};
 use crate::membership::failure_detector::SiloRow;
-use crate::membership::redis::agent::{MAX_OVERDUE, VOTE_TTL};
-use crate::membership::redis::change_log::{self, ChangeRecord, ChangeSet};
 use crate::membership::redis::simulation::process::{Process, Task};
-use crate::membership::redis::store::{
+use crate::membership::shared_rows::agent::{MAX_OVERDUE, VOTE_TTL};
+use crate::membership::shared_rows::change_log::{self, ChangeRecord, ChangeSet};
+use crate::membership::shared_rows::store::{
     Announcement, MembershipStore, StoreBackend, StoreState, Subscription, WriteOutcome,
 };
-use crate::membership::redis::store_error::{StoreError, StoreResult};
+use crate::membership::shared_rows::store_error::{StoreError, StoreResult};
 use crate::silo_info::SiloInfo;
 use crate::types::names::SiloId;
 
@@ -94,6 +94,7 @@ impl fmt::Display for SimulatedBackend {
 }
 
 impl StoreBackend for SimulatedBackend {
+    const NAME: &'static str = "redis";
     type Store = Self;
     type Subscription = mpsc::UnboundedReceiver<String>;
 
@@ -227,7 +228,7 @@ impl MembershipStore for SimulatedBackend {
 
     async fn announce(&self, announcement: Announcement, id: &SiloId) -> StoreResult<()> {
         self.raise_version(std::slice::from_ref(id)).await?;
-        self.store.publish(&format!("{}:{id}", announcement.as_str()));
+        self.store.publish(&announcement.message(id));
         Ok(())
     }
 

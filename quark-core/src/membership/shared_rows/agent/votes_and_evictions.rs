@@ -1,19 +1,19 @@
-//! Carries out the actions of the failure detector in Redis: votes, suspicions and evictions.
+//! Carries out the actions of the failure detector in the store: votes, suspicions and evictions.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::RedisAgent;
+use super::Agent;
 use super::heartbeat::max_write_interval;
 use crate::membership::failure_detector::{Action, SiloRow};
-use crate::membership::redis::store::{MembershipStore, StoreBackend};
-use crate::membership::redis::store_error::StoreError;
+use crate::membership::shared_rows::store::{MembershipStore, StoreBackend};
+use crate::membership::shared_rows::store_error::StoreError;
 use crate::silo_info::SiloStatus;
 
 /// Lifetime of a vote that the voter does not repeat.
-pub(in crate::membership::redis) const VOTE_TTL: Duration = Duration::from_secs(6);
+pub(in crate::membership) const VOTE_TTL: Duration = Duration::from_secs(6);
 
-impl<V: StoreBackend> RedisAgent<V> {
+impl<V: StoreBackend> Agent<V> {
     pub(super) async fn perform_actions(&mut self, actions: Vec<Action>) -> Result<(), StoreError> {
         let mut rows_to_read = BTreeSet::new();
         let mut store_actions = Vec::new();
@@ -70,17 +70,17 @@ impl<V: StoreBackend> RedisAgent<V> {
         Ok(())
     }
 
-    /// Checks the liveness of silos through Redis when no peer answers. Suspected silos write to Redis at once.
+    /// Checks the liveness of silos through the store when no peer answers. Suspected silos write to the store at once.
     pub(super) async fn confirm_failures_by_store(&mut self) -> Result<(), StoreError> {
         let Some(store) = self.connection.store.clone() else { return Ok(()) };
         let index = self.await_store(store.index()).await?;
         let max_interval = max_write_interval(&self.config);
-        // After a reconnect, Redis may not have received writes of live silos yet.
+        // After a reconnect, the store may not have received writes of live silos yet.
         let max_interval =
             Some(max_interval).filter(|max_interval| self.connection.since.elapsed() >= *max_interval);
         let now = self.monitor.now();
         self.monitor.detector.confirm_by_store(now, &index.into_iter().collect(), max_interval);
-        // A live silo answers a suspicion with a write to Redis, which the next check sees.
+        // A live silo answers a suspicion with a write to the store, which the next check sees.
         let suspects: Vec<_> = self.monitor.detector.unresponsive(now).cloned().collect();
         for silo in suspects {
             store.publish_suspicion(&silo.silo_id, silo.incarnation).await?;

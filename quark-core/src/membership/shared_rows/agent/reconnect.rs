@@ -1,19 +1,19 @@
-//! Decides when to connect to Redis again after a lost connection or an error.
+//! Decides when to connect to the store again after a lost connection or an error.
 
 use std::time::SystemTime;
 
 use tokio::time::Instant;
 
-use super::RedisAgent;
-use crate::membership::redis::store::StoreBackend;
-use crate::membership::redis::store_error::StoreError;
+use super::Agent;
+use crate::membership::shared_rows::store::StoreBackend;
+use crate::membership::shared_rows::store_error::StoreError;
 use crate::telemetry::MEMBERSHIP;
 use crate::types::backoff::Backoff;
 
 /// Maximum number of immediate reconnects after the server closes a connection. If all fail, an outage begins.
 const RECONNECTS: u32 = 3;
 
-/// The connection to Redis, or the state of the reconnect.
+/// The connection to the store, or the state of the reconnect.
 pub(super) struct StoreConnection<S> {
     pub(super) store: Option<S>,
     /// When the last connection was established.
@@ -36,7 +36,7 @@ impl<S> Default for StoreConnection<S> {
     }
 }
 
-impl<V: StoreBackend> RedisAgent<V> {
+impl<V: StoreBackend> Agent<V> {
     pub(super) async fn connect(&mut self) -> Result<(), StoreError> {
         let backend = self.backend.clone();
         let store = self.await_store(backend.connect()).await?;
@@ -46,7 +46,7 @@ impl<V: StoreBackend> RedisAgent<V> {
         self.read_all_rows(&store).await?;
         self.connection.backoff.reset();
         if self.connection.outage.take().is_some() {
-            tracing::info!(target: MEMBERSHIP, "redis is back");
+            tracing::info!(target: MEMBERSHIP, "{} is back", V::NAME);
         }
         Ok(())
     }
@@ -64,7 +64,7 @@ impl<V: StoreBackend> RedisAgent<V> {
             }
         }
         if self.connection.backoff.attempts() == 0 {
-            tracing::warn!(target: MEMBERSHIP, %error, "redis is unavailable; the last view remains valid");
+            tracing::warn!(target: MEMBERSHIP, %error, "{} is unavailable; the last view remains valid", V::NAME);
         }
         if self.connection.store.take().is_some() {
             // Only probes of the peers can now show whether the local silo is isolated.

@@ -47,7 +47,7 @@ pub(super) async fn claim(
         let (row, content, counter) = store.read_row(&info.silo_id).await?;
         let is_row_lost = matches!(row, SiloRow::Missing { .. }) && counter > 0;
         if is_row_lost && may_wait() && wrote_recently(store, info, config).await? {
-            // Redis has lost the row of a silo that may be alive. A live silo reacts to a suspicion by
+            // The store has lost the row of a silo that may be alive. A live silo reacts to a suspicion by
             // writing its row again.
             store.publish_suspicion(&info.silo_id, counter).await?;
             tokio::time::sleep(RETRY_INTERVAL).await;

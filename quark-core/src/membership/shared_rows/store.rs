@@ -1,8 +1,7 @@
-//! The interface through which `agent` and `silo_id_claim` access the rows of silos. `keys_and_commands` implements it
-//! for Redis, the simulation has its own implementation, and both pass the tests in `store_contract_tests`.
+//! The interface through which `agent` and `silo_id_claim` access the rows of silos. Redis, PostgreSQL and a simulation of
+//! Redis implement it, and pass the tests in `store_contract_tests`.
 //!
-//! A store, here, is Redis or its simulation. It makes no decisions. All its timestamps come from its own clock, so
-//! clocks of different machines are never compared.
+//! A store makes no decisions. All its timestamps come from its own clock, so clocks of different machines are never compared.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,19 +11,27 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use super::change_log::ChangeSet;
-use super::store_error::StoreResult;
+use super::store_error::{StoreError, StoreResult};
 use crate::membership::failure_detector::SiloRow;
 use crate::silo_info::SiloInfo;
 use crate::types::names::SiloId;
 
 /// The address of a store, which creates connections and subscriptions. Cheap to clone.
-pub(super) trait StoreBackend: fmt::Display + Clone + Send + Sync + 'static {
+pub(in crate::membership) trait StoreBackend:
+    fmt::Display + Clone + Send + Sync + 'static
+{
+    /// The kind of server, for the log.
+    const NAME: &'static str;
     type Store: MembershipStore;
     type Subscription: Subscription;
 
     fn connect(&self) -> impl Future<Output = StoreResult<Self::Store>> + Send;
     /// Subscribes to the two membership channels.
     fn subscribe(&self) -> impl Future<Output = StoreResult<Self::Subscription>> + Send;
+    /// Returns what the error of a start adds to an error of the store.
+    fn advice(&self, _error: &StoreError) -> String {
+        String::new()
+    }
     /// Wraps a task of the silo. Simulations use this to suspend a process.
     fn wrap_task(&self, work: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
         work
@@ -32,7 +39,7 @@ pub(super) trait StoreBackend: fmt::Display + Clone + Send + Sync + 'static {
 }
 
 /// A subscription to the membership channels. Messages may be lost, duplicated, forged or late.
-pub(super) trait Subscription: Send {
+pub(in crate::membership) trait Subscription: Send {
     /// Returns the next message, or `None` if the connection is lost. Cancel-safe.
     fn next(&mut self) -> impl Future<Output = Option<String>> + Send;
     /// Returns true if the server still answers.
@@ -41,7 +48,7 @@ pub(super) trait Subscription: Send {
 
 /// A connection to the store. Cheap to clone; clones share the connection. An operation that returns an error may still
 /// have taken effect.
-pub(super) trait MembershipStore: Clone + Send + Sync + 'static {
+pub(in crate::membership) trait MembershipStore: Clone + Send + Sync + 'static {
     type Time: Copy + Send + Sync;
     /// The content of a row when it was read, for compare-and-swap operations.
     type RowContent: Send + Sync;
@@ -135,19 +142,19 @@ pub(super) trait MembershipStore: Clone + Send + Sync + 'static {
 }
 
 /// The state that a silo reads with each heartbeat.
-pub(super) struct StoreState<Time> {
-    pub(super) own_row: SiloRow,
+pub(in crate::membership) struct StoreState<Time> {
+    pub(in crate::membership) own_row: SiloRow,
     /// The incarnation counter of the silo's id.
-    pub(super) counter: u64,
+    pub(in crate::membership) counter: u64,
     /// The store's clock, which also provides the timestamps in the index.
-    pub(super) now: Time,
-    pub(super) version: Option<i64>,
+    pub(in crate::membership) now: Time,
+    pub(in crate::membership) version: Option<i64>,
     /// Silos in the index that have not written within the last `ttl`.
-    pub(super) overdue: Vec<SiloId>,
+    pub(in crate::membership) overdue: Vec<SiloId>,
 }
 
 /// The result of writing a row.
-pub(super) enum WriteOutcome {
+pub(in crate::membership) enum WriteOutcome {
     /// The row of this incarnation and its index entry existed before.
     Refreshed,
     /// The row of this incarnation or its index entry is new.
@@ -158,7 +165,21 @@ pub(super) enum WriteOutcome {
 
 /// A message on the membership channel.
 #[derive(Clone, Copy)]
-pub(super) enum Announcement {
+pub(in crate::membership) enum Announcement {
     Join,
     Leave,
+}
+
+impl Announcement {
+    pub(in crate::membership) fn message(self, id: &SiloId) -> String {
+        match self {
+            Self::Join => format!("join:{id}"),
+            Self::Leave => format!("leave:{id}"),
+        }
+    }
+}
+
+/// Returns a lifetime as stores take it: in milliseconds, and at least one.
+pub(in crate::membership) fn millis(duration: Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX).max(1)
 }

@@ -1,15 +1,16 @@
-//! Contract tests for stores. They run against Redis and against the store of the simulation.
+//! Contract tests for stores. They run against Redis, PostgreSQL and the store of the simulation.
 //!
-//! `QUARK_TEST_REDIS` is the URL of a Redis server.
+//! `QUARK_TEST_REDIS` and `QUARK_TEST_POSTGRES` are the URLs of the servers.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::agent::find_originals;
-use super::keys_and_commands::RedisBackend;
 use super::store::{Announcement, MembershipStore, StoreBackend, Subscription as _, WriteOutcome};
-use crate::membership::MembershipUrl;
 use crate::membership::failure_detector::SiloRow;
+use crate::membership::postgres::PostgresRows;
+use crate::membership::redis::RedisBackend;
+use crate::membership::{MembershipConfig, MembershipUrl, PostgresUrl};
 use crate::silo_info::SiloInfo;
 use crate::types::names::SiloId;
 
@@ -58,9 +59,19 @@ fn redis() -> RedisBackend {
     RedisBackend::new(url, None, &format!("suite-{}", uuid::Uuid::new_v4()), Arc::default()).unwrap()
 }
 
+fn postgres() -> PostgresRows {
+    let url = std::env::var("QUARK_TEST_POSTGRES").expect("QUARK_TEST_POSTGRES names a PostgreSQL for tests");
+    let config = MembershipConfig {
+        cluster: format!("suite-{}", uuid::Uuid::new_v4()),
+        ..MembershipConfig::default()
+    };
+    PostgresRows::new(PostgresUrl::new("membership", &url).unwrap(), &config, Arc::default()).unwrap()
+}
+
 macro_rules! suite {
     ($($case:ident)+) => {
         mod in_redis { $(#[tokio::test] async fn $case() { super::$case(super::redis()).await })+ }
+        mod in_postgres { $(#[tokio::test] async fn $case() { super::$case(super::postgres()).await })+ }
         mod in_simulations { $(#[tokio::test] async fn $case() { super::$case(crate::membership::redis::simulation::test_store()).await })+ }
     };
 }

@@ -4,25 +4,25 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::RedisAgent;
+use super::Agent;
 use super::row_reads::RowPresence;
 use crate::membership::MembershipConfig;
 use crate::membership::failure_detector::SiloRow;
-use crate::membership::redis::store::{Announcement, MembershipStore, StoreBackend, WriteOutcome};
-use crate::membership::redis::store_error::StoreError;
+use crate::membership::shared_rows::store::{Announcement, MembershipStore, StoreBackend, WriteOutcome};
+use crate::membership::shared_rows::store_error::StoreError;
 use crate::types::names::SiloId;
 
 /// Maximum number of overdue silos checked by one heartbeat. A silo is overdue if its index entry is older than `ttl`.
-pub(in crate::membership::redis) const MAX_OVERDUE: usize = 16;
+pub(in crate::membership) const MAX_OVERDUE: usize = 16;
 /// Number of rows that each heartbeat reads even if no change is known.
 const ROWS_VERIFIED_PER_HEARTBEAT: usize = 8;
 
 /// Maximum interval between two writes of a live silo.
-pub(in crate::membership::redis) fn max_write_interval(config: &MembershipConfig) -> Duration {
+pub(in crate::membership) fn max_write_interval(config: &MembershipConfig) -> Duration {
     config.heartbeat.mul_f64(1.1)
 }
 
-impl<V: StoreBackend> RedisAgent<V> {
+impl<V: StoreBackend> Agent<V> {
     /// The heartbeat interval, shortened randomly by up to 10 %, so that silos do not write simultaneously.
     pub(super) fn heartbeat_delay(&self) -> Duration {
         self.config.heartbeat.mul_f64(0.9 + fastrand::f64() / 10.0)
@@ -98,7 +98,7 @@ impl<V: StoreBackend> RedisAgent<V> {
         let local = local.clone();
         match self.await_store(store.write_row(&local, now, self.config.ttl)).await? {
             WriteOutcome::Refreshed => self.is_announcement_pending = is_announcement_pending,
-            // Redis lost the row, or the row contained an earlier incarnation. The announcement stays pending, so that
+            // The store lost the row, or the row contained an earlier incarnation. The announcement stays pending, so that
             // the other silos learn of this incarnation.
             WriteOutcome::Created => {}
             WriteOutcome::Conflict(conflicting) => {

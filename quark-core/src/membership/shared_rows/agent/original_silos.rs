@@ -7,20 +7,20 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::RedisAgent;
+use super::Agent;
 use crate::membership::failure_detector::{FailureDetector, SiloRow};
-use crate::membership::redis::store::{Announcement, MembershipStore, StoreBackend};
-use crate::membership::redis::store_error::{StoreError, StoreResult};
+use crate::membership::shared_rows::store::{Announcement, MembershipStore, StoreBackend};
+use crate::membership::shared_rows::store_error::{StoreError, StoreResult};
 use crate::membership::weight_and_drain::unsupported_weight;
 use crate::silo_info::{DEFAULT_VIRTUAL_NODES, SiloInfo, SiloStatus};
 use crate::types::error::Error;
 use crate::types::names::SiloId;
 
 /// Approximate number of keys examined by one step of a scan.
-pub(in crate::membership::redis) const SCAN_COUNT: usize = 1_000;
+pub(in crate::membership) const SCAN_COUNT: usize = 1_000;
 /// Interval at which the elected silo scans for original silos.
 pub(super) const SCAN_INTERVAL: Duration = Duration::from_secs(60);
-/// Pause between two steps of a scan, to limit the load on Redis regardless of the number of keys.
+/// Pause between two steps of a scan, to limit the load on the store regardless of the number of keys.
 const SCAN_PAUSE: Duration = Duration::from_millis(10);
 /// Maximum number of scan steps at startup, if no native silo is running yet. The elected silo scans all keys later.
 /// The number is small, because a whole cluster may start at once.
@@ -42,7 +42,7 @@ impl FailureDetector {
     }
 }
 
-impl<V: StoreBackend> RedisAgent<V> {
+impl<V: StoreBackend> Agent<V> {
     #[expect(clippy::unnecessary_wraps, reason = "one of several event handlers, most of which can fail")]
     pub(super) fn start_scan(&mut self) -> Result<(), StoreError> {
         if self.monitor.detector.is_elected() {
@@ -80,7 +80,7 @@ impl<V: StoreBackend> RedisAgent<V> {
 ///
 /// If a native silo is running, returns an empty list: the elected silo adds original silos to the index sooner or
 /// later, and their rows are read then. Otherwise, and always if `exhaustive`, also scans the keys.
-pub(in crate::membership::redis) async fn find_originals<S: MembershipStore>(
+pub(in crate::membership) async fn find_originals<S: MembershipStore>(
     store: &S,
     exhaustive: bool,
 ) -> StoreResult<Vec<SiloRow>> {
@@ -110,7 +110,7 @@ pub(in crate::membership::redis) async fn find_originals<S: MembershipStore>(
 }
 
 /// Rejects a weight other than the default if the cluster has an original silo.
-pub(in crate::membership::redis) fn check_beside_originals(
+pub(in crate::membership) fn check_beside_originals(
     info: &SiloInfo,
     originals: &[SiloRow],
 ) -> Result<(), Error> {

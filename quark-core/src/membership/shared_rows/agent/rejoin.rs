@@ -3,15 +3,15 @@
 
 use tokio::time::Instant;
 
-use super::RedisAgent;
-use crate::membership::redis::silo_id_claim::{ClaimError, claim};
-use crate::membership::redis::store::StoreBackend;
-use crate::membership::redis::store_error::StoreError;
+use super::Agent;
+use crate::membership::shared_rows::silo_id_claim::{ClaimError, claim};
+use crate::membership::shared_rows::store::StoreBackend;
+use crate::membership::shared_rows::store_error::StoreError;
 use crate::membership::weight_and_drain::restart_drain;
 use crate::silo_info::probe_result::Probe;
 use crate::telemetry::MEMBERSHIP;
 
-impl<V: StoreBackend> RedisAgent<V> {
+impl<V: StoreBackend> Agent<V> {
     /// Recovers an expired lease as soon as the local silo is known to be a member.
     pub(super) async fn recover_lease(&mut self) -> Result<(), StoreError> {
         if self.connection.store.is_some() {
@@ -21,7 +21,7 @@ impl<V: StoreBackend> RedisAgent<V> {
             }
         }
         self.apply_actions().await;
-        // If Redis is unavailable, contact with a quorum is sufficient.
+        // If the store is unavailable, contact with a quorum is sufficient.
         let is_confirmed = self.connection.store.is_some() || self.monitor.has_quorum(|_| false);
         if is_confirmed && !self.monitor.detector.is_evicted() {
             self.views.lease().grant();
@@ -38,7 +38,7 @@ impl<V: StoreBackend> RedisAgent<V> {
             && self.prober.probe(&info.silo_id, replacement, self.config.probe_timeout).await
                 == Probe::Answered
         {
-            // The other process answers, so the id is in use, even if Redis has lost that process's row.
+            // The other process answers, so the id is in use, even if the store has lost that process's row.
             self.monitor.postpone_rejoin();
             return Ok(());
         }

@@ -1,12 +1,12 @@
-//! Redis credentials that can change and are therefore requested for each connection.
+//! Credentials that can change and are therefore requested for each connection.
 
 use std::fmt;
 use std::sync::Arc;
 
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use super::MembershipUrl;
 use super::url::redis::Login;
+use super::{MembershipConfig, MembershipUrl};
 use crate::types::error::{Error, ErrorKind, Result};
 
 type CredentialsFn = dyn Fn() -> Result<(Option<String>, String)> + Send + Sync;
@@ -51,14 +51,40 @@ impl fmt::Debug for RedisCredentials {
     }
 }
 
-/// Checks that credentials can be used with this URL: it must be a Redis URL without a password.
-pub(super) fn check_url(url: &MembershipUrl) -> Result<()> {
+/// Callback that supplies the user and password for PostgreSQL, such as a token that expires. Allowed only if the URL has no
+/// password. It is called like [`RedisCredentials`].
+#[derive(Clone)]
+pub struct PostgresCredentials(RedisCredentials);
+
+impl PostgresCredentials {
+    /// `supply` returns the user (`None` for that of the URL) and the password. Its error becomes the reason for the failed
+    /// connection.
+    pub fn new(supply: impl Fn() -> Result<(Option<String>, String)> + Send + Sync + 'static) -> Self {
+        Self(RedisCredentials::new(supply))
+    }
+
+    pub(super) async fn request(&self) -> Result<Login> {
+        self.0.request().await
+    }
+}
+
+impl fmt::Debug for PostgresCredentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PostgresCredentials")
+    }
+}
+
+/// Checks that the credentials of a configuration can be used with this URL.
+pub(super) fn check_url(url: &MembershipUrl, config: &MembershipConfig) -> Result<()> {
     let problem = match url {
         MembershipUrl::Redis(url) => url.login.is_some().then_some("the membership URL has a password too"),
         _ => Some("the membership is not in Redis"),
     };
-    if let Some(problem) = problem {
+    if let Some(problem) = problem.filter(|_| config.redis_credentials.is_some()) {
         return Err(Error::invalid("redis_credentials", "", problem));
+    }
+    if config.postgres_credentials.is_some() && !matches!(url, MembershipUrl::Postgres(_)) {
+        return Err(Error::invalid("postgres_credentials", "", "the membership is not in PostgreSQL"));
     }
     Ok(())
 }

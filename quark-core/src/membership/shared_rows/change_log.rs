@@ -1,8 +1,8 @@
-//! The change log in Redis: the silos that changed with each version. A silo that knows the rows of some version reads
+//! The change log in the store: the silos that changed with each version. A silo that knows the rows of some version reads
 //! only those that changed since then. No I/O or clocks.
 //!
 //! Each record contains the versions before and after the change. Versions grow by random steps, so records form an
-//! unbroken chain only if none was lost. If the chain has a gap, because Redis was reset or a record was not
+//! unbroken chain only if none was lost. If the chain has a gap, because the store was reset or a record was not
 //! written, all rows are read.
 
 use std::collections::BTreeSet;
@@ -10,37 +10,37 @@ use std::collections::BTreeSet;
 use crate::types::names::SiloId;
 
 /// Approximate number of records that are retained.
-pub(super) const RETAINED_RECORDS: i64 = 1_024;
+pub(in crate::membership) const RETAINED_RECORDS: i64 = 1_024;
 
 /// The random step to the next version. With a fixed step, a replica that missed a change and became the primary could
 /// reach the same version with another change.
-pub(super) fn version_step() -> u32 {
+pub(in crate::membership) fn version_step() -> u32 {
     fastrand::u32(1..)
 }
 
 /// The oldest version that is retained.
-pub(super) fn oldest_retained(version: i64) -> i64 {
+pub(in crate::membership) fn oldest_retained(version: i64) -> i64 {
     version.saturating_sub(RETAINED_RECORDS * i64::from(u32::MAX / 2))
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ChangeRecord {
+pub(in crate::membership) struct ChangeRecord {
     after: i64,
     before: i64,
     id: SiloId,
 }
 
 impl ChangeRecord {
-    pub(super) fn new(before: i64, after: i64, id: &SiloId) -> Self {
+    pub(in crate::membership) fn new(before: i64, after: i64, id: &SiloId) -> Self {
         Self { after, before, id: id.clone() }
     }
 
     /// `before:after:id`. The id may contain colons.
-    pub(super) fn to_text(&self) -> String {
+    pub(in crate::membership) fn to_text(&self) -> String {
         format!("{}:{}:{}", self.before, self.after, self.id)
     }
 
-    pub(super) fn from_text(text: &str) -> Option<Self> {
+    pub(in crate::membership) fn from_text(text: &str) -> Option<Self> {
         let (before, rest) = text.split_once(':')?;
         let (after, id) = rest.split_once(':')?;
         Some(Self { before: before.parse().ok()?, after: after.parse().ok()?, id: SiloId::new(id).ok()? })
@@ -49,15 +49,15 @@ impl ChangeRecord {
 
 /// The silos that changed between two versions.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct ChangeSet {
-    /// The version after the last record, which is at least the version in Redis when it was read.
-    pub(super) version: i64,
-    pub(super) ids: BTreeSet<SiloId>,
+pub(in crate::membership) struct ChangeSet {
+    /// The version after the last record, which is at least the version in the store when it was read.
+    pub(in crate::membership) version: i64,
+    pub(in crate::membership) ids: BTreeSet<SiloId>,
 }
 
 impl ChangeSet {
     /// Collects the changes from `since` to `version`. Returns `None` if the records are incomplete.
-    pub(super) fn from_records(
+    pub(in crate::membership) fn from_records(
         records: impl IntoIterator<Item = ChangeRecord>,
         since: i64,
         version: i64,
@@ -73,7 +73,7 @@ impl ChangeSet {
             }
             ids.insert(record.id);
         }
-        // A version below `since` means that Redis was replaced or emptied.
+        // A version below `since` means that the store was replaced or emptied.
         let is_complete = after == version || (after > since && after > version);
         is_complete.then_some(Self { version: after, ids })
     }

@@ -1,7 +1,7 @@
 //! Maintains the subscription to the two membership channels and collects their messages for the agent.
 //!
-//! The crate `redis` neither notices a silent connection nor reports a failed resubscription, so the listener handles
-//! both. Messages only speed things up: lost, duplicate or forged ones do not change the outcome.
+//! The listener notices a silent connection, and subscribes again.
+//! Messages only speed things up: lost, duplicate or forged ones do not change the outcome.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -20,7 +20,7 @@ pub(super) const SUBSCRIPTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum and maximum delay between two batches of channel messages. A single join is seen at once, and the
 /// start of a whole cluster results in few views instead of one per silo.
 const EVENT_DELAY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
-/// The delay as a multiple of how long the last messages took to handle, to relieve a busy Redis.
+/// The delay as a multiple of how long the last messages took to handle, to relieve a busy store.
 const EVENT_DELAY_FACTOR: u32 = 10;
 /// Maximum number of buffered messages of each kind. If it is exceeded, the agent reads the change log.
 const MAX_IDS: usize = 1_024;
@@ -35,12 +35,12 @@ pub(super) struct ChannelBuffer {
 }
 
 #[derive(Default)]
-pub(super) struct ChannelEvents {
-    pub(super) joined: BTreeSet<SiloId>,
-    pub(super) left: BTreeSet<SiloId>,
-    pub(super) suspected: BTreeSet<(SiloId, u64)>,
+pub(in crate::membership) struct ChannelEvents {
+    pub(in crate::membership) joined: BTreeSet<SiloId>,
+    pub(in crate::membership) left: BTreeSet<SiloId>,
+    pub(in crate::membership) suspected: BTreeSet<(SiloId, u64)>,
     /// Messages may be missing, because the subscription is new or a set was full.
-    pub(super) is_incomplete: bool,
+    pub(in crate::membership) is_incomplete: bool,
 }
 
 impl ChannelBuffer {
@@ -66,7 +66,7 @@ impl ChannelBuffer {
 }
 
 impl ChannelEvents {
-    pub(super) fn add(&mut self, payload: &str) {
+    pub(in crate::membership) fn add(&mut self, payload: &str) {
         // Splits at the first colon, because ids can contain colons.
         let Some((kind, rest)) = payload.split_once(':') else { return };
         match kind {
@@ -94,7 +94,7 @@ fn insert_bounded<T: Ord>(set: &mut BTreeSet<T>, item: Option<T>) -> bool {
 }
 
 /// Subscribes, and resubscribes whenever the connection is lost.
-pub(super) async fn listen(backend: impl StoreBackend, buffer: Arc<ChannelBuffer>) {
+pub(super) async fn listen<V: StoreBackend>(backend: V, buffer: Arc<ChannelBuffer>) {
     let mut backoff = Backoff::for_stores();
     let mut is_unavailable = false;
     loop {
@@ -109,7 +109,7 @@ pub(super) async fn listen(backend: impl StoreBackend, buffer: Arc<ChannelBuffer
             // A lost connection is logged only if it cannot be replaced.
             Err(error) => {
                 if !std::mem::replace(&mut is_unavailable, true) {
-                    tracing::warn!(target: MEMBERSHIP, %error, "lost the subscription to redis; changes are seen later until it is restored");
+                    tracing::warn!(target: MEMBERSHIP, %error, "lost the subscription to {}; changes are seen later until it is restored", V::NAME);
                 }
             }
         }

@@ -8,11 +8,11 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::agent::{COMMAND_CAPACITY, RedisAgent, check_beside_originals, find_originals};
+use super::agent::{Agent, COMMAND_CAPACITY, check_beside_originals, find_originals};
 use super::store::{MembershipStore, StoreBackend};
 use super::store_error::{StoreError, StoreResult};
 use super::subscription::{self, ChannelBuffer, SUBSCRIPTION_TIMEOUT};
-use super::{RedisMembership, RedisSession, silo_id_claim};
+use super::{RowMembership, Session, silo_id_claim};
 use crate::membership::failure_detector::{FailureDetector, SiloRow};
 use crate::membership::probing::{Monitor, PROBE_INTERVAL, PROBE_ROUNDS_PER_HEARTBEAT};
 use crate::membership::{Role, ViewPublisher};
@@ -41,8 +41,8 @@ impl From<StoreError> for StartError {
     }
 }
 
-impl<V: StoreBackend> RedisMembership<V> {
-    /// Repeats failed attempts until the deadline, because Redis may be slow when many silos start. Each step
+impl<V: StoreBackend> RowMembership<V> {
+    /// Repeats failed attempts until the deadline, because the store may be slow when many silos start. Each step
     /// of a start can be repeated.
     pub(super) async fn begin(
         &self,
@@ -62,7 +62,7 @@ impl<V: StoreBackend> RedisMembership<V> {
             if error.is_permanent() || Instant::now() + wait >= deadline {
                 return Err(self.unavailable(&error));
             }
-            tracing::debug!(target: MEMBERSHIP, %error, "redis failed during the start; trying again");
+            tracing::debug!(target: MEMBERSHIP, %error, "{} failed during the start; trying again", V::NAME);
             tokio::time::sleep(wait).await;
         }
     }
@@ -100,7 +100,7 @@ impl<V: StoreBackend> RedisMembership<V> {
         let monitor =
             Monitor::new(local_id, detector, prober.clone(), self.config.probe_timeout, probe_interval);
         let lease = local.is_some().then(|| views.lease().clone());
-        let mut agent = RedisAgent::new(
+        let mut agent = Agent::new(
             self.backend.clone(),
             self.config.clone(),
             local,
@@ -116,11 +116,11 @@ impl<V: StoreBackend> RedisMembership<V> {
             start(lease.renew_periodically().boxed());
         }
         *self.session.lock().expect("no panic while locked") =
-            Some(RedisSession { commands: sender, _tasks: tasks });
+            Some(Session { commands: sender, _tasks: tasks });
         Ok(incarnation)
     }
 
-    /// Connects to Redis, with retries until the deadline. Permanent errors are returned at once.
+    /// Connects to the store, with retries until the deadline. Permanent errors are returned at once.
     async fn connect_with_retries(&self, deadline: Instant) -> Result<V::Store> {
         let mut backoff = Backoff::for_stores();
         let mut error = StoreError::timed_out();
@@ -135,7 +135,7 @@ impl<V: StoreBackend> RedisMembership<V> {
             if error.is_permanent() || Instant::now() + wait >= deadline {
                 return Err(self.unavailable(&error));
             }
-            tracing::debug!(target: MEMBERSHIP, %error, "cannot connect to redis yet; trying again");
+            tracing::debug!(target: MEMBERSHIP, %error, "cannot connect to {} yet; trying again", V::NAME);
             tokio::time::sleep(wait).await;
         }
     }

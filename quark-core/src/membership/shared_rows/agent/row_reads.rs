@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::RedisAgent;
+use super::Agent;
 use super::heartbeat::max_write_interval;
 use crate::membership::failure_detector::SiloRow;
-use crate::membership::redis::change_log::ChangeSet;
-use crate::membership::redis::store::{MembershipStore, StoreBackend};
-use crate::membership::redis::store_error::StoreError;
+use crate::membership::shared_rows::change_log::ChangeSet;
+use crate::membership::shared_rows::store::{MembershipStore, StoreBackend};
+use crate::membership::shared_rows::store_error::StoreError;
 use crate::telemetry::MEMBERSHIP;
 use crate::types::backoff::Backoff;
 use crate::types::names::SiloId;
@@ -19,11 +19,11 @@ use crate::types::names::SiloId;
 pub(super) enum RowPresence {
     Present,
     Absent,
-    /// The Redis node that holds the row is unavailable.
+    /// The node that holds the row is unavailable.
     Unavailable,
 }
 
-impl<V: StoreBackend> RedisAgent<V> {
+impl<V: StoreBackend> Agent<V> {
     /// Reads all rows. If Redis has evicted the keys of live silos, suspects these silos and reads again until their
     /// rows are back: silos that receive the suspicion write their row at once, others with their next heartbeat.
     pub(super) async fn read_initial_rows(
@@ -38,7 +38,7 @@ impl<V: StoreBackend> RedisAgent<V> {
             let wait = backoff.next_wait();
             if Instant::now() + wait >= deadline {
                 tracing::warn!(target: MEMBERSHIP, silo = %first, rows = evicted.len(),
-                    "redis lost rows of silos that it saw lately; does it evict keys? it needs maxmemory-policy noeviction");
+                    "{} lost rows of silos that it saw lately; does it evict keys? redis needs maxmemory-policy noeviction", V::NAME);
                 return Ok(());
             }
             for (id, incarnation) in &evicted {

@@ -1,9 +1,9 @@
-//! The background task of the Redis provider. It sends heartbeats, feeds the failure detector with rows, messages and
+//! The background task of the provider. It sends heartbeats, feeds the failure detector with rows, messages and
 //! probe results, carries out the detector's actions, and publishes views.
 //!
 //! This file contains the event loop. The agent owns the connection and replaces it after any error, with backoff,
 //! because a connection that timed out or leads to a read-only replica does not recover. The last view remains valid
-//! while Redis is unavailable. A silo that was evicted, or may have been, does not serve until it is a member again.
+//! while the store is unavailable. A silo that was evicted, or may have been, does not serve until it is a member again.
 
 mod heartbeat;
 mod original_silos;
@@ -19,9 +19,9 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
-pub(super) use self::heartbeat::{MAX_OVERDUE, max_write_interval};
-pub(super) use self::original_silos::{SCAN_COUNT, check_beside_originals, find_originals};
-pub(super) use self::votes_and_evictions::VOTE_TTL;
+pub(in crate::membership) use self::heartbeat::{MAX_OVERDUE, max_write_interval};
+pub(in crate::membership) use self::original_silos::{SCAN_COUNT, check_beside_originals, find_originals};
+pub(in crate::membership) use self::votes_and_evictions::VOTE_TTL;
 
 use self::original_silos::SCAN_INTERVAL;
 use self::reconnect::StoreConnection;
@@ -45,14 +45,14 @@ const STORE_PART: &str = "membership store";
 type StoreResultSender = oneshot::Sender<Result<(), StoreError>>;
 
 /// A request from the provider's handle.
-pub(super) enum RedisAgentCommand {
+pub(super) enum AgentCommand {
     Announce(SiloUpdate, StoreResultSender),
     Refresh(StoreResultSender),
     Stop(StoreResultSender),
     Suspect(SiloId, u64),
 }
 
-pub(super) struct RedisAgent<V: StoreBackend> {
+pub(super) struct Agent<V: StoreBackend> {
     backend: V,
     config: MembershipConfig,
     /// The details of the local silo; `None` for a client.
@@ -80,7 +80,7 @@ pub(super) struct RedisAgent<V: StoreBackend> {
     scan: Option<(<V::Store as MembershipStore>::Cursor, Instant)>,
 }
 
-impl<V: StoreBackend> RedisAgent<V> {
+impl<V: StoreBackend> Agent<V> {
     pub(super) fn new(
         backend: V,
         config: MembershipConfig,
@@ -139,7 +139,7 @@ impl<V: StoreBackend> RedisAgent<V> {
     }
 
     /// Runs until a stop or until the handle is dropped.
-    pub(super) async fn run(mut self, mut commands: mpsc::Receiver<RedisAgentCommand>) {
+    pub(super) async fn run(mut self, mut commands: mpsc::Receiver<AgentCommand>) {
         let mut next_heartbeat = Instant::now() + self.heartbeat_delay();
         // The first scan starts at once, in case no other silo has scanned yet.
         let mut scans = interval(SCAN_INTERVAL);
@@ -156,11 +156,11 @@ impl<V: StoreBackend> RedisAgent<V> {
                 () = lease.expired() => self.recover_lease().await,
                 () = tokio::time::sleep_until(self.connection.retry_at), if self.connection.store.is_none() => self.connect().await,
                 command = commands.recv() => match command {
-                    Some(RedisAgentCommand::Stop(reply)) => {
+                    Some(AgentCommand::Stop(reply)) => {
                         let _ = reply.send(self.leave().await);
                         return;
                     }
-                    Some(RedisAgentCommand::Announce(update, reply)) => {
+                    Some(AgentCommand::Announce(update, reply)) => {
                         let result = match self.announce(update).await {
                             // If this connection fails, the update is sent over the next one.
                             Err(error) if self.connection.store.is_some() => self.drop_connection(error).await,
@@ -169,7 +169,7 @@ impl<V: StoreBackend> RedisAgent<V> {
                         let _ = reply.send(result);
                         Ok(())
                     }
-                    Some(RedisAgentCommand::Refresh(reply)) => {
+                    Some(AgentCommand::Refresh(reply)) => {
                         let result = match self.refresh().await {
                             // A new connection begins with a read of all rows.
                             Err(error) if self.connection.store.is_some() => self.drop_connection(error).await,
@@ -179,7 +179,7 @@ impl<V: StoreBackend> RedisAgent<V> {
                         let _ = reply.send(result);
                         Ok(())
                     }
-                    Some(RedisAgentCommand::Suspect(id, incarnation)) => {
+                    Some(AgentCommand::Suspect(id, incarnation)) => {
                         self.monitor.detector.suspect(&id, incarnation);
                         // A client also reads all changes, because new silos may have replaced the suspect.
                         self.has_unread_changes |= self.local.is_none();
@@ -202,7 +202,7 @@ impl<V: StoreBackend> RedisAgent<V> {
         }
     }
 
-    /// Waits for a Redis operation and handles probe events meanwhile, so that a slow Redis does not hold up probing.
+    /// Waits for an operation of the store and handles probe events meanwhile, so that a slow store does not hold up probing.
     async fn await_store<T>(&mut self, operation: impl Future<Output = T>) -> T {
         let mut operation = std::pin::pin!(operation);
         loop {
@@ -218,7 +218,7 @@ impl<V: StoreBackend> RedisAgent<V> {
     }
 
     /// Handles a probe event. While some silos do not answer, also sends a heartbeat, because the local silo may be the
-    /// isolated one. If no peer answers, checks in Redis which peers still write.
+    /// isolated one. If no peer answers, checks in the store which peers still write.
     async fn handle_monitor_event(&mut self, event: MonitorEvent) -> Result<(), StoreError> {
         let had_unresponsive = self.monitor.detector.has_unresponsive();
         let is_new = match event {
@@ -270,7 +270,7 @@ impl<V: StoreBackend> RedisAgent<V> {
     }
 
     /// Handles channel messages. Reads all other changes too, so that the next heartbeat finds none. If the local silo
-    /// is suspected, writes to Redis to show that it is alive.
+    /// is suspected, writes to the store to show that it is alive.
     async fn handle_channel_events(&mut self) -> Result<(), StoreError> {
         self.events_taken_at = Some(Instant::now());
         let events = self.channel_events.take();
@@ -297,7 +297,7 @@ impl<V: StoreBackend> RedisAgent<V> {
         self.monitor.detector.set_local(local.clone());
         self.publish();
         if self.connection.store.is_none() {
-            // Connects without waiting for the backoff, because Redis may be back already.
+            // Connects without waiting for the backoff, because the store may be back already.
             self.connect().await?;
         }
         let store = self.connection.store.clone().ok_or_else(StoreError::timed_out)?;

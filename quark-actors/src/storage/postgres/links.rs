@@ -1,0 +1,78 @@
+//! The connections of a store: one for reads, which are pipelined, and up to two for commits, so that one batch is decided while
+//! the other waits for the disk.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use quark_core::postgres::{Parameter, PostgresDatabase, PostgresError, PostgresLink, Row};
+use quark_core::{PostgresCredentials, PostgresUrl, Result};
+
+use super::STORE_PART;
+use crate::storage::KnownId;
+
+/// The time limit of a statement. Above the 4 s for which a commit waits for a lock, and so low that a commit can be sent twice.
+const ANSWER_LIMIT: Duration = Duration::from_secs(8);
+const EMPTIED: &str = "has lost the schema quark, and with it the states of actors; bring it back, or restart all silos to begin anew";
+
+pub(super) struct Links {
+    reads: PostgresLink,
+    /// Each with the number of its statements under way.
+    writes: [(PostgresLink, AtomicUsize); 2],
+}
+
+impl Links {
+    pub(super) fn new(url: &PostgresUrl, credentials: Option<PostgresCredentials>) -> Result<Self> {
+        let known = KnownId::default();
+        let check_id = Box::new(move |id: Option<&str>| match id {
+            Some(id) => known.check(id),
+            None => known.get().map_or(Ok(()), |_| Err(EMPTIED.to_owned())),
+        });
+        let database =
+            PostgresDatabase::new("storage", url, credentials, &STORE_PART, ANSWER_LIMIT, check_id)?;
+        let writes = [(); 2].map(|()| (PostgresLink::new(Arc::clone(&database), true), AtomicUsize::new(0)));
+        Ok(Self { reads: PostgresLink::new(database, false), writes })
+    }
+
+    pub(super) fn reads(&self) -> &PostgresLink {
+        &self.reads
+    }
+
+    /// Creates the store if there is none, and returns its id.
+    pub(super) async fn prepare(&self) -> std::result::Result<String, PostgresError> {
+        self.writes[0].0.prepare().await
+    }
+
+    /// Sends a statement once, on the connection that has less to do.
+    pub(super) async fn write(
+        &self,
+        sql: &str,
+        values: &[&dyn Parameter],
+    ) -> std::result::Result<Vec<Row>, PostgresError> {
+        let load = |at: usize| self.writes[at].1.load(Ordering::Relaxed);
+        let at = usize::from(load(1) < load(0));
+        let ((link, busy), (other, _)) = (&self.writes[at], &self.writes[1 - at]);
+        let _busy = Busy::new(busy);
+        match link.connect().await {
+            Ok(()) => link.write(sql, values).await,
+            // The server may only be out of connections.
+            Err(_) if other.is_open() => other.write(sql, values).await,
+            Err(error) => Err(error),
+        }
+    }
+}
+
+struct Busy<'a>(&'a AtomicUsize);
+
+impl<'a> Busy<'a> {
+    fn new(count: &'a AtomicUsize) -> Self {
+        count.fetch_add(1, Ordering::Relaxed);
+        Self(count)
+    }
+}
+
+impl Drop for Busy<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,390 @@
+//! The store in PostgreSQL. `store.sql` has the tables, and the function that decides about a batch of commits in one round trip.
+
+mod batch;
+mod links;
+mod rows;
+mod upkeep;
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use quark_core::postgres::{Parameter, PostgresPart, Row};
+use quark_core::{BoxFuture, Delivered, Error, PostgresUrl, Result, Text};
+
+use self::batch::{Arguments, COMMIT};
+use self::links::Links;
+use self::upkeep::Upkeep;
+use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
+use super::items::{ItemPage, ItemStore, PAGE_BYTES, Span};
+use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
+use super::{
+    ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
+    StoreOptions, Tag, from_millis, single_writes, to_millis, unavailable,
+};
+
+/// The tables and functions of the store. They are frozen: a change is a new format, and a changed function gets a new name.
+pub(super) static STORE_PART: PostgresPart =
+    PostgresPart { name: "store", format: 1, statements: include_str!("store.sql") };
+
+// The first value of each statement is the cluster. An empty type in a listing stands for all.
+const READ: &str = "SELECT type, id, tag, silo, data, encoding, schema, written, life, collections FROM quark.read_actor_1($1, $2, $3)";
+const LIST: &str = "SELECT * FROM (
+    SELECT type, id, tag, silo, data, encoding, schema, written, life, collections,
+        sum(octet_length(data)) OVER (ORDER BY type, id ROWS UNBOUNDED PRECEDING) - octet_length(data) AS before
+    FROM quark.actor WHERE cluster = $1 AND $2 IN ('', type) AND (type, id) > ($3, $4) AND data IS NOT NULL
+    ORDER BY type, id LIMIT $5) page WHERE before < $6 ORDER BY type, id";
+const LIST_KEYS: &str = "SELECT * FROM (
+    SELECT type, id, name, ends, body, key,
+        sum(octet_length(body)) OVER (ORDER BY type, id, key ROWS UNBOUNDED PRECEDING) - octet_length(body) AS before
+    FROM quark.answer WHERE cluster = $1 AND (type, id, key) > ($2, $3, quark.key_1($4))
+    ORDER BY type, id, key LIMIT $5) page WHERE before < $6 ORDER BY type, id, key";
+const LOAD_REMINDER: &str = "SELECT type, id, name, due, body FROM quark.reminder
+    WHERE cluster = $1 AND type = $2 AND id = $3 AND key = quark.key_1($4)";
+const NEXT_REMINDERS: &str = "SELECT r.* FROM unnest($2) WITH ORDINALITY p (part, n), LATERAL (
+    SELECT type, id, name, due FROM quark.reminder WHERE cluster = $1 AND part = p.part AND NOT is_aside ORDER BY due LIMIT $3) r
+    ORDER BY n, due";
+const LIST_REMINDERS: &str = "SELECT type, id, name, due, body FROM quark.reminder
+    WHERE cluster = $1 AND $2 IN ('', type) AND (type, id, key) > ($3, $4, quark.key_1($5)) ORDER BY type, id, key LIMIT $6";
+const LIST_QUEUES: &str = "SELECT q.* FROM unnest($2) WITH ORDINALITY p (part, n), LATERAL (
+    SELECT type, id, name, length, sent, due, key FROM quark.queue WHERE cluster = $1 AND part = p.part
+        AND (type, id, key) > (CASE WHEN p.part = $3 THEN $4 ELSE '' END, $5, quark.key_1($6)) ORDER BY type, id, key LIMIT $7) q
+    ORDER BY n, type, id, key LIMIT $7";
+
+#[derive(Clone)]
+pub(super) struct PostgresStore(Arc<Inner>);
+
+struct Inner {
+    links: Arc<Links>,
+    upkeep: Arc<Upkeep>,
+    /// Without the password, for errors.
+    url: String,
+    cluster: String,
+    max_state: usize,
+}
+
+impl PostgresStore {
+    pub(super) fn new(url: &PostgresUrl, cluster: &str, options: StoreOptions) -> Result<Self> {
+        let links = Arc::new(Links::new(url, options.postgres_credentials)?);
+        let (upkeep, url, cluster) =
+            (Arc::new(Upkeep::new(links.clone())), url.to_string(), cluster.to_owned());
+        Ok(Self(Arc::new(Inner { links, upkeep, url, cluster, max_state: options.max_state })))
+    }
+
+    /// Runs an operation that holds the store, so that its future can outlive the handle. Adds the URL to its error.
+    fn run<T, F: Future<Output = Result<T>> + Send + 'static>(
+        &self,
+        operation: impl FnOnce(Arc<Inner>) -> F,
+    ) -> BoxFuture<'static, Result<T>> {
+        let (store, operation) = (self.0.clone(), operation(self.0.clone()));
+        Box::pin(
+            async move { operation.await.map_err(|error| store.named(&error).with_delivered(Delivered::No)) },
+        )
+    }
+}
+
+impl Inner {
+    fn named(&self, error: &Error) -> Error {
+        unavailable(&self.url, error.message())
+            .with_delivered(error.delivered())
+            .with_retryable(error.is_retryable())
+    }
+
+    async fn read(&self, sql: &str, values: &[&dyn Parameter]) -> Result<Vec<Row>> {
+        let cluster = self.cluster.as_str();
+        let values = [&[&cluster as &dyn Parameter], values].concat();
+        Ok(self.links.reads().read(sql, &values).await?)
+    }
+
+    /// Runs a statement whose next values are the type and the id of an actor.
+    async fn read_of(&self, actor: &ActorKey, sql: &str, values: &[&dyn Parameter]) -> Result<Vec<Row>> {
+        let (of, id) = (actor.actor_type.as_str(), actor.actor_id.as_str());
+        self.read(sql, &[&[&of as &dyn Parameter, &id], values].concat()).await
+    }
+
+    async fn commit(&self, batch: &[Commit], expires: SystemTime) -> Vec<Result<Outcome>> {
+        self.upkeep.allow();
+        let (mut results, mut most) = (Vec::with_capacity(batch.len()), usize::MAX);
+        while results.len() < batch.len() {
+            let rest = &batch[results.len()..];
+            let commits = &rest[..batch::decidable(&rest[..rest.len().min(most)])];
+            let (arguments, cluster, expires) =
+                (Arguments::new(commits), self.cluster.as_str(), to_millis(expires));
+            match self.links.write(&COMMIT, &arguments.values(&cluster, &expires)).await {
+                Ok(unchanged) => match arguments.outcomes(&unchanged) {
+                    Ok(outcomes) => results.extend(outcomes.into_iter().map(Ok)),
+                    Err(error) => results.resize(results.len() + commits.len(), Err(error)),
+                },
+                // One commit's value must not fail the others.
+                Err(error) if error.is_about_data() && commits.len() > 1 => most = commits.len() / 2,
+                Err(error) => {
+                    let (is_own, error) = (error.is_about_data(), self.named(&error.into()));
+                    results.resize(results.len() + commits.len(), Err(error.clone()));
+                    if !is_own {
+                        results.resize(batch.len(), Err(error.with_delivered(Delivered::No)));
+                    }
+                }
+            }
+        }
+        results
+    }
+}
+
+fn signed(number: impl TryInto<i64>) -> i64 {
+    number.try_into().unwrap_or(i64::MAX / 2)
+}
+
+/// Returns the filter of a listing, and the type and id after which it goes on.
+fn listed<'a>(actor_type: Option<&'a Text>, after: Option<&'a ActorKey>) -> [&'a str; 3] {
+    let (of, id) = after.map_or(("", ""), |actor| (&actor.actor_type, &actor.actor_id));
+    let filter = actor_type.map_or("", Text::as_str);
+    if of < filter { [filter, filter, ""] } else { [filter, of, id] }
+}
+
+impl CommitStore for PostgresStore {
+    fn read(&self, actor: ActorKey) -> BoxFuture<'static, Result<Found>> {
+        self.run(|store| async move {
+            store.read_of(&actor, READ, &[]).await?.first().map_or(Ok(Found::Nothing), rows::found)
+        })
+    }
+
+    fn commit(&self, batch: Vec<Commit>, expires: SystemTime) -> BoxFuture<'static, Vec<Result<Outcome>>> {
+        let store = self.0.clone();
+        Box::pin(within_limit(batch, store.max_state, move |batch| async move {
+            store.commit(&batch, expires).await
+        }))
+    }
+
+    fn batches_at_once(&self) -> Option<usize> {
+        Some(2)
+    }
+
+    fn queues(&self) -> Option<&dyn QueueStore> {
+        Some(self)
+    }
+
+    fn items(&self) -> Option<&dyn ItemStore> {
+        Some(self)
+    }
+
+    fn max_state(&self) -> Option<usize> {
+        Some(self.0.max_state)
+    }
+
+    fn problem(&self) -> Option<String> {
+        self.0.upkeep.problem().as_ref().map(|problem| unavailable(&self.0.url, problem).message().to_owned())
+    }
+}
+
+impl ItemStore for PostgresStore {
+    fn read_items(&self, actor: ActorKey, span: Span) -> BoxFuture<'static, Result<ItemPage>> {
+        self.run(|store| async move {
+            let (low, high, most) = (&span.keys.start[..], &span.keys.end[..], signed(span.most));
+            let sql = "SELECT * FROM quark.read_items_1($1, $2, $3, $4, $5, $6, $7, $8)";
+            let page = store.read_of(&actor, sql, &[&low, &high, &span.is_reversed, &most, &signed(PAGE_BYTES)]).await?;
+            rows::items(&page, span.most)
+        })
+    }
+}
+
+impl QueueStore for PostgresStore {
+    fn load_key(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<StoredKey>>> {
+        self.run(|store| async move {
+            let sql = "SELECT * FROM quark.read_answer_1($1, $2, $3, $4)";
+            let found = store.read_of(&actor, sql, &[&name.as_bytes()]).await?;
+            let Some(row) = found.first() else { return Ok(None) };
+            let key = |until| Ok(StoredKey { name, until: from_millis(until), body: rows::bytes(row, 1)? });
+            rows::field::<Option<i64>>(row, 0)?.map(key).transpose()
+        })
+    }
+
+    fn list_keys(&self, after: Option<(ActorKey, StoredKey)>, most: usize) -> BoxFuture<'static, Result<Vec<(ActorKey, StoredKey)>>> {
+        self.run(move |store| async move {
+            let [_, of, id] = listed(None, after.as_ref().map(|(actor, _)| actor));
+            let name = after.as_ref().map_or(&[][..], |(_, key)| key.name.as_bytes());
+            let page = store.read(LIST_KEYS, &[&of, &id, &name, &signed(most), &signed(MAX_LIST_BYTES)]).await?;
+            let key = |row| Ok((rows::actor(row)?, StoredKey { name: rows::name(row, 2)?, until: rows::time(row, 3)?, body: rows::bytes(row, 4)? }));
+            page.iter().map(key).collect()
+        })
+    }
+
+    fn due_messages(
+        &self,
+        actor: ActorKey,
+        now: SystemTime,
+        size: PageSize,
+    ) -> BoxFuture<'static, Result<DueMessages>> {
+        self.run(move |store| async move {
+            let [queues, each, bytes] = [size.queues, size.each, size.bytes].map(signed);
+            let sql = "SELECT * FROM quark.read_due_1($1, $2, $3, $4, $5, $6, $7)";
+            rows::due_messages(&store.read_of(&actor, sql, &[&to_millis(now), &queues, &each, &bytes]).await?)
+        })
+    }
+
+    fn read_queue(
+        &self,
+        actor: ActorKey,
+        queue: Queue,
+        after: Option<u64>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<(u64, StoredMessage)>>> {
+        self.run(move |store| async move {
+            let (part, name, after) =
+                (i32::from(actor.partition()), queue.name().as_bytes(), signed(after.unwrap_or(0)));
+            let sql = "SELECT * FROM quark.read_queue_1($1, $2, $3, $4, $5, $6, $7, $8)";
+            let page = store
+                .read_of(&actor, sql, &[&part, &name, &after, &signed(most), &signed(MAX_LIST_BYTES)])
+                .await?;
+            page.iter()
+                .map(|row| Ok((rows::field::<i64>(row, 0)?.unsigned_abs(), rows::message(row, &queue)?)))
+                .collect()
+        })
+    }
+
+    /// Silos call this at intervals, so its first page also begins the upkeep.
+    fn list_queues(
+        &self,
+        partitions: Vec<u16>,
+        after: Option<(ActorKey, Queue)>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<QueueSummary>>> {
+        self.run(move |store| async move {
+            let (first, of, id, name) = match &after {
+                Some((actor, queue)) => {
+                    (i32::from(actor.partition()), &*actor.actor_type, &*actor.actor_id, queue.name())
+                }
+                None => {
+                    store.upkeep.begin();
+                    (-1, "", "", "")
+                }
+            };
+            let parts: Vec<_> = partitions.into_iter().map(i32::from).filter(|part| *part >= first).collect();
+            let page =
+                store.read(LIST_QUEUES, &[&parts, &first, &of, &id, &name.as_bytes(), &signed(most)]).await?;
+            let summary = |row: &Row| {
+                Ok(QueueSummary {
+                    actor: rows::actor(row)?,
+                    queue: Queue::named(rows::name(row, 2)?),
+                    length: rows::field::<i64>(row, 3)?.unsigned_abs(),
+                    sent: rows::time(row, 4)?,
+                    due: rows::time(row, 5)?,
+                })
+            };
+            page.iter().map(summary).collect()
+        })
+    }
+}
+
+impl Store for PostgresStore {
+    fn id(&self) -> BoxFuture<'static, Result<String>> {
+        self.run(|store| async move {
+            let id = store.links.prepare().await?;
+            store.upkeep.allow();
+            Ok(id)
+        })
+    }
+
+    fn load(&self, actor: ActorKey) -> BoxFuture<'static, Result<Option<Record>>> {
+        let found = self.read(actor);
+        Box::pin(async { Ok(found.await?.into_record()) })
+    }
+
+    fn save(&self, actor: ActorKey, over: Option<Tag>, record: Record) -> BoxFuture<'static, Result<bool>> {
+        self.save_with_reminders(actor, over, record, Vec::new())
+    }
+
+    fn delete(&self, actor: ActorKey, over: Tag) -> BoxFuture<'static, Result<bool>> {
+        single_writes::delete(self.clone(), actor, over)
+    }
+
+    fn list(
+        &self,
+        actor_type: Option<Text>,
+        after: Option<ActorKey>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<(ActorKey, Record)>>> {
+        self.run(move |store| async move {
+            let [filter, of, id] = listed(actor_type.as_ref(), after.as_ref());
+            let page = store.read(LIST, &[&filter, &of, &id, &signed(most), &signed(MAX_LIST_BYTES)]).await?;
+            let record = |row| {
+                rows::actor(row)
+                    .and_then(|actor| Ok(rows::found(row)?.into_record().map(|record| (actor, record))))
+            };
+            page.iter().filter_map(|row| record(row).transpose()).collect()
+        })
+    }
+
+    fn system(&self) -> &'static str {
+        "postgresql"
+    }
+
+    fn reminders(&self) -> Option<&dyn ReminderStore> {
+        Some(self)
+    }
+
+    fn commits(&self) -> Option<Arc<dyn CommitStore>> {
+        Some(Arc::new(self.clone()))
+    }
+}
+
+impl ReminderStore for PostgresStore {
+    fn now(&self) -> BoxFuture<'static, Result<SystemTime>> {
+        self.run(|store| async move { Ok(store.links.reads().now().await?) })
+    }
+
+    fn save_with_reminders(
+        &self,
+        actor: ActorKey,
+        over: Option<Tag>,
+        record: Record,
+        changes: Vec<ReminderChange>,
+    ) -> BoxFuture<'static, Result<bool>> {
+        single_writes::save(self.clone(), actor, over, record, changes)
+    }
+
+    fn load_reminder(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<Reminder>>> {
+        self.run(|store| async move {
+            store
+                .read_of(&actor, LOAD_REMINDER, &[&name.as_bytes()])
+                .await?
+                .first()
+                .map(rows::reminder)
+                .transpose()
+        })
+    }
+
+    fn update_reminder(&self, actor: ActorKey, reminder: Reminder) -> BoxFuture<'static, Result<bool>> {
+        single_writes::update_reminder(self.clone(), actor, reminder)
+    }
+
+    fn next_reminders(
+        &self,
+        partitions: Vec<u16>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<DueReminder>>> {
+        self.run(move |store| async move {
+            let parts: Vec<_> = partitions.into_iter().map(i32::from).collect();
+            let due = |row| {
+                Ok(DueReminder {
+                    actor: rows::actor(row)?,
+                    name: rows::name(row, 2)?,
+                    due: rows::time(row, 3)?,
+                })
+            };
+            store.read(NEXT_REMINDERS, &[&parts, &signed(most)]).await?.iter().map(due).collect()
+        })
+    }
+
+    fn list_reminders(
+        &self,
+        actor_type: Option<Text>,
+        after: Option<(ActorKey, Text)>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<(ActorKey, Reminder)>>> {
+        self.run(move |store| async move {
+            let [filter, of, id] = listed(actor_type.as_ref(), after.as_ref().map(|(actor, _)| actor));
+            let name = after.as_ref().map_or(&[][..], |(_, name)| name.as_bytes());
+            let page = store.read(LIST_REMINDERS, &[&filter, &of, &id, &name, &signed(most)]).await?;
+            page.iter().map(|row| Ok((rows::actor(row)?, rows::reminder(row)?))).collect()
+        })
+    }
+}

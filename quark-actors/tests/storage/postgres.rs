@@ -1,0 +1,519 @@
+//! PostgreSQL as people have it, and under faults. Each test has a server of its own.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::process::{Child, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+use futures_util::future::join_all;
+use quark_actors::storage::commit::{Commit, Condition, Outcome, RowChange};
+use quark_actors::storage::queues::{MessageId, Progress, Queue, StoredKey, StoredMessage};
+use quark_actors::storage::{
+    ActorKey, Record, Store, StoreOptions, Tag, check_store, open_with, postgres_schema,
+};
+use quark_actors::{Delivered, PostgresCredentials, Silo, Turn, WithActors as _, actor};
+use quark_testbed::{PgBouncer, Postgres, free_port};
+
+use crate::{ann, commit, fence, left_out, record, refusal, store, unavailable};
+
+const LIMIT: Duration = Duration::from_secs(30);
+const PASSWORD: &str = "canary-s3cret";
+
+async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let waiting = async {
+        while !holds().await {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(LIMIT, waiting).await.unwrap_or_else(|_| panic!("not in time: {what}"));
+}
+
+fn someone() -> Commit {
+    fence(ActorKey::new("Cart", MessageId::random().to_string()), Tag::random())
+}
+
+/// Waits until writes fail with these words.
+async fn fails_with(store: &dyn Store, words: &str) {
+    let last = Mutex::new(String::new());
+    let says_so = async || {
+        let Err(error) = commit(store, vec![someone()]).await.remove(0) else { return false };
+        let message = unavailable(&error);
+        assert!(!message.contains(PASSWORD), "{message}");
+        if std::mem::replace(&mut *last.lock().unwrap(), message.clone()) != message {
+            println!("{message}");
+        }
+        message.contains(words)
+    };
+    until(words, says_so).await;
+}
+
+/// Waits until writes work, and checks that Ann's record is there.
+async fn recovers(store: &dyn Store, expected: &Record) {
+    until("writes work", async || commit(store, vec![someone()]).await[0].is_ok()).await;
+    until("reads work", async || store.load(ann()).await.is_ok()).await;
+    assert_eq!(store.load(ann()).await.unwrap().as_ref(), Some(expected));
+}
+
+/// Opens a store, and saves a record of Ann.
+async fn with_ann(url: &str) -> (Arc<dyn Store>, Record) {
+    let (store, record) = (store(url), record("{}"));
+    assert!(store.save(ann(), None, record.clone()).await.unwrap());
+    (store, record)
+}
+
+fn url_of(server: &Postgres, login: &str) -> String {
+    format!("postgresql://{login}@{}/postgres", server.address())
+}
+
+async fn set(server: &Postgres, name: &str, value: &str) {
+    server.sql(&format!("ALTER SYSTEM SET {name} = '{value}'")).unwrap();
+    server.sql("SELECT pg_reload_conf()").unwrap();
+    until(name, async || server.sql(&format!("SHOW {name}")).unwrap() == value).await;
+}
+
+/// Runs statements in a transaction that stays open until the standard input of the result is closed.
+fn open_transaction(server: &Postgres, statements: &str) -> Child {
+    let mut psql = server.psql().stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    writeln!(
+        psql.stdin.as_ref().unwrap(),
+        "BEGIN ISOLATION LEVEL REPEATABLE READ; {statements}; SELECT 'begun';"
+    )
+    .unwrap();
+    assert!(BufReader::new(psql.stdout.as_mut().unwrap()).lines().any(|line| line.unwrap() == "begun"));
+    psql
+}
+
+struct Counter;
+
+#[actor(state = u64)]
+impl Counter {
+    async fn add(&self, count: &mut Turn<u64>) -> u64 {
+        **count += 1;
+        **count
+    }
+}
+
+async fn silo(id: &str, url: &str) -> quark_actors::Result<Silo> {
+    let silo = Silo::builder(id).membership(url.parse()?).listen("127.0.0.1:0".parse()?);
+    silo.configure(|config| config.timing.start_timeout = LIMIT).storage(url).actor(|_| Counter).start().await
+}
+
+#[tokio::test]
+async fn a_server_in_trouble_is_named_and_loses_nothing() {
+    let mut server = Postgres::start("max_connections = 12").unwrap();
+    server
+        .sql(&format!(
+            "CREATE ROLE ann LOGIN PASSWORD '{PASSWORD}'; GRANT CREATE ON DATABASE postgres TO ann"
+        ))
+        .unwrap();
+    let url = url_of(&server, &format!("ann:{PASSWORD}"));
+    let (store, record) = with_ann(&url).await;
+    let end_sessions = "SELECT pg_terminate_backend(pid, 9000) FROM pg_stat_activity WHERE usename = 'ann'";
+
+    for end in [Postgres::kill, Postgres::stop] {
+        end(&mut server);
+        fails_with(&*store, "cannot be reached").await;
+        server.start_again().unwrap();
+        recovers(&*store, &record).await;
+    }
+
+    set(&server, "default_transaction_read_only", "on").await;
+    fails_with(&*store, "the server is read-only").await;
+    assert!(store.load(ann()).await.unwrap().is_some());
+    set(&server, "default_transaction_read_only", "off").await;
+    recovers(&*store, &record).await;
+
+    for (trouble, said, remedy) in [
+        ("ALTER ROLE ann CONNECTION LIMIT 0", "out of connections", "ALTER ROLE ann CONNECTION LIMIT 1"),
+        (
+            "ALTER ROLE ann CONNECTION LIMIT -1 VALID UNTIL '2000-01-01'",
+            "the password is wrong",
+            "ALTER ROLE ann VALID UNTIL 'infinity'",
+        ),
+        (
+            "UPDATE quark.format SET format = 2",
+            "the format 2 of a later release",
+            "UPDATE quark.format SET format = 1",
+        ),
+        (
+            "UPDATE quark.format SET id = reverse(id)",
+            "is another store than before",
+            "UPDATE quark.format SET id = reverse(id)",
+        ),
+        (
+            "ALTER SCHEMA quark RENAME TO gone",
+            "has lost the schema quark",
+            "ALTER SCHEMA gone RENAME TO quark",
+        ),
+    ] {
+        server.sql(trouble).unwrap();
+        server.sql(end_sessions).unwrap();
+        fails_with(&*store, said).await;
+        server.sql(remedy).unwrap();
+        if remedy.ends_with("LIMIT 1") {
+            until("writes work", async || commit(&*store, vec![someone()]).await[0].is_ok()).await;
+            let both = join_all([(); 2].map(|()| commit(&*store, vec![someone()]))).await;
+            assert!(
+                both.iter().all(|results| results[0].is_ok()),
+                "one connection is enough for writes: {both:?}"
+            );
+        } else {
+            recovers(&*store, &record).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_server_that_hangs_is_given_up_and_the_write_is_in_doubt() {
+    let server = Postgres::start("").unwrap();
+    let (store, record) = with_ann(&server.url()).await;
+    server.suspend().unwrap();
+    let error = commit(&*store, vec![someone()]).await.remove(0).unwrap_err();
+    assert!(
+        unavailable(&error).contains("the server is slow") && error.delivered() == Delivered::Unknown,
+        "{error}"
+    );
+    server.resume().unwrap();
+    recovers(&*store, &record).await;
+}
+
+#[tokio::test]
+async fn a_full_disk_is_named() {
+    let Ok((server, disk)) = Postgres::with_small_disk() else {
+        return left_out("no mount namespaces, for a small disk");
+    };
+    let (store, record) = with_ann(&server.url()).await;
+    let space = format!("CREATE TABLESPACE small LOCATION '{}'", disk.display());
+    for statement in [&space, "ALTER TABLE quark.actor SET TABLESPACE small"] {
+        server.sql(statement).unwrap();
+    }
+    let filler = disk.join("filler");
+    std::fs::write(&filler, vec![0; 8 << 20]).unwrap_err();
+    let results = commit(&*store, (0..256).map(|_| someone()).collect()).await;
+    let error = results[0].as_ref().unwrap_err();
+    assert!(unavailable(error).contains("disk is full") && error.delivered() == Delivered::No, "{error}");
+    std::fs::remove_file(filler).unwrap();
+    recovers(&*store, &record).await;
+}
+
+#[tokio::test]
+async fn a_commit_counts_only_once_the_standby_has_it_and_the_store_follows_a_failover() {
+    // Quark overrides the second setting.
+    let mut primary = Postgres::start("synchronous_standby_names = '*'\nsynchronous_commit = off").unwrap();
+    let mut standby = primary.standby(free_port()).unwrap();
+    assert!(refusal(&*store(&standby.url())).await.contains("is a read-only standby"));
+    let (store, record) =
+        with_ann(&format!("postgresql://postgres@{},{}/postgres", standby.address(), primary.address()))
+            .await;
+
+    standby.stop();
+    let waiting = someone();
+    for attempt in ["the first attempt", "a repetition, which finds its own tag"] {
+        let cancel = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+        let cancelled = until(attempt, async || primary.sql(cancel).unwrap() == "t");
+        let (results, ()) = tokio::join!(commit(&*store, vec![waiting.clone()]), cancelled);
+        assert_eq!(results[0].as_ref().unwrap_err().delivered(), Delivered::Unknown, "{attempt}");
+    }
+    standby.start_again().unwrap();
+    assert_eq!(commit(&*store, vec![waiting.clone()]).await[0], Ok(Outcome::Stored));
+
+    primary.kill();
+    set(&standby, "synchronous_standby_names", "").await;
+    standby.sql("SELECT pg_promote()").unwrap();
+    recovers(&*store, &record).await;
+    assert!(store.commits().unwrap().read(waiting.actor).await.unwrap().head().is_some());
+}
+
+#[tokio::test]
+async fn a_role_without_the_right_to_create_uses_the_tables_of_an_administrator() {
+    let server = Postgres::start("").unwrap();
+    server.sql(&format!("CREATE ROLE shop LOGIN PASSWORD '{PASSWORD}'")).unwrap();
+    let url = url_of(&server, &format!("shop:{PASSWORD}"));
+    let error = silo("a", &url).await.err().unwrap();
+    assert!(error.message().contains("how an administrator creates the tables"), "{error}");
+    for _ in 0..2 {
+        server.sql(&postgres_schema()).unwrap();
+    }
+    let manual = include_str!("../../../docs/POSTGRES.md");
+    let grants: Vec<_> =
+        manual.lines().filter(|line| line.starts_with("GRANT ") && line.ends_with(" TO shop;")).collect();
+    for grant in grants {
+        let error = silo("a", &url).await.err().unwrap();
+        assert!(error.message().contains("lists the rights"), "before {grant} {error}");
+        server.sql(grant).unwrap();
+    }
+    let silo = silo("a", &url).await.unwrap();
+    assert_eq!(Counter::at(&silo, "ann").add().await, Ok(1));
+    silo.stop(LIMIT).await;
+
+    // A password that expires is asked for anew.
+    let (asked, mut options) = (Arc::new(AtomicUsize::new(0)), StoreOptions::default());
+    let token = asked.clone();
+    options.postgres_credentials = Some(PostgresCredentials::new(move || {
+        Ok((None, format!("token-{}", token.load(Ordering::Relaxed))))
+    }));
+    let error = open_with(&url.parse().unwrap(), "quark", options.clone()).err().unwrap();
+    assert!(error.message().contains("has a password too"), "{error}");
+    let store = open_with(&url_of(&server, "shop").parse().unwrap(), "quark", options).unwrap();
+    for round in 1..3 {
+        server.sql(&format!("ALTER ROLE shop PASSWORD 'token-{round}'")).unwrap();
+        server
+            .sql("SELECT pg_terminate_backend(pid, 9000) FROM pg_stat_activity WHERE usename = 'shop'")
+            .unwrap();
+        fails_with(&*store, "the password is wrong").await;
+        asked.store(round, Ordering::Relaxed);
+        until("writes work", async || commit(&*store, vec![someone()]).await[0].is_ok()).await;
+    }
+}
+
+#[tokio::test]
+async fn tls_verifies_as_much_as_the_url_demands() {
+    let mut server = Postgres::start("").unwrap();
+    assert!(
+        refusal(&*store(&format!("{}?sslmode=require", server.url()))).await.contains("does not support TLS")
+    );
+    let authority = |name: &str| {
+        let mut params = rcgen::CertificateParams::default();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        params.distinguished_name.push(rcgen::DnType::CommonName, name);
+        let authority =
+            rcgen::CertifiedIssuer::self_signed(params, rcgen::KeyPair::generate().unwrap()).unwrap();
+        (server.private_file(name, &authority.pem()).unwrap().display().to_string(), authority)
+    };
+    let ((ca, issuer), (other, _)) = (authority("ca.pem"), authority("other.pem"));
+    let issue = |name: &str| {
+        let (mut params, key) =
+            (rcgen::CertificateParams::new([name.to_owned()]).unwrap(), rcgen::KeyPair::generate().unwrap());
+        params.distinguished_name.push(rcgen::DnType::CommonName, name);
+        let both = params.signed_by(&key, &issuer).unwrap().pem() + &key.serialize_pem();
+        server.private_file(name, &both).unwrap().display().to_string()
+    };
+    let (own, bobs) = (issue("db.test"), issue("bob"));
+    let access = "local all postgres trust\nhostssl all bob all cert\nhostssl all all all scram-sha-256\n";
+    let access = server.private_file("access", access).unwrap().display().to_string();
+    server
+        .sql(&format!(
+            "CREATE ROLE ann SUPERUSER LOGIN PASSWORD '{PASSWORD}'; CREATE ROLE bob SUPERUSER LOGIN"
+        ))
+        .unwrap();
+    let settings = format!(
+        "ssl = on\nssl_cert_file = '{own}'\nssl_key_file = '{own}'\nssl_ca_file = '{ca}'\nhba_file = '{access}'"
+    );
+    server.configure(&settings).unwrap();
+    server.stop();
+    server.start_again().unwrap();
+
+    let at = |host: &str, options: &str| {
+        format!("postgresql://ann:{PASSWORD}@{host}:{}/postgres?hostaddr=127.0.0.1&{options}", server.port())
+    };
+    for url in [
+        at("other.test", ""),
+        at("other.test", "sslmode=require&channel_binding=require"),
+        at("other.test", &format!("sslmode=verify-ca&sslrootcert={ca}")),
+        at("db.test", &format!("sslmode=verify-full&sslrootcert={ca}")),
+        at("db.test", &format!("user=bob&sslcert={bobs}&sslkey={bobs}")),
+        format!(
+            "host={} port={} user=postgres sslmode=require",
+            server.socket_folder().display(),
+            server.port()
+        ),
+    ] {
+        store(&url).id().await.unwrap();
+    }
+    for (url, said) in [
+        (at("db.test", "sslmode=disable"), "no encryption"),
+        (at("db.test", "password=wrong"), "the password is wrong"),
+        (at("db.test", "user=bob"), "requires a valid client certificate"),
+        (at("db.test", "sslmode=verify-full"), "UnknownIssuer"),
+        (at("db.test", &format!("sslmode=require&sslrootcert={other}")), "UnknownIssuer"),
+        (at("other.test", &format!("sslmode=verify-full&sslrootcert={ca}")), "not valid for name"),
+    ] {
+        let error = store(&url).id().await.unwrap_err();
+        assert!(
+            unavailable(&error).contains(said)
+                && !error.is_retryable()
+                && !error.message().contains(PASSWORD),
+            "{error}"
+        );
+    }
+    let error =
+        open_with(&at("db.test", "sslrootcert=/no/such").parse().unwrap(), "quark", StoreOptions::default());
+    assert!(error.err().unwrap().message().contains("sslrootcert=/no/such: No such file"));
+}
+
+#[tokio::test]
+async fn all_rules_hold_behind_pgbouncer_and_with_another_default_isolation() {
+    if PgBouncer::program().is_none() {
+        return left_out("pgbouncer is not installed");
+    }
+    let server = Postgres::start("default_transaction_isolation = 'repeatable read'").unwrap();
+    let pooler = PgBouncer::start(&server.address(), 4).unwrap();
+    check_store(&*store(&pooler.url())).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_silos_start_at_once_on_an_empty_database_behind_pgbouncer() {
+    if PgBouncer::program().is_none() {
+        return left_out("pgbouncer is not installed");
+    }
+    let (server, count) = (Postgres::start("").unwrap(), if quark_testbed::is_deep() { 100 } else { 8 });
+    let pooler = PgBouncer::start(&server.address(), 20).unwrap();
+    let (url, ids): (_, Vec<_>) = (pooler.url(), (0..count).map(|number| format!("silo-{number}")).collect());
+    let silos: Vec<_> =
+        join_all(ids.iter().map(|id| silo(id, &url))).await.into_iter().map(Result::unwrap).collect();
+    until("all silos see each other", async || silos.iter().all(|silo| silo.view().silos().count() == count))
+        .await;
+    let calls = silos.iter().flat_map(|silo| {
+        (0..3).map(move |_| async move {
+            Counter::at(silo, fastrand::u32(..1_000).to_string()).timeout(LIMIT).retry().add().await.unwrap()
+        })
+    });
+    join_all(calls).await;
+    assert_eq!(server.sql("SELECT sum(state::int8) FROM quark.states").unwrap(), (3 * count).to_string());
+    let used = server.sql("SELECT count(*) FROM pg_stat_activity WHERE client_addr IS NOT NULL").unwrap();
+    println!("{count} silos use {used} of {} connections", server.sql("SHOW max_connections").unwrap());
+    join_all(silos.iter().map(|silo| silo.stop(LIMIT))).await;
+}
+
+#[tokio::test]
+async fn readers_create_nothing_and_the_view_survives_any_state() {
+    let server = Postgres::start("").unwrap();
+    let store = store(&server.url());
+    assert_eq!((store.load(ann()).await, store.list(None, None, 10).await), (Ok(None), Ok(Vec::new())));
+    let client =
+        quark_actors::Client::builder().membership(server.url().parse().unwrap()).start().await.unwrap();
+    assert_eq!(server.sql("SELECT count(*) FROM pg_namespace WHERE nspname = 'quark'").unwrap(), "0");
+    let first = silo("a", &server.url()).await.unwrap();
+    until("the client sees the first silo", async || client.view().silos().count() == 1).await;
+    first.stop(LIMIT).await;
+
+    let nested = "[".repeat(500_000).into_bytes();
+    let states = [
+        &br#"{"a": 1}"#[..],
+        br#""\u0000""#,
+        br#""\ud800""#,
+        b"NaN",
+        b"1e999999",
+        b"\xff",
+        b"\0",
+        b"",
+        &nested,
+    ];
+    for (id, data) in states.into_iter().enumerate() {
+        assert!(
+            store
+                .save(ActorKey::new("Cart", id.to_string()), None, Record::new("json", 1, "a", data.to_vec()))
+                .await
+                .unwrap()
+        );
+    }
+    assert!(store.save(ann(), None, Record::new("raw", 1, "a", "1")).await.unwrap());
+    assert_eq!(
+        server.sql("SELECT count(*), string_agg(state::text, '') FROM quark.states").unwrap(),
+        r#"10|{"a": 1}"#
+    );
+
+    let batch = vec![someone(), fence(ActorKey::new("Cart", "a\0b"), Tag::random()), someone(), someone()];
+    let stored: Vec<_> = commit(&*store, batch).await.iter().map(Result::is_ok).collect();
+    assert_eq!(
+        stored,
+        [true, false, true, true],
+        "a value that the server refuses fails only its own commit"
+    );
+}
+
+fn letter(to: &ActorKey, queue: &Queue) -> RowChange {
+    let (id, sent) = (MessageId::random(), SystemTime::UNIX_EPOCH);
+    let message =
+        StoredMessage { id, sender: queue.clone(), sent, body: "x".into(), progress: Progress::default() };
+    RowChange::Append { to: to.clone(), queue: queue.clone(), message }
+}
+
+#[tokio::test]
+async fn what_has_ended_is_swept_and_a_transaction_that_holds_back_vacuum_is_named() {
+    let server = Postgres::start("").unwrap();
+    let (store, _) = with_ann(&server.url()).await;
+    let key = |number: u64, until| {
+        RowChange::Key(StoredKey { name: number.to_string().into(), until, body: "".into() })
+    };
+    let mut rows: Vec<_> = (0..600).map(|number| key(number, SystemTime::UNIX_EPOCH)).collect();
+    rows.push(key(600, SystemTime::now() + LIMIT * 10));
+    rows.extend((0..2_500).map(|_| letter(&ann(), &Queue::JOBS)));
+    rows.extend([RowChange::Clear { queue: Queue::JOBS, sender: None }, letter(&ann(), &Queue::JOBS)]);
+    let batch =
+        vec![Commit { actor: ann(), record: None, conditions: Vec::new(), rows }, someone(), someone()];
+    assert!(commit(&*store, batch).await.iter().all(Result::is_ok));
+    server.sql("UPDATE quark.actor SET ends = 0 WHERE ends IS NOT NULL AND id = (SELECT min(id) FROM quark.actor WHERE id <> 'ann')").unwrap();
+
+    let mut psql = open_transaction(&server, "SELECT 1");
+    server
+        .sql("DO $$ BEGIN FOR i IN 0 .. 100000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$")
+        .unwrap();
+    let commits = store.commits().unwrap();
+    let look = async || {
+        commits.queues().unwrap().list_queues(vec![0], None, 1).await.map(|_| commits.problem()).unwrap()
+    };
+    until("the transaction is named", async || {
+        look().await.is_some_and(|said| said.contains("application 'psql'"))
+    })
+    .await;
+    psql.wait().unwrap();
+    let counts = ["actor", "answer", "message", "cleared"]
+        .map(|table| format!("(SELECT count(*) FROM quark.{table})"))
+        .join(",");
+    until("all is swept", async || {
+        look().await.is_none() && server.sql(&format!("SELECT {counts}")).unwrap() == "2|1|1|0"
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn racing_writers_meet_no_deadlock_and_take_each_message_once() {
+    let cluster = crate::support::unique("race");
+    let actors: Vec<_> = (0..6).map(|id| ActorKey::new("Cart", id.to_string())).collect();
+    let race = async || {
+        let store =
+            quark_actors::storage::open(&crate::support::postgres_url().parse().unwrap(), &cluster).unwrap();
+        let (commits, mut taken) = (store.commits().unwrap(), Vec::new());
+        for round in 0.. {
+            let (mut batch, mut ids) = (Vec::new(), Vec::new());
+            for actor in &actors {
+                let front = commits
+                    .queues()
+                    .unwrap()
+                    .read_queue(actor.clone(), Queue::OUTSIDE, None, 1)
+                    .await
+                    .unwrap();
+                for (_, StoredMessage { id, .. }) in front {
+                    let conditions =
+                        vec![Condition::Message { queue: Queue::OUTSIDE, id, version: 0, is_first: true }];
+                    batch.push(Commit {
+                        actor: actor.clone(),
+                        record: None,
+                        conditions,
+                        rows: vec![RowChange::Remove { queue: Queue::OUTSIDE, id }],
+                    });
+                    ids.push(id);
+                }
+            }
+            if round < 10 {
+                let mut rows: Vec<_> = actors.iter().map(|to| letter(to, &Queue::OUTSIDE)).collect();
+                fastrand::shuffle(&mut rows);
+                batch.push(Commit { rows, ..someone() });
+            } else if batch.is_empty() {
+                break;
+            }
+            let outcomes: Vec<_> = commit(&*store, batch).await.into_iter().map(Result::unwrap).collect();
+            taken.extend(
+                ids.into_iter()
+                    .zip(outcomes)
+                    .filter(|(_, outcome)| *outcome == Outcome::Stored)
+                    .map(|(id, _)| id),
+            );
+        }
+        taken
+    };
+    let taken = join_all([(); 4].map(|()| race())).await.concat();
+    assert_eq!((taken.len(), taken.iter().collect::<std::collections::BTreeSet<_>>().len()), (240, 240));
+}

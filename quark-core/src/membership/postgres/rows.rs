@@ -1,0 +1,368 @@
+//! The rows of silos in PostgreSQL: the statements that call the functions of `membership.sql`.
+//!
+//! Subscribers poll a table of events on the same connection, because `LISTEN` hears nothing behind a pooler.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_postgres::Row;
+use tokio_postgres::types::FromSql;
+
+use super::error::{Cause, PostgresError};
+use super::{MEMBERSHIP_PART, Parameter, PostgresDatabase, PostgresLink};
+use crate::membership::failure_detector::SiloRow;
+use crate::membership::shared_rows::agent::{MAX_OVERDUE, VOTE_TTL};
+use crate::membership::shared_rows::change_log::{ChangeRecord, ChangeSet};
+use crate::membership::shared_rows::store::{
+    Announcement, MembershipStore, StoreBackend, StoreState, Subscription, WriteOutcome, millis,
+};
+use crate::membership::shared_rows::store_error::{StoreError, StoreResult};
+use crate::membership::shared_rows::unreadable_rows::UnreadableRows;
+use crate::membership::{MembershipConfig, PostgresUrl};
+use crate::metrics::Durations;
+use crate::silo_info::SiloInfo;
+use crate::types::error::{ErrorKind, Result};
+use crate::types::names::SiloId;
+
+/// The time limit of a statement.
+const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+/// The pause between two polls at rest.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The pause for [`LIVELY_FOR`] after a vote or a message, when more are likely to follow.
+const LIVELY_INTERVAL: Duration = Duration::from_millis(15);
+const LIVELY_FOR: Duration = Duration::from_millis(300);
+/// In a large cluster, the pause is at least this for each silo, up to a second. So all silos together poll 300 times a second.
+const PAUSE_PER_SILO: Duration = Duration::from_micros(3_333);
+
+const STATE: &str = "SELECT (SELECT version FROM quark.cluster WHERE cluster = $1),
+    ARRAY(SELECT id FROM quark.silo WHERE cluster = $1 AND seen <= quark.clock_1() - $3 ORDER BY seen LIMIT $4),
+    (SELECT info FROM quark.silo WHERE cluster = $1 AND id = $2 AND expires > quark.clock_1()),
+    (SELECT counter FROM quark.incarnation WHERE cluster = $1 AND id = $2),
+    (SELECT count(*) FROM quark.silo WHERE cluster = $1)";
+const ROWS: &str =
+    "SELECT (SELECT info FROM quark.silo WHERE cluster = $1 AND id = wanted AND expires > quark.clock_1()),
+    (SELECT counter FROM quark.incarnation WHERE cluster = $1 AND id = wanted) FROM unnest($2) wanted";
+const CHANGES: &str = "SELECT version, before, after, silo FROM quark.cluster c
+    LEFT JOIN quark.event e ON e.cluster = $1 AND silo IS NOT NULL AND before >= $2 WHERE c.cluster = $1";
+const INDEX: &str =
+    "SELECT id, quark.clock_1() - seen FROM quark.silo WHERE cluster = $1 AND seen IS NOT NULL ORDER BY seen";
+const PUBLISH: &str = "SELECT FROM quark.publish_1($1, $2, $3)";
+const VOTE: &str = "SELECT quark.vote_1($1, $2, $3, $4, $5)";
+
+/// The rows of one cluster. Clones share one connection.
+#[derive(Clone)]
+pub(in crate::membership) struct PostgresRows(Arc<Shared>);
+
+struct Shared {
+    url: PostgresUrl,
+    link: PostgresLink,
+    cluster: String,
+    unreadable: UnreadableRows,
+    durations: Arc<Durations>,
+    /// The number of silos, as last seen.
+    silos: AtomicUsize,
+    /// The time up to which polls are frequent.
+    lively_until: watch::Sender<Instant>,
+}
+
+impl PostgresRows {
+    pub(in crate::membership) fn new(
+        url: PostgresUrl,
+        config: &MembershipConfig,
+        durations: Arc<Durations>,
+    ) -> Result<Self> {
+        let (credentials, any_id) = (config.postgres_credentials.clone(), Box::new(|_: Option<&str>| Ok(())));
+        let database =
+            PostgresDatabase::new("membership", &url, credentials, &MEMBERSHIP_PART, ANSWER_LIMIT, any_id)?;
+        Ok(Self(Arc::new(Shared {
+            url,
+            link: PostgresLink::new(database, false),
+            cluster: config.cluster.clone(),
+            unreadable: UnreadableRows::default(),
+            durations,
+            silos: AtomicUsize::new(0),
+            lively_until: watch::Sender::new(Instant::now()),
+        })))
+    }
+
+    /// Runs a statement whose first value is the cluster.
+    async fn run(
+        &self,
+        operation: &str,
+        is_write: bool,
+        sql: &str,
+        values: &[&dyn Parameter],
+    ) -> StoreResult<Vec<Row>> {
+        let (Shared { link, cluster, durations, .. }, began) = (&*self.0, Instant::now());
+        let cluster = cluster.as_str();
+        let values = [&[&cluster as &dyn Parameter], values].concat();
+        let rows = if is_write { link.write(sql, &values).await } else { link.read(sql, &values).await };
+        let error = rows.as_ref().err().map(|_| ErrorKind::MembershipUnavailable);
+        durations.record("postgresql", operation, error, began.elapsed());
+        Ok(rows?)
+    }
+
+    async fn read(&self, operation: &str, sql: &str, values: &[&dyn Parameter]) -> StoreResult<Vec<Row>> {
+        self.run(operation, false, sql, values).await
+    }
+
+    async fn write(&self, operation: &str, sql: &str, values: &[&dyn Parameter]) -> StoreResult<Vec<Row>> {
+        self.run(operation, true, sql, values).await
+    }
+
+    /// Returns the text of the row that has prevented the write, and whether this incarnation was there before.
+    async fn write_silo(
+        &self,
+        info: &SiloInfo,
+        ttl: Duration,
+        over: Option<&str>,
+    ) -> StoreResult<(Option<String>, bool)> {
+        let (json, endpoint, incarnation) =
+            (info.to_json(), info.endpoint.to_string(), signed(info.incarnation));
+        let sql = "SELECT * FROM quark.write_silo_1($1, $2, $3, $4, $5, $6, $7)";
+        let (id, json, endpoint) = (info.silo_id.as_str(), json.as_str(), endpoint.as_str());
+        let rows =
+            self.write("write_row", sql, &[&id, &json, &incarnation, &endpoint, &millis(ttl), &over]).await?;
+        Ok((column(rows.first(), 0)?, column(rows.first(), 1)? == Some(true)))
+    }
+
+    /// Reads the two columns of [`ROWS`], from `at` on.
+    fn silo_in(&self, id: &SiloId, row: Option<&Row>, at: usize) -> StoreResult<(SiloRow, String, u64)> {
+        let (json, counter) =
+            (column::<String>(row, at)?, column::<i64>(row, at + 1)?.unwrap_or(0).unsigned_abs());
+        let silo =
+            json.as_ref().map_or(SiloRow::Missing { counter }, |json| self.0.unreadable.parse(id, json));
+        Ok((silo, json.unwrap_or_default(), counter))
+    }
+
+    async fn cast_vote(&self, voter: &SiloId, silo: &SiloInfo, ttl: i64) -> StoreResult<u64> {
+        let (id, incarnation) = (silo.silo_id.as_str(), signed(silo.incarnation));
+        let rows = self.write("vote", VOTE, &[&id, &incarnation, &voter.as_str(), &ttl]).await?;
+        self.liven();
+        Ok(column::<i64>(rows.first(), 0)?.unwrap_or(0).unsigned_abs())
+    }
+
+    /// Returns the number of the last event, and the messages after `since`.
+    async fn poll(&self, since: i64) -> StoreResult<(i64, Vec<String>)> {
+        let rows = self.read("poll", "SELECT * FROM quark.poll_1($1, $2)", &[&since]).await?;
+        Ok((column(rows.first(), 0)?.unwrap_or(0), column(rows.first(), 1)?.unwrap_or_default()))
+    }
+
+    fn liven(&self) {
+        self.0.lively_until.send_replace(Instant::now() + LIVELY_FOR);
+    }
+
+    /// Waits until the poll after the one at `last` is due.
+    async fn next_poll(&self, last: Instant) {
+        let mut lively_until = self.0.lively_until.subscribe();
+        let silos = self.0.silos.load(Ordering::Relaxed).min(300) as u32;
+        loop {
+            let pause =
+                if last < *lively_until.borrow_and_update() { LIVELY_INTERVAL } else { POLL_INTERVAL };
+            let due = last + pause.max(PAUSE_PER_SILO * silos);
+            if tokio::time::timeout_at(due, lively_until.changed()).await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// Returns `None` for NULL, and without a row, which is what a database without the tables gives.
+fn column<'a, T: FromSql<'a>>(row: Option<&'a Row>, at: usize) -> StoreResult<Option<T>> {
+    row.map_or(Ok(None), |row| row.try_get(at)).map_err(|error| PostgresError::from(error).into())
+}
+
+fn signed(incarnation: u64) -> i64 {
+    incarnation.try_into().unwrap_or(i64::MAX - 1)
+}
+
+fn texts(ids: &[SiloId]) -> Vec<&str> {
+    ids.iter().map(SiloId::as_str).collect()
+}
+
+impl From<PostgresError> for StoreError {
+    fn from(error: PostgresError) -> Self {
+        Self::new(error.to_string(), error.cause() == Cause::Setup)
+            .with_disconnect(error.cause() == Cause::Disconnect)
+    }
+}
+
+impl fmt::Display for PostgresRows {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.url.fmt(f)
+    }
+}
+
+impl StoreBackend for PostgresRows {
+    const NAME: &'static str = "postgresql";
+    type Store = Self;
+    type Subscription = Events;
+
+    async fn connect(&self) -> StoreResult<Self> {
+        self.0.link.check().await?;
+        Ok(self.clone())
+    }
+
+    async fn subscribe(&self) -> StoreResult<Events> {
+        let (last, _) = self.poll(i64::MAX).await?;
+        Ok(Events { rows: self.clone(), last, polled: Instant::now(), messages: VecDeque::new() })
+    }
+}
+
+pub(in crate::membership) struct Events {
+    rows: PostgresRows,
+    /// The number of the last event that was read.
+    last: i64,
+    polled: Instant,
+    messages: VecDeque<String>,
+}
+
+impl Subscription for Events {
+    async fn next(&mut self) -> Option<String> {
+        while self.messages.is_empty() {
+            self.rows.next_poll(self.polled).await;
+            let (last, messages) = self.rows.poll(self.last).await.ok()?;
+            // The server has lost events, and gives out their numbers again.
+            if last < self.last {
+                return None;
+            }
+            if !messages.is_empty() {
+                self.rows.liven();
+            }
+            (self.last, self.polled, self.messages) = (last, Instant::now(), messages.into());
+        }
+        self.messages.pop_front()
+    }
+
+    /// Each poll shows that.
+    async fn is_alive(&mut self) -> bool {
+        true
+    }
+}
+
+impl MembershipStore for PostgresRows {
+    /// The server reads its clock when it writes.
+    type Time = ();
+    type RowContent = String;
+    type Cursor = ();
+
+    async fn read_state(&self, local_id: Option<&SiloId>, ttl: Duration) -> StoreResult<StoreState<()>> {
+        let rows = self
+            .read("read_state", STATE, &[&local_id.map(SiloId::as_str), &millis(ttl), &(MAX_OVERDUE as i64)])
+            .await?;
+        let row = rows.first();
+        let (own_row, _, counter) = match local_id {
+            Some(id) => self.silo_in(id, row, 2)?,
+            None => (SiloRow::Missing { counter: 0 }, String::new(), 0),
+        };
+        let overdue =
+            column::<Vec<&str>>(row, 1)?.into_iter().flatten().filter_map(|id| SiloId::new(id).ok());
+        self.0.silos.store(column::<i64>(row, 4)?.unwrap_or(0) as usize, Ordering::Relaxed);
+        Ok(StoreState { own_row, counter, now: (), version: column(row, 0)?, overdue: overdue.collect() })
+    }
+
+    async fn write_row(&self, info: &SiloInfo, (): (), ttl: Duration) -> StoreResult<WriteOutcome> {
+        Ok(match self.write_silo(info, ttl, None).await? {
+            (Some(rival), _) => WriteOutcome::Conflict(self.0.unreadable.parse(&info.silo_id, &rival)),
+            (None, true) => WriteOutcome::Refreshed,
+            (None, false) => WriteOutcome::Created,
+        })
+    }
+
+    async fn read_row(&self, id: &SiloId) -> StoreResult<(SiloRow, String, u64)> {
+        self.silo_in(id, self.read("read_rows", ROWS, &[&vec![id.as_str()]]).await?.first(), 0)
+    }
+
+    async fn claim_row(&self, info: &SiloInfo, content: &String, ttl: Duration) -> StoreResult<bool> {
+        Ok(self.write_silo(info, ttl, Some(content)).await?.0.is_none())
+    }
+
+    async fn end_incarnation(&self, silo: &SiloInfo) -> StoreResult<()> {
+        let sql = "SELECT FROM quark.end_silo_1($1, $2, $3)";
+        self.write("end_incarnation", sql, &[&silo.silo_id.as_str(), &signed(silo.incarnation)])
+            .await
+            .map(drop)
+    }
+
+    async fn announce(&self, announcement: Announcement, id: &SiloId) -> StoreResult<()> {
+        let message = announcement.message(id);
+        self.write("publish", PUBLISH, &[&message.as_str(), &id.as_str()]).await.map(drop)
+    }
+
+    async fn version(&self) -> StoreResult<Option<i64>> {
+        column(
+            self.read("version", "SELECT version FROM quark.cluster WHERE cluster = $1", &[]).await?.first(),
+            0,
+        )
+    }
+
+    async fn changes(&self, since: i64) -> StoreResult<Option<ChangeSet>> {
+        let rows = self.read("changes", CHANGES, &[&since]).await?;
+        let record = |row: &Row| {
+            let id = SiloId::new(row.try_get::<_, &str>(3).ok()?).ok()?;
+            Some(ChangeRecord::new(row.try_get(1).ok()?, row.try_get(2).ok()?, &id))
+        };
+        let version = column(rows.first(), 0)?;
+        Ok(version
+            .and_then(|version| ChangeSet::from_records(rows.iter().filter_map(record), since, version)))
+    }
+
+    async fn index(&self) -> StoreResult<Vec<(SiloId, Duration)>> {
+        let rows = self.read("index", INDEX, &[]).await?;
+        self.0.silos.store(rows.len(), Ordering::Relaxed);
+        let entry = |row: &Row| {
+            let age = Duration::from_millis(row.try_get::<_, i64>(1).ok()?.try_into().unwrap_or(0));
+            Some((SiloId::new(row.try_get::<_, &str>(0).ok()?).ok()?, age))
+        };
+        Ok(rows.iter().filter_map(entry).collect())
+    }
+
+    async fn rows(&self, ids: Vec<SiloId>) -> StoreResult<BTreeMap<SiloId, SiloRow>> {
+        let rows =
+            if ids.is_empty() { Vec::new() } else { self.read("read_rows", ROWS, &[&texts(&ids)]).await? };
+        ids.iter()
+            .enumerate()
+            .map(|(at, id)| Ok((id.clone(), self.silo_in(id, rows.get(at), 0)?.0)))
+            .collect()
+    }
+
+    async fn add_to_index(&self, ids: &[SiloId]) -> StoreResult<bool> {
+        let rows = self.write("add_to_index", "SELECT quark.index_silos_1($1, $2)", &[&texts(ids)]).await?;
+        Ok(column(rows.first(), 0)? == Some(true))
+    }
+
+    async fn remove_from_index(&self, ids: &[SiloId]) -> StoreResult<()> {
+        self.write("remove_from_index", "SELECT FROM quark.unindex_silos_1($1, $2)", &[&texts(ids)])
+            .await
+            .map(drop)
+    }
+
+    async fn vote(&self, voter: &SiloId, silo: &SiloInfo) -> StoreResult<u64> {
+        self.cast_vote(voter, silo, millis(VOTE_TTL)).await
+    }
+
+    async fn withdraw_vote(&self, voter: &SiloId, silo: &SiloInfo) -> StoreResult<()> {
+        self.cast_vote(voter, silo, 0).await.map(drop)
+    }
+
+    async fn publish_suspicion(&self, id: &SiloId, incarnation: u64) -> StoreResult<()> {
+        let message = format!("suspect:{incarnation}:{id}");
+        self.write("publish", PUBLISH, &[&message.as_str(), &None::<&str>]).await.map(drop)
+    }
+
+    async fn scan(&self, (): ()) -> StoreResult<(Vec<SiloId>, Option<()>)> {
+        let sql = "SELECT ARRAY(SELECT id FROM quark.silo WHERE cluster = $1 AND expires > quark.clock_1())";
+        let rows = self.read("scan", sql, &[]).await?;
+        let ids = column::<Vec<&str>>(rows.first(), 0)?.into_iter().flatten();
+        Ok((ids.filter_map(|id| SiloId::new(id).ok()).collect(), None))
+    }
+
+    async fn check_permissions(&self, _: &SiloId) -> StoreResult<()> {
+        Ok(self.0.link.prepare().await.map(drop)?)
+    }
+}
