@@ -1,7 +1,7 @@
-# Three silos. The URL of Redis comes from a Secret:
-#   kubectl create secret generic quark-redis --from-literal=url=redis://:PASSWORD@redis.example.org
+# Three silos. The URL of PostgreSQL comes from a Secret:
+#   kubectl create secret generic quark-postgres --from-literal=url='postgresql://USER:PASSWORD@db.example.org/DATABASE?sslmode=verify-full'
 #   kubectl apply -f kubernetes.yaml
-# `kubectl port-forward quark-0 9464` and http://localhost:9464 show the cluster. Callers need to reach each pod and Redis, so they
+# `kubectl port-forward quark-0 9464` and http://localhost:9464 show the cluster. Callers need to reach each pod and PostgreSQL, so they
 # run in the same cluster, with the label quark-client: "true".
 apiVersion: v1
 kind: Service
@@ -94,9 +94,9 @@ spec:
             - {name: QUARK_LISTEN, value: "[::]:4000"}
             - {name: QUARK_HTTP, value: "[::]:9464"}
             - name: QUARK_MEMBERSHIP
-              valueFrom: {secretKeyRef: {name: quark-redis, key: url}}
+              valueFrom: {secretKeyRef: {name: quark-postgres, key: url}}
             - name: QUARK_STORAGE
-              valueFrom: {secretKeyRef: {name: quark-redis, key: url}}
+              valueFrom: {secretKeyRef: {name: quark-postgres, key: url}}
             # More than half of the silos, so that none serves before it sees the others.
             - {name: QUARK_MIN_SILOS, value: "2"}
             # If a Secret holds a certificate for each pod, replace this with QUARK_TLS_AUTHORITY,

@@ -146,11 +146,14 @@ class Shop(quark.Actor[int]):
         return self.sales.start, self.sales.blocking.last(1), self.stock.blocking.items(limit=1, reverse=True)
 
 
-def test_a_whole_cluster_moves_to_another_kind_of_store(url: str, redis_url: str, cluster_name: str):
+@pytest.mark.parametrize("kind", ["redis", "postgres"])
+def test_a_whole_cluster_moves_to_another_kind_of_store(url: str, kind: str, cluster_name: str, request: pytest.FixtureRequest):
+    server = request.getfixturevalue(f"{kind}_url")
+
     def start(storage: str, *actors: Any) -> quark.blocking.Silo:
         return quark.blocking.Silo("a", membership=f"memory://{cluster_name}", cluster=cluster_name, actors=actors, storage=storage)
 
-    old, new = (["--storage", storage, "--cluster", cluster_name] for storage in (url, redis_url))
+    old, new = (["--storage", storage, "--cluster", cluster_name] for storage in (url, server))
     with start(url, Shop) as silo:
         assert silo.actor(Shop, "1", idempotency_key="order 17").sell(2500) == 2500
     shown = run("state", "show", "Shop", "1", *old)
@@ -166,7 +169,7 @@ def test_a_whole_cluster_moves_to_another_kind_of_store(url: str, redis_url: str
     assert states("import", *new, input=lines) == "2005 imported, 3000 kept (--replace overwrites)\n"
     assert states("import", "--replace", *new, input=lines) == "5005 imported\n"
     assert states("export", *new) == lines
-    with start(redis_url, Shop, Cart) as silo:
+    with start(server, Shop, Cart) as silo:
         assert silo.actor(Shop, "1", idempotency_key="order 17").sell(2500) == 2500
         assert silo.actor(Shop, "1").look() == [1, [{"number": 2499}], [[["ü\0", 2499], 2499]]]
         asyncio.run(until("the messages have arrived", lambda: silo.actor(Cart, "ann").add("apple", 0) == 2501))

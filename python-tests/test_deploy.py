@@ -21,7 +21,7 @@ import yaml
 
 import quark
 from quark import _quark
-from support import ROOT, OwnRedis
+from support import ROOT, postgres_program
 
 pytestmark = pytest.mark.one_python
 
@@ -160,17 +160,23 @@ def compose(tmp_path: Path) -> Iterator[List[str]]:
             tar.addfile(folder)
     subprocess.run(["docker", "import", "-", image], input=archive.getvalue(), check=True, capture_output=True)
     python = Path(sys.executable).resolve().parent
-    with OwnRedis() as server:
-        redis = str(Path(server.program).parent.resolve())
-    folders = {"/usr", str(python.parent), sys.prefix, redis}
+    programs = postgres_program("initdb").resolve().parent
+    folders = {"/usr", "/etc/passwd", str(python.parent), sys.prefix, str(programs.parent)}
     mounts = [f"{folder}:{folder}:ro" for folder in sorted(folders) if folder == "/usr" or not folder.startswith("/usr/")]
-    path = f"{Path(sys.executable).parent}:{redis}:/usr/bin:/bin"
+    path = f"{Path(sys.executable).parent}:{programs}:/usr/bin:/bin"
     silo = {
         "image": image,
         "volumes": [*mounts, f"{DEPLOY}/service.py:/service.py:ro"],
         "environment": {"PATH": path, "HOME": "/tmp"},
     }
-    changes: Dict[str, Any] = {"version": "3", "services": {"silo": silo, "redis": {"image": image, "volumes": mounts, "environment": {"PATH": path}}}}
+    # What the real image does with its variables.
+    start = (
+        "echo $$POSTGRES_PASSWORD > /tmp/word && initdb -U $$POSTGRES_USER --pwfile /tmp/word -E UTF8 -N /data/pg"
+        " && echo CREATE DATABASE $$POSTGRES_USER | postgres --single -D /data/pg postgres"
+        " && echo host all all all scram-sha-256 > /data/pg/pg_hba.conf && exec postgres -D /data/pg -h 0.0.0.0 -k /tmp"
+    )
+    server = {"image": image, "volumes": mounts, "environment": {"PATH": path}, "user": "65534", "entrypoint": ["sh", "-c", start]}
+    changes: Dict[str, Any] = {"version": "3", "services": {"silo": silo, "postgres": server}}
     # An older Compose wants a version in each file, which a newer one ignores.
     original = yaml.safe_load((DEPLOY / "compose.yaml").read_text())
     for name, content in (("compose.yaml", {"version": "3", **original}), ("changes.yaml", changes)):

@@ -150,9 +150,12 @@ impl Postgres {
         psql
     }
 
-    /// Returns the schema `quark` as `pg_dump` writes it.
+    /// Returns the schema `quark` as `pg_dump` writes it, without its comments and its commands for `psql`.
     pub fn dump(&self) -> Result<String> {
-        output(self.client("pg_dump", &self.folder).args(["--schema=quark", "--no-owner", "--inserts"]))
+        let dump =
+            output(self.client("pg_dump", &self.folder).args(["--schema=quark", "--no-owner", "--inserts"]))?;
+        let is_kept = |line: &&str| !line.is_empty() && !line.starts_with("--") && !line.starts_with('\\');
+        Ok(dump.lines().filter(is_kept).flat_map(|line| [line, "\n"]).collect())
     }
 
     /// Connects through the socket, which also leads into a namespace.

@@ -67,7 +67,7 @@ fn reminders() -> Vec<(ActorKey, Reminder)> {
     vec![(ActorKey::new("A:b", "c:d"), daily), (ann(), close), (ann(), aside)]
 }
 
-async fn write_records(store: &dyn Store) {
+pub(crate) async fn write_records(store: &dyn Store) {
     for (actor, record) in records() {
         let own = reminders().into_iter().filter(|(of, _)| *of == actor);
         let changes = own.map(|(_, reminder)| ReminderChange::Set(reminder)).collect();
@@ -76,17 +76,17 @@ async fn write_records(store: &dyn Store) {
     }
 }
 
-const MARK: Tag = Tag(u64::MAX - 1);
+pub(crate) const MARK: Tag = Tag(u64::MAX - 1);
 
-fn bob() -> ActorKey {
+pub(crate) fn bob() -> ActorKey {
     ActorKey::new("Cart", "bob")
 }
 
-async fn write_mark(store: &dyn Store) {
+pub(crate) async fn write_mark(store: &dyn Store) {
     assert!(matches!(commit(store, vec![fence(bob(), MARK)]).await[..], [Ok(Outcome::Stored)]));
 }
 
-async fn read(store: &dyn Store, actor: ActorKey) -> Found {
+pub(crate) async fn read(store: &dyn Store, actor: ActorKey) -> Found {
     store.commits().unwrap().read(actor).await.unwrap()
 }
 
@@ -95,7 +95,7 @@ fn add_marks(file: &Connection) {
 }
 
 /// Checks that a store has the records and reminders, and that they can be replaced.
-async fn has_records(store: &dyn Store) {
+pub(crate) async fn has_records(store: &dyn Store) {
     let mut found = store.reminders().unwrap().list_reminders(None, None, 100).await.unwrap();
     found.sort_by(|(one, of_one), (other, of_other)| (one, &of_one.name).cmp(&(other, &of_other.name)));
     assert_eq!(found, reminders());

@@ -91,6 +91,29 @@ impl Stores {
     }
 }
 
+/// Writes what the files have.
+pub(crate) async fn write(url: &str) -> Silo {
+    let silo = start(url).await;
+    let room = Room::at(&silo, "7:a");
+    room.fill(20).await.unwrap();
+    room.tidy().await.unwrap();
+    silo
+}
+
+/// Runs a silo on a store that has the kept rows.
+pub(crate) async fn go_on(url: &str) {
+    let silo = start(url).await;
+    let room = Room::at(&silo, "7:a");
+    let seats = vec![(("a".to_owned(), i64::MAX), 20), (("a\0".to_owned(), -1), 1)];
+    assert_eq!(room.contents().await.unwrap(), (vec!["line 18".into(), "line 19".into()], seats, 0), "{url}");
+    let mut lines = LINES.follow(&room, Start::At(19));
+    assert_eq!(lines.next().await.unwrap(), Some((19, "line 19".into())));
+    room.fill(1).await.unwrap();
+    assert_eq!(lines.next().await.unwrap(), Some((20, "line 0".into())));
+    let mut rooms = states::<Room>(&silo);
+    assert_eq!([rooms.next().await.unwrap(), rooms.next().await.unwrap()], [Some(("7:a".into(), ())), None]);
+}
+
 #[tokio::test]
 async fn kept_collections_are_read_and_go_on() {
     let stores = Stores::new().await;
@@ -98,23 +121,7 @@ async fn kept_collections_are_read_and_go_on() {
     stores.file().execute_batch(&std::fs::read_to_string(testdata(SQL)).unwrap()).unwrap();
     load_commands(&stores.1, &std::fs::read_to_string(testdata(REDIS)).unwrap()).await;
     for url in stores.urls() {
-        let silo = start(&url).await;
-        let room = Room::at(&silo, "7:a");
-        let seats = vec![(("a".to_owned(), i64::MAX), 20), (("a\0".to_owned(), -1), 1)];
-        assert_eq!(
-            room.contents().await.unwrap(),
-            (vec!["line 18".into(), "line 19".into()], seats, 0),
-            "{url}"
-        );
-        let mut lines = LINES.follow(&room, Start::At(19));
-        assert_eq!(lines.next().await.unwrap(), Some((19, "line 19".into())));
-        room.fill(1).await.unwrap();
-        assert_eq!(lines.next().await.unwrap(), Some((20, "line 0".into())));
-        let mut rooms = states::<Room>(&silo);
-        assert_eq!(
-            [rooms.next().await.unwrap(), rooms.next().await.unwrap()],
-            [Some(("7:a".into(), ())), None]
-        );
+        go_on(&url).await;
     }
     stores.are_swept_to(3 + 2 + 1).await;
 }
@@ -151,10 +158,7 @@ async fn write_files() {
     let stores = Stores::new().await;
     let mut silos = Vec::new();
     for url in stores.urls() {
-        silos.push(start(&url).await);
-        let room = Room::at(silos.last().unwrap(), "7:a");
-        room.fill(20).await.unwrap();
-        room.tidy().await.unwrap();
+        silos.push(write(&url).await);
     }
     let tables = statements(
         &stores.file(),

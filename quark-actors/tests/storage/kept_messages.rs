@@ -186,6 +186,25 @@ fn unquoted(word: &str) -> Vec<u8> {
     bytes
 }
 
+/// Runs a silo on a store that has the kept rows.
+pub(crate) async fn take_effect(store: &Arc<dyn Store>) {
+    let silo = start(store, false).await;
+    let is_done = || async { (queues(&**store).await == [("bob".to_owned(), true)]).then_some(()) };
+    eventually("only the message that was set aside is left", is_done).await;
+    call_with_keys(&silo).await;
+    for (id, balance) in [("ann:1", 100), ("eve e", 20), ("joe", 3)] {
+        assert_eq!(Account::at(&silo, id).deposit(0).await.unwrap(), balance, "{id} in {}", store.system());
+    }
+}
+
+/// Writes the kept rows to a store.
+pub(crate) async fn copy_to(other: &dyn Store) {
+    let (folder, kept) = (Folder::new(), std::fs::read_to_string(testdata(SQL)).unwrap());
+    std::fs::copy(testdata("format-1.db"), folder.path().join("states.db")).unwrap();
+    Connection::open(folder.path().join("states.db")).unwrap().execute_batch(&kept).unwrap();
+    change(other, &ann(), rows(&*store(&sqlite_url(&folder))).await).await.unwrap();
+}
+
 #[tokio::test]
 async fn kept_messages_and_keys_are_read_written_alike_and_take_effect() {
     let kept = [SQL, REDIS].map(|name| std::fs::read_to_string(testdata(name)).unwrap());
@@ -196,13 +215,7 @@ async fn kept_messages_and_keys_are_read_written_alike_and_take_effect() {
     let checks = [sqlite_url(&folder), server.url()].map(async |url| {
         let store = store(&url);
         assert_eq!(files(&rows(&*store).await).await, kept, "{url}");
-        let silo = start(&store, false).await;
-        let is_done = || async { (queues(&*store).await == [("bob".to_owned(), true)]).then_some(()) };
-        eventually("only the message that was set aside is left", is_done).await;
-        call_with_keys(&silo).await;
-        for (id, balance) in [("ann:1", 100), ("eve e", 20), ("joe", 3)] {
-            assert_eq!(Account::at(&silo, id).deposit(0).await.unwrap(), balance, "{id} on {url}");
-        }
+        take_effect(&store).await;
     });
     futures_util::future::join_all(checks).await;
 }

@@ -6,6 +6,7 @@
 mod formats;
 mod kept_collections;
 mod kept_messages;
+mod kept_postgres;
 mod killed;
 mod messages;
 mod postgres;

@@ -133,7 +133,10 @@ impl<'a> Arguments<'a> {
         self.c_conditions.push(count(&self.k_op));
         commit.rows.iter().for_each(|row| self.add_row(row));
         self.c_rows.push(count(&self.r_op));
-        let life = commit.rows.iter().find_map(|row| if let RowChange::Items(write) = row { Some(&write.life) } else { None });
+        let life = commit
+            .rows
+            .iter()
+            .find_map(|row| if let RowChange::Items(write) = row { Some(&write.life) } else { None });
         self.c_life.push(life.map(|life| life.id.cast_signed()));
         self.c_collections.push(life.map(|life| &life.index[..]));
     }
@@ -174,7 +177,12 @@ impl<'a> Arguments<'a> {
             RowChange::Key(key) => add(3, key.name.as_bytes(), Some(key.until), key.body.to_vec()),
             RowChange::Items(write) => {
                 for (key, value) in &write.items {
-                    add(if value.is_some() { 4 } else { 5 }, key, None, value.as_deref().unwrap_or_default().to_vec());
+                    add(
+                        if value.is_some() { 4 } else { 5 },
+                        key,
+                        None,
+                        value.as_deref().unwrap_or_default().to_vec(),
+                    );
                 }
                 write.discards.iter().for_each(|keys| add(6, &keys.start, None, keys.end.to_vec()));
             }

@@ -40,15 +40,11 @@ const LIST_KEYS: &str = "SELECT * FROM (
     ORDER BY type, id, key LIMIT $5) page WHERE before < $6 ORDER BY type, id, key";
 const LOAD_REMINDER: &str = "SELECT type, id, name, due, body FROM quark.reminder
     WHERE cluster = $1 AND type = $2 AND id = $3 AND key = quark.key_1($4)";
-const NEXT_REMINDERS: &str = "SELECT r.* FROM unnest($2) WITH ORDINALITY p (part, n), LATERAL (
-    SELECT type, id, name, due FROM quark.reminder WHERE cluster = $1 AND part = p.part AND NOT is_aside ORDER BY due LIMIT $3) r
-    ORDER BY n, due";
+const NEXT_REMINDERS: &str = "SELECT * FROM quark.next_reminders_1($1, $2, $3)";
 const LIST_REMINDERS: &str = "SELECT type, id, name, due, body FROM quark.reminder
     WHERE cluster = $1 AND $2 IN ('', type) AND (type, id, key) > ($3, $4, quark.key_1($5)) ORDER BY type, id, key LIMIT $6";
-const LIST_QUEUES: &str = "SELECT q.* FROM unnest($2) WITH ORDINALITY p (part, n), LATERAL (
-    SELECT type, id, name, length, sent, due, key FROM quark.queue WHERE cluster = $1 AND part = p.part
-        AND (type, id, key) > (CASE WHEN p.part = $3 THEN $4 ELSE '' END, $5, quark.key_1($6)) ORDER BY type, id, key LIMIT $7) q
-    ORDER BY n, type, id, key LIMIT $7";
+const LIST_QUEUES: &str =
+    "SELECT type, id, name, length, sent, due FROM quark.list_queues_1($1, $2, $3, $4, $5, $6, $7)";
 
 #[derive(Clone)]
 pub(super) struct PostgresStore(Arc<Inner>);
@@ -180,7 +176,9 @@ impl ItemStore for PostgresStore {
         self.run(|store| async move {
             let (low, high, most) = (&span.keys.start[..], &span.keys.end[..], signed(span.most));
             let sql = "SELECT * FROM quark.read_items_1($1, $2, $3, $4, $5, $6, $7, $8)";
-            let page = store.read_of(&actor, sql, &[&low, &high, &span.is_reversed, &most, &signed(PAGE_BYTES)]).await?;
+            let page = store
+                .read_of(&actor, sql, &[&low, &high, &span.is_reversed, &most, &signed(PAGE_BYTES)])
+                .await?;
             rows::items(&page, span.most)
         })
     }
@@ -197,12 +195,26 @@ impl QueueStore for PostgresStore {
         })
     }
 
-    fn list_keys(&self, after: Option<(ActorKey, StoredKey)>, most: usize) -> BoxFuture<'static, Result<Vec<(ActorKey, StoredKey)>>> {
+    fn list_keys(
+        &self,
+        after: Option<(ActorKey, StoredKey)>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<(ActorKey, StoredKey)>>> {
         self.run(move |store| async move {
             let [_, of, id] = listed(None, after.as_ref().map(|(actor, _)| actor));
             let name = after.as_ref().map_or(&[][..], |(_, key)| key.name.as_bytes());
-            let page = store.read(LIST_KEYS, &[&of, &id, &name, &signed(most), &signed(MAX_LIST_BYTES)]).await?;
-            let key = |row| Ok((rows::actor(row)?, StoredKey { name: rows::name(row, 2)?, until: rows::time(row, 3)?, body: rows::bytes(row, 4)? }));
+            let page =
+                store.read(LIST_KEYS, &[&of, &id, &name, &signed(most), &signed(MAX_LIST_BYTES)]).await?;
+            let key = |row| {
+                Ok((
+                    rows::actor(row)?,
+                    StoredKey {
+                        name: rows::name(row, 2)?,
+                        until: rows::time(row, 3)?,
+                        body: rows::bytes(row, 4)?,
+                    },
+                ))
+            };
             page.iter().map(key).collect()
         })
     }

@@ -72,7 +72,9 @@ fn life(row: &Row, id: usize, index: usize) -> Result<Option<Life>> {
 
 /// Reads the result of `quark.read_items_1`.
 pub(super) fn items(rows: &[Row], most: usize) -> Result<ItemPage> {
-    let Some(life) = rows.first().map(|row| life(row, 0, 2)).transpose()?.flatten() else { return Ok(ItemPage::default()) };
+    let Some(life) = rows.first().map(|row| life(row, 0, 2)).transpose()?.flatten() else {
+        return Ok(ItemPage::default());
+    };
     ItemPage::fill(life, most, rows[1..].iter().map(|row| Ok((bytes(row, 1)?, bytes(row, 2)?))))
 }
 

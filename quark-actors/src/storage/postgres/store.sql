@@ -361,6 +361,28 @@ BEGIN
     END LOOP;
 END $$;
 
+-- Returns the queues of these partitions, in the partition `a_part` only those after the one that is named.
+CREATE FUNCTION quark.list_queues_1(cl text, parts int4[], a_part int4, a_type text, a_id text, its_name bytea, most int8)
+RETURNS SETOF quark.queue LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$ BEGIN
+    RETURN QUERY SELECT q.* FROM unnest(parts) WITH ORDINALITY p (part, n), LATERAL (
+        SELECT * FROM quark.queue WHERE cluster = cl AND part = p.part
+            AND (type, id, key) > (CASE WHEN p.part = a_part THEN a_type ELSE '' END, a_id, quark.key_1(its_name))
+        ORDER BY type, id, key LIMIT most) q
+    ORDER BY p.n LIMIT most;
+END $$;
+
+-- Returns the next reminders of each of these partitions.
+CREATE FUNCTION quark.next_reminders_1(cl text, parts int4[], most int8)
+RETURNS TABLE (a_type text, a_id text, its_name bytea, its_due int8) LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$ BEGIN
+    RETURN QUERY SELECT r.* FROM unnest(parts) WITH ORDINALITY p (part, n), LATERAL (
+        SELECT type, id, name, due FROM quark.reminder WHERE cluster = cl AND part = p.part AND NOT is_aside ORDER BY due LIMIT most) r
+    ORDER BY p.n;
+END $$;
+
 -- Returns the life and its collections, if there is one, and then items from `low` to before `high`.
 CREATE FUNCTION quark.read_items_1(cl text, a_type text, a_id text, low bytea, high bytea, is_reversed bool, most int8, room int8)
 RETURNS TABLE (its_life int8, its_key bytea, its_value bytea) LANGUAGE plpgsql STABLE

@@ -1,0 +1,82 @@
+//! The format in PostgreSQL. `format-1.postgres.sql` in `testdata` is a dump with the contents of the other stores' files, and with
+//! the rows of a silo that has left. It never changes.
+
+use std::time::Duration;
+
+use quark_actors::Silo;
+use quark_actors::storage::commit::Found;
+use quark_actors::storage::{Store, open, postgres_schema};
+use quark_testbed::Postgres;
+
+use crate::formats::{self, testdata};
+use crate::messages::poll;
+use crate::support::eventually;
+use crate::{kept_collections, kept_messages, store};
+
+const DUMP: &str = "format-1.postgres.sql";
+
+fn store_of_records(server: &Postgres) -> std::sync::Arc<dyn Store> {
+    open(&server.url().parse().unwrap(), "records").unwrap()
+}
+
+/// Lets a silo join and leave, and returns its incarnation.
+async fn visit(server: &Postgres) -> u64 {
+    let silo = Silo::builder("web 1")
+        .membership(server.url().parse().unwrap())
+        .listen("127.0.0.1:0".parse().unwrap());
+    let silo = silo.start().await.unwrap();
+    let incarnation = silo.view().silo("web 1").unwrap().incarnation;
+    silo.stop(Duration::from_secs(30)).await;
+    incarnation
+}
+
+fn definitions(dump: &str) -> Vec<&str> {
+    dump.lines()
+        .filter(|line| {
+            !line.starts_with("INSERT INTO quark.") && !line.starts_with("SELECT pg_catalog.setval")
+        })
+        .collect()
+}
+
+#[tokio::test]
+async fn a_kept_database_is_read_and_goes_on_and_a_new_one_has_the_same_definitions() {
+    let server = Postgres::start("").unwrap();
+    server.sql(&postgres_schema()).unwrap();
+    let new = server.dump().unwrap();
+    server.sql("DROP SCHEMA quark CASCADE").unwrap();
+    server.sql(&std::fs::read_to_string(testdata(DUMP)).unwrap()).unwrap();
+    assert_eq!(definitions(&server.dump().unwrap()), definitions(&new));
+
+    let records = store_of_records(&server);
+    assert_eq!(
+        formats::read(&*records, formats::bob()).await,
+        Found::Mark { tag: formats::MARK, silo: "web 1".into() }
+    );
+    formats::has_records(&*records).await;
+    kept_messages::take_effect(&store(&server.url())).await;
+    kept_collections::go_on(&server.url()).await;
+    records.id().await.unwrap();
+    eventually("the items that were discarded are swept", || async {
+        poll(&*records, vec![0]).await.unwrap();
+        (server.sql("SELECT (SELECT count(*) FROM quark.item), count(*) FROM quark.discarded").unwrap()
+            == "6|0")
+            .then_some(())
+    })
+    .await;
+    assert_eq!(visit(&server).await, 3);
+}
+
+/// Writes the dump, once, if `QUARK_TEST_WRITE_FORMAT` is `postgres`. Does nothing in a regular test run.
+#[tokio::test]
+async fn write_file() {
+    if std::env::var_os("QUARK_TEST_WRITE_FORMAT").is_none_or(|which| which != "postgres") {
+        return;
+    }
+    let server = Postgres::start("").unwrap();
+    formats::write_records(&*store_of_records(&server)).await;
+    formats::write_mark(&*store_of_records(&server)).await;
+    kept_messages::copy_to(&*store(&server.url())).await;
+    visit(&server).await;
+    let _silo = kept_collections::write(&server.url()).await;
+    std::fs::write(testdata(DUMP), server.dump().unwrap()).unwrap();
+}
