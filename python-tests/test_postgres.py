@@ -39,11 +39,11 @@ async def test_the_query_of_the_manual_finds_the_devices_that_are_offline(postgr
     import devices
 
     options = {"membership": postgres_url, "storage": postgres_url, "cluster": cluster_name}
-    async with quark.Silo("a", actors=[devices.Device, devices.Fleet], **options) as silo:
+    async with quark.Silo("a", actors=[devices.Device], **options) as silo:
         for name, patience in [("talking", 3600), ("silent", 0.01)]:
             monkeypatch.setattr(devices, "PATIENCE", patience)
             await silo.actor(devices.Device, name).report(20.0)
-        while not (await silo.actor(devices.Device, "silent").condition()).is_silent:
+        while not any([state.is_silent async for _, state in silo.states(devices.Device)]):
             pass
     [query] = re.findall(r"```sql\n(SELECT.*?)```", (ROOT / "docs" / "POSTGRES.md").read_text(), re.DOTALL)
     schema = subprocess.check_output([sys.executable, "-m", "quark", "schema"], text=True)
