@@ -403,7 +403,12 @@ impl Model {
 
     fn begin(&mut self, id: TurnId, turn: Turn) {
         match turn.cause {
-            Cause::Activation => self.actors[turn.actor].objects.push(id),
+            Cause::Activation => {
+                let actor = &mut self.actors[turn.actor];
+                // A move ends the timers, also if the object has failed just before.
+                actor.has_timer &= actor.objects.last().is_none_or(|last| self.turns[last].silo == turn.silo);
+                actor.objects.push(id);
+            }
             Cause::Call(call) => {
                 let call = known(&mut self.calls, call);
                 (call.has_run, call.turn) = (true, Some(id));

@@ -205,8 +205,9 @@ impl Follower {
                 Result::<()>::Ok(())
             };
             let ended = follow.await;
-            let (next, history) = (shared.lock().unwrap().0.unwrap_or(0), history());
-            let was_deleted = history.first().map(|(life, _)| life) != history.last().map(|(life, _)| life);
+            let ((next, life), history) = (*shared.lock().unwrap(), history());
+            let (next, life) = (next.unwrap_or(0), life.unwrap_or(history[0].0));
+            let was_deleted = history.iter().any(|(other, _)| *other != life);
             run.count(if ended.is_ok() { Situation::FollowedDeletion } else { Situation::FollowedGap });
             let has_reason = match &ended {
                 // The store shows no deletion of an actor without a state.

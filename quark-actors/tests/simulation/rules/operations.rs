@@ -3,7 +3,7 @@
 use quark_actors::ErrorKind;
 use quark_actors::storage::queues::Queue;
 
-use crate::event::{Effect, Event, OfferKind, TurnId, Write};
+use crate::event::{Cause, Effect, Event, OfferKind, TurnId, Write};
 use crate::ledger::{Author, LetterId, Queued, is_certain};
 use crate::model::{Model, Verdict};
 
@@ -28,6 +28,15 @@ fn has_offered(model: &Model, turn: TurnId, kind: OfferKind) -> bool {
 /// Returns true if the write may be a deletion, whose turn leaves no entries.
 fn may_delete(model: &Model, write: &Write) -> bool {
     write.after.state.is_none() && model.deletions(write.actor).next().is_some()
+}
+
+/// Returns true if the turn deletes its actor, or is the last hook of an object whose deletion was in doubt.
+fn deletes_or_follows_deletion(model: &Model, id: TurnId) -> bool {
+    let turn = model.turn(id);
+    let is_last_hook = matches!(turn.cause, Cause::Deactivation(_));
+    model
+        .deletions(turn.actor)
+        .any(|offer| offer.turn == id || is_last_hook && model.turn(offer.turn).object == turn.object)
 }
 
 fn cancels_jobs(model: &Model, write: &Write) -> bool {
@@ -63,7 +72,7 @@ pub(super) fn sent_with_their_turn(model: &Model, event: &Event) -> Option<Strin
         let is_wanted = || match letter.author {
             Author::Outside => !letter.is_denied,
             Author::Turn(turn) => {
-                sends(*id) || write.after.state.is_none() && has_offered(model, turn, OfferKind::Deletion)
+                sends(*id) || write.after.state.is_none() && deletes_or_follows_deletion(model, turn)
             }
             Author::InsteadOf(first) => has(&ledger.mail, first) && !has(&write.mail, first),
         };
