@@ -122,7 +122,7 @@ def test_the_page_has_the_settings_of_c() -> None:
     of_actors = {name for name in existing if name.startswith("actor_")}
     compare("quark_config_set_…", with_exceptions(page, "label", "placement_callback"), {*existing} - of_actors)
     found = {name.replace("actor_", "").replace("_ms", "") for name in of_actors}
-    found -= {"job", "parameter"}  # They describe methods.
+    found -= {"job", "parameter", "log", "map"}  # They describe methods and collections.
     # The schema is an argument of `encoding`.
     compare("quark_config_set_actor_…", {one.name for one in settings("Actors") if one.is_in("C")} - {"schema"}, found)
 
