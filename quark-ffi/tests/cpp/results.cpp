@@ -188,7 +188,7 @@ static void invalid_arguments() {
                 "heartbeat=-5000ms"));
     CHECK(fails(quark::Silo::start(config_of("x", "memory://cpp-bad").callback_threads(0)), QUARK_INVALID_ARGUMENT,
                 "callback_threads"));
-    CHECK(fails(quark::Silo::start(quark::Config().membership("memory://cpp-bad")), QUARK_INVALID_ARGUMENT, ""));
+    CHECK(fails(quark::Silo::start(config_of("", "memory://cpp-bad")), QUARK_INVALID_ARGUMENT, "silo_id=\"\""));
 
     auto config = config_of("bad", "memory://cpp-bad");
     config.handler([](quark::Request &) { return ""; });
