@@ -209,7 +209,7 @@ def test_the_store_may_be_a_redis(redis_url: str, cluster_name: str):
         ("retry Cart ann --storage sqlite:x.db", "retry takes TYPE ID NAME after it"),
         ("list --storage memory://x", "memory:// is within one process"),
         ("list --storage sqlite:/missing/x.db", "there is no file /missing/x.db"),
-        ("list --storage x.db", "storage=.*must be sqlite:PATH"),
+        ("list --storage x.db", "storage=.*must be .*sqlite:PATH"),
         ("bogus", "argument ACTION: invalid choice"),
     ],
 )
