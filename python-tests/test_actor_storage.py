@@ -264,7 +264,7 @@ async def test_a_class_that_saves_later_stores_its_states_when_asked_and_at_the_
 async def test_a_store_that_cannot_be_used_is_reported_by_the_start(silo: Any, tmp_path: Path):
     with pytest.raises(quark.StorageUnavailableError, match="storage=.*missing/states.db"):
         await silo(Log, storage=f"sqlite:{tmp_path}/missing/states.db").start()
-    with pytest.raises(quark.InvalidArgumentError, match="storage=.*must be sqlite:PATH"):
+    with pytest.raises(quark.InvalidArgumentError, match="storage=.*must be .*sqlite:PATH"):
         silo(Log, storage="states.db")
 
 
