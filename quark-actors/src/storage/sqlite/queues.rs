@@ -304,11 +304,12 @@ fn signed(number: impl TryInto<i64>) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::sqlite::schema::ADDITIONS;
+    use crate::storage::sqlite::schema::{ADDITIONS, CREATE_STATE};
 
     #[test]
     fn no_statement_reads_or_sorts_rows_that_it_does_not_need() {
         let connection = Connection::open_in_memory().unwrap();
+        connection.execute_batch(CREATE_STATE).unwrap();
         ADDITIONS.iter().for_each(|(_, create)| connection.execute_batch(create).unwrap());
         for (statement, bounds) in [
             (FIND_QUEUE, "(cluster=? AND part=? AND type=? AND id=? AND name=?)"),
