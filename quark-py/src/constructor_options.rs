@@ -84,10 +84,10 @@ pub(crate) fn apply_option(
         "heartbeat" => config.timing.heartbeat = timeout()?,
         "start_timeout" => config.timing.start_timeout = timeout()?,
         "redis_credentials" => {
-            config.timing.redis_credentials = Some(RedisCredentials::new(credentials(name, value)?))
+            config.timing.redis_credentials = Some(RedisCredentials::new(credentials(name, value)?));
         }
         "postgres_credentials" => {
-            config.timing.postgres_credentials = Some(PostgresCredentials::new(credentials(name, value)?))
+            config.timing.postgres_credentials = Some(PostgresCredentials::new(credentials(name, value)?));
         }
         "handler_threads" => {
             *threads = args::number(name, value)?;

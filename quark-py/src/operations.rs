@@ -56,7 +56,7 @@ pub(crate) fn options(settings: &Bound<'_, PyDict>) -> PyResult<OperationOptions
             "jobs" => options.jobs = value.extract::<Vec<String>>()?.into_iter().map(Text::from).collect(),
             "has_collections" => options.has_collections = value.extract()?,
             "logs" => {
-                options.logs = Some(value.extract::<Vec<String>>()?.into_iter().map(Text::from).collect())
+                options.logs = Some(value.extract::<Vec<String>>()?.into_iter().map(Text::from).collect());
             }
             "parameters" => {
                 for (method, parameters) in value.extract::<Vec<(String, Parameters)>>()? {
