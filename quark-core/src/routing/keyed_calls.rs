@@ -37,8 +37,10 @@ pub(crate) async fn repeat<F: Future<Output = Result<Bytes>>>(
         if error.delivered() == Delivered::Unknown {
             key.set_in_doubt();
         }
-        let again = Instant::now() + pauses.next_wait();
-        if may_pass(error.kind()) && router.engine().is_running() && again < deadline {
+        let pause = pauses.next_wait();
+        let again = Instant::now() + pause;
+        // An attempt without time for its answer would end in doubt, and its timeout would hide the cause.
+        if may_pass(error.kind()) && router.engine().is_running() && again + pause < deadline {
             tokio::time::sleep_until(again).await;
             left = deadline.saturating_duration_since(Instant::now());
             if !left.is_zero() {
