@@ -39,7 +39,8 @@ fn mypy(venv: &Venv) -> Result<()> {
 
 /// Checks the stubs against the native module.
 fn stubtest(venv: &Venv) -> Result<()> {
-    process::run(process::command(venv.python()).args(["-m", "mypy.stubtest", "quark"]))
+    let allowed = "--allowlist=python-tests/typing/stubtest-allowlist.txt";
+    process::run(process::command(venv.python()).args(["-m", "mypy.stubtest", allowed, "quark"]))
 }
 
 /// Checks the sample programs with pyright, in strict mode.

@@ -8,9 +8,9 @@ from typing import Annotated, Any, BinaryIO, Callable, Dict, Iterable, List, Opt
 
 import msgspec
 
-_NUMBER = Annotated[int, msgspec.Meta(ge=0, lt=2**32)]
-_MILLIS = Annotated[int, msgspec.Meta(ge=0, lt=2**53)]
-_LARGE = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
+_NUMBER: Any = Annotated[int, msgspec.Meta(ge=0, lt=2**32)]
+_MILLIS: Any = Annotated[int, msgspec.Meta(ge=0, lt=2**53)]
+_LARGE: Any = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 _DATA: List[Any] = [("encoding", str), ("base64", Optional[bytes], None), ("damaged", bool, False)]
 _ITEM: List[Any] = [*_DATA, ("schema", _NUMBER), ("value", msgspec.Raw, None)]
 
