@@ -13,9 +13,9 @@ use crate::python::Venv;
 use crate::static_library::LINK_LINE;
 
 /// Recorded sizes, in MiB.
-const SHARED_SIZE: f64 = 15.1;
-const STATIC_SIZE: f64 = 30.8;
-const TARBALL_SIZE: f64 = 15.2;
+const SHARED_SIZE: f64 = 20.1;
+const STATIC_SIZE: f64 = 41.0;
+const TARBALL_SIZE: f64 = 20.1;
 
 pub(crate) fn run(mut args: Args) -> Result<()> {
     let only = args.one_of(&["c", "python"]);
