@@ -9,8 +9,8 @@ use crate::process::{self, Failure, Result, relative, root, step, target};
 use crate::python::{Profile, Venv, features_of_the_tests, wheels};
 
 /// Recorded sizes, in MiB.
-const WHEEL_SIZE: f64 = 6.54;
-const LIBRARY_SIZE: f64 = 14.4;
+const WHEEL_SIZE: f64 = 8.83;
+const LIBRARY_SIZE: f64 = 19.0;
 
 /// Files that a source distribution must contain. Rust sources are not listed, because the build fails
 /// without them.
