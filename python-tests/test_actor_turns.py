@@ -309,3 +309,34 @@ async def test_an_interleaved_method_gets_no_turn_after_its_actor_was_replaced(r
     with pytest.raises(quark.HandlerFailedError, match="NotRunningError: .*<Room '1'> gives no turn: it has ended"):
         await waiting
     assert await room.read() == ["two"]
+
+
+def task_of_a_library() -> Any:
+    return asyncio.current_task()
+
+
+class Tasks(Actor[int]):
+    async def plain(self) -> List[Any]:
+        self.state += 1
+        return [self.state, task_of_a_library().done(), quark.current_request().method_name]
+
+    async def waits(self) -> bool:
+        await asyncio.sleep(0)
+        return task_of_a_library().done()
+
+    async def asks(self) -> bool:
+        return asyncio.current_task().done()
+
+    async def fails(self) -> None:
+        self.state += 1
+        raise asyncio.CancelledError
+
+
+async def test_only_a_method_that_may_wait_or_asks_for_its_task_has_one(quark_cluster):
+    async with quark_cluster.silo("a", actors=[Tasks]) as silo:
+        actor = silo.actor(Tasks, "1")
+        assert await asyncio.gather(actor.plain(), actor.waits(), actor.asks()) == [[1, True, "plain"], False, False]
+        with pytest.raises(quark.HandlerFailedError, match="CancelledError"):
+            await actor.fails()
+        assert await actor.plain() == [2, True, "plain"]
+        assert not asyncio.current_task().done() and quark.current_request() is None
