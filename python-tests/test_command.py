@@ -108,7 +108,7 @@ def test_wrong_usage_prints_one_line_and_exits_with_2(arguments: str, says: str)
             r"UNREACHABLE: .* \(hint: `quark ring` shows its endpoint; is it running, .*\)",
         ),
         ("call T 1 m --membership memory://x", r"NO_SILO: .* \(hint: memory:// is within one process; .*\)"),
-        ("call T 1 m --membership static://", r'NO_SILO: .*"T" \(hint: no silo serves that type; see `quark ring`.*\)'),
+        ("call T 1 m --membership static://", r'NO_SILO: .*"T" \(hint: no silo serves that type; `quark actors` lists .*\)'),
         ("call T 1 m @/no/such --membership memory://x", "/no/such: No such file or directory"),
     ],
 )

@@ -1,5 +1,6 @@
 """`quark run`, and the commands that find it in its folder."""
 
+import contextlib
 import json
 import os
 import re
@@ -11,6 +12,8 @@ from typing import Any, Callable, ContextManager, Dict
 
 import pytest
 
+import quark
+import quark.blocking
 from command_for_tests import ENVIRONMENT, Child, child, printed, run, wrong
 from support import LIMIT
 
@@ -53,6 +56,24 @@ def test_a_file_with_a_class_answers_calls_and_keeps_its_states() -> None:
         second.wait_for("^running Cart")
         assert printed("call", "Cart", "ann", "add") == "2\n"
     assert "no `quark run` runs in this folder" in wrong("call", "Cart", "ann", "add", code=2), "it was killed"
+
+
+def test_a_client_is_told_how_to_find_a_run_and_goes_on_with_the_next_after_a_kill(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("QUARK_MEMBERSHIP", raising=False)
+    with contextlib.ExitStack() as stack:
+        with running("shop") as first:
+            first.wait_for("^running Cart")
+            with pytest.raises(quark.InvalidArgumentError, match="finds the `quark run` in this folder") as missing:
+                quark.blocking.Client.from_env()
+            for name, value in re.findall(r"(QUARK_\w+)='(.*?)'", str(missing.value)):
+                monkeypatch.setenv(name, value)
+            client = stack.enter_context(quark.blocking.Client.from_env())
+            cart = client.actor("Cart", "ann", retry=True, timeout=LIMIT)
+            assert cart.add() == 1
+            [killed] = client.silos()
+        with running("shop"):
+            assert cart.add() == 2
+            assert [silo.silo_id for silo in client.silos()] == [killed.silo_id], "it took the place of the other"
 
 
 def test_a_reload_keeps_the_states_and_outlasts_a_mistake(folder: Path) -> None:

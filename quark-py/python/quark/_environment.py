@@ -23,8 +23,18 @@ def client_options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any
     # QUARK_HTTP is meant for a silo on the same machine.
     found = {name: value for name, value in found.items() if name in given or name != "http"}
     if "membership" not in found:
-        raise InvalidArgumentError("membership is missing, and QUARK_MEMBERSHIP is not set")
+        raise InvalidArgumentError(f"membership is missing, and QUARK_MEMBERSHIP is not set{_local_run()}")
     return found
+
+
+def _local_run() -> str:
+    """Returns how to reach a ``quark run`` in this folder, if there is one. A library must not pick a cluster by itself."""
+    from ._command import local_cluster
+
+    for run in local_cluster.runs():
+        cluster = "" if run.cluster == "quark" else f" QUARK_CLUSTER='{run.cluster}'"
+        return f"; QUARK_MEMBERSHIP='{local_cluster.membership([run])}'{cluster} finds the `quark run` in this folder"
+    return ""
 
 
 def _options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:

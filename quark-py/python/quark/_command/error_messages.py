@@ -61,7 +61,7 @@ def _is_logged(error: errors.HandlerFailedError) -> bool:
 def _no_silo(options: Options) -> str:
     if (options.membership or "").startswith("memory:"):
         return "memory:// is within one process; silos elsewhere are found by postgresql://, redis:// or gossip://"
-    return "no silo serves that type; see `quark ring`, which shows who serves what"
+    return "no silo serves that type; `quark actors` lists the types, and `quark ring` who serves them"
 
 
 def _membership(options: Options) -> str:

@@ -11,7 +11,7 @@ import os
 import socket
 import zlib
 from pathlib import Path
-from typing import Iterator, List, NamedTuple, Optional
+from typing import Iterator, List, NamedTuple, Optional, Tuple
 
 FOLDER = Path(".quark")
 _STATES = FOLDER / "states.db"
@@ -58,8 +58,11 @@ def new_storage() -> str:
 
 
 @contextlib.contextmanager
-def joined(cluster: str, silos: int, storage: str) -> Iterator[List[str]]:
-    """Announces a run. Provides the membership URL for each of its silos."""
+def joined(cluster: str, silos: int, storage: str) -> Iterator[Tuple[str, List[str]]]:
+    """Announces a run. Provides its name, and the membership URL for each of its silos.
+
+    A run that follows a killed one has the same name, so that clients need not wait for the old silo's eviction.
+    """
     _create_folder()
     with contextlib.ExitStack() as stack:
         with (FOLDER / "lock").open("w") as lock:
@@ -73,7 +76,8 @@ def joined(cluster: str, silos: int, storage: str) -> Iterator[List[str]]:
             json.dump(own, file)
             file.flush()
             fcntl.flock(file, fcntl.LOCK_EX)
-        yield [membership([own, *(run for run in others if run.cluster == cluster)], port) for port in ports]
+        seeds = [own, *(run for run in others if run.cluster == cluster)]
+        yield f"local-{ports[0]}", [membership(seeds, port) for port in ports]
 
 
 def _create_folder() -> None:

@@ -60,7 +60,8 @@ def run(options: Options) -> int:
     with contextlib.ExitStack() as stack:
         if options.membership is None:
             shared["storage"] = options.storage or local_cluster.new_storage()
-            urls = stack.enter_context(local_cluster.joined(options.cluster, options.workers, shared["storage"]))
+            name, urls = stack.enter_context(local_cluster.joined(options.cluster, options.workers, shared["storage"]))
+            shared.setdefault("silo_id", name)
         else:
             urls = [options.membership] * options.workers
             if options.storage is None:
