@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import functools
 import gc
 import itertools
 import statistics
@@ -96,6 +97,7 @@ class Bank(transfers.Bank):
 
     def __init__(self, caller: Caller) -> None:
         self._caller = caller
+        self._account = functools.lru_cache(maxsize=None)(lambda number: caller.actor(Account, str(number)))
 
     async def transfer(self, key: str, source: int, target: int) -> None:
         await self._caller.actor(Account, str(source), idempotency_key=key).transfer(str(target), 1, key)
@@ -104,11 +106,11 @@ class Bank(transfers.Bank):
         running = running_credits[key] = asyncio.get_running_loop().create_future()
         await self.transfer(key, source, target)
         await running
-        await self._caller.actor(Account, str(target)).credits()
+        await self._account(target).credits()
 
     async def drain(self, credits: list[int]) -> None:
         async def wait_for(account: int) -> None:
-            while await self._caller.actor(Account, str(account)).credits() < credits[account]:
+            while await self._account(account).credits() < credits[account]:
                 await asyncio.sleep(0.002)
 
         await meter.for_each((account for account, count in enumerate(credits) if count), wait_for)
@@ -119,7 +121,9 @@ class Bank(transfers.Bank):
 
 async def transfer(caller: Caller, load: Load) -> Figures:
     check(isinstance(caller, quark.Silo) or "wait" not in load.work, f"{load.work} needs the URL of a store")
-    await meter.for_each(range(load.size + 1), lambda account: caller.actor(Account, str(account)).credits())
+    # With the key, each account gets its row in the store beforehand, like those of the peers.
+    accounts = (caller.actor(Account, str(number), idempotency_key="opening") for number in range(load.size + 1))
+    await meter.for_each(accounts, lambda account: account.credits())
     return await transfers.measure(Bank(caller), load)
 
 

@@ -39,8 +39,6 @@ pub(crate) enum Needs {
 pub(crate) enum Profile {
     Debug,
     Release,
-    /// The profile of published artifacts, for this machine only.
-    Dist,
     /// The profile of published artifacts, for other machines: linked with an old glibc.
     Portable,
 }
@@ -143,7 +141,7 @@ impl Venv {
         let _locked = locked(match profile {
             Profile::Debug => "wheel-debug",
             Profile::Release => "wheel-release",
-            Profile::Dist | Profile::Portable => "wheel-dist",
+            Profile::Portable => "wheel-dist",
         })?;
         // Otherwise a wheel of another version could be mistaken for the new one.
         for old in wheels(folder) {
@@ -159,7 +157,6 @@ impl Venv {
                 maturin.args(["--compatibility", "linux", "--features", &features_of_the_tests()])
             }
             Profile::Release => maturin.arg("--release"),
-            Profile::Dist => maturin.args(["--profile", "dist", "--compatibility", "linux"]),
             Profile::Portable => self.portable(&mut maturin)?,
         };
         // maturin uses the activated environment, which may not be this one.

@@ -26,7 +26,7 @@ pub(super) struct Build {
 impl Build {
     pub(super) fn new(profile: Option<&str>, python: Option<String>) -> Result<Self> {
         let (profile, name) = match profile {
-            None | Some("dist") => (Profile::Dist, "dist"),
+            None | Some("dist") => (Profile::Portable, "dist"),
             Some("release") => (Profile::Release, "release"),
             Some("debug") => (Profile::Debug, "debug"),
             Some(other) => {
@@ -37,7 +37,7 @@ impl Build {
     }
 
     pub(super) fn is_published(&self) -> bool {
-        self.profile == Profile::Dist
+        self.profile == Profile::Portable
     }
 
     pub(super) fn binaries(&self) -> PathBuf {
@@ -49,7 +49,11 @@ impl Build {
             return Ok(given.into());
         }
         let venv = Venv::ready(Needs::Bench)?;
-        venv.install_wheel(self.profile).map(|()| venv.python())
+        match self.is_published() {
+            true => venv.install_built(&Venv::of_publication()?.wheel(self.profile)?)?,
+            false => venv.install_wheel(self.profile)?,
+        }
+        Ok(venv.python())
     }
 
     /// Builds the program in Rust, and the library for C if that is wanted.
@@ -59,6 +63,10 @@ impl Build {
             Profile::Debug => build.args(["--features", &process::tokio_of_the_tests()]),
             _ => build.args(["--profile", self.name]),
         };
+        if self.is_published() {
+            // As `dist` does, whose compiled dependencies then serve here too.
+            Venv::of_publication()?.for_publication(&mut build)?;
+        }
         if with_library {
             build.args(["-pquark-ffi", "--lib"]);
         }

@@ -6,6 +6,8 @@ use crate::process::{Failure, Result};
 
 /// The figures of a goal are the medians of so many rounds. Other cases are measured once.
 const ROUNDS_OF_GOALS: usize = 3;
+/// Transfers are compared with other software, and use both cores, so they vary most.
+const ROUNDS_OF_TRANSFERS: usize = 7;
 
 /// The value of `--only`: alternatives between commas, each of words between `+` that must all occur.
 pub(super) struct Selection(Option<String>);
@@ -45,7 +47,11 @@ impl Selection {
                 }
                 for case in cases {
                     let is_repeated = matches!(cell, Cell::Goal(..)) && !case.fills_a_store();
-                    let rounds = if is_repeated { ROUNDS_OF_GOALS } else { 1 };
+                    let rounds = match is_repeated {
+                        true if case.work.starts_with("transfer") => ROUNDS_OF_TRANSFERS,
+                        true => ROUNDS_OF_GOALS,
+                        false => 1,
+                    };
                     match plan.iter_mut().find(|(planned, _)| *planned == case) {
                         Some((_, planned)) => *planned = rounds.max(*planned),
                         None => plan.push((case, rounds)),
