@@ -11,7 +11,7 @@ import pytest
 import quark
 from quark import _quark, blocking
 from cart_silos import Cart, HotCart, Process
-from support import LIMIT, until
+from support import LIMIT, OwnRedis, until
 
 
 class Log(quark.Actor[List[str]]):
@@ -430,3 +430,31 @@ async def test_what_the_end_of_an_actor_changes_is_stored(silo: Any):
         assert await one.actor(Farewell, "1").get() == ["idle"]
     async with silo(Farewell) as one:
         assert await one.actor(Farewell, "1").get() == ["idle", "stopped"]
+
+
+class Ledger(quark.Actor[int]):
+    lines = quark.Map[int, int]()
+
+    async def line(self, number: int) -> Any:
+        return await self.lines.get(number)
+
+    async def set_line(self, number: int) -> None:
+        self.lines[number] = 1
+
+
+async def test_an_outage_is_logged_in_a_few_lines_and_named_as_over(cluster_name: str, caplog: Any, monkeypatch: Any):
+    monkeypatch.setattr(quark._logging, "_next_outage_line", 0.0)
+    with OwnRedis("--appendonly", "yes") as redis:
+        async with quark.Silo("a", membership="memory://outage", storage=redis.url, cluster=cluster_name, actors=[Ledger]) as silo:
+            await silo.actor(Ledger, "0").set_line(0)
+            redis.kill()
+            calls = [silo.actor(Ledger, who).line(1) for who in [*["0"] * 3, *map(str, range(1, 30))]]
+            assert all(isinstance(error, quark.QuarkError) for error in await asyncio.gather(*calls, return_exceptions=True))
+            await until("the health names the outage", lambda: "storage" in (silo.health.reason or ""))
+            redis.start()
+            await silo.actor(Ledger, "new", retry=True).set_line(1)
+            await until("the health names its end", lambda: "writes have succeeded since" in (silo.health.reason or ""))
+    lines = [record for record in caplog.records if record.name == "quark.handler"]
+    assert not any(record.exc_info for record in lines)
+    assert 1 <= sum("did not start" in record.getMessage() for record in lines) < 10
+    assert any("failed, as others may" in record.getMessage() for record in lines)

@@ -438,6 +438,29 @@ async def a_message_that_fails_is_repeated_with_its_id_before_later_ones(stage):
 
 
 @scenario()
+async def messages_of_one_sender_that_have_piled_up_take_effect_once_and_in_order(stage):
+    held = await stage.held(stage.run(f"{stage.gate}", "bob"))
+    for script in ["post post post send:bob add", "send:bob add first run:eve fail", "post post send:bob refuse"]:
+        await stage.run(script)
+    stage.gate.open()
+    await held
+    # The refusal has seen all that were sent before it.
+    await stage.reaches(700)
+    assert stage.stored("bob")["count"] == 7
+
+
+@scenario()
+async def keys_are_remembered_by_an_object_and_by_the_next(stage):
+    for script in ("", "deactivate"):
+        await stage.run(script)
+        assert [(await stage.run("add", key=key)).count for key in "abab"] == [1, 2, 1, 2]
+    await quark.enqueue(stage.client.actor("Probe", "ann", idempotency_key="c").run, "add")
+    with pytest.raises(quark.InvalidArgumentError, match="as a message"):
+        await stage.run("add", key="c")
+    await stage.reaches(3)
+
+
+@scenario()
 async def a_message_from_outside_is_stored_once_for_its_key(stage):
     for key, script in (("a", "add"), ("a", "add"), ("b", "add send:bob add")):
         await quark.enqueue(stage.client.actor("Probe", "ann", idempotency_key=key).run, script)

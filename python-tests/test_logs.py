@@ -47,7 +47,7 @@ with silo:
     silo.drain()
     until(lambda: said("drain"))
     logging.getLogger("quark.silo").setLevel(logging.ERROR)
-assert not said("leaving")
+assert not said("stopped")
 """
     )
 

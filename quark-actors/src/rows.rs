@@ -184,20 +184,6 @@ impl Rows {
         }
     }
 
-    /// Returns the queues that get messages to handle, each once.
-    pub(crate) fn receivers(&self) -> Vec<(ActorKey, Queue)> {
-        let appended = self.changes().iter().filter_map(|change| match change {
-            RowChange::Append { to, queue, .. } if *queue != Queue::ASIDE => {
-                Some((to.clone(), queue.clone()))
-            }
-            _ => None,
-        });
-        let mut receivers: Vec<_> = appended.collect();
-        receivers.sort_unstable();
-        receivers.dedup();
-        receivers
-    }
-
     pub(crate) fn cancels_jobs(&self) -> bool {
         self.changes()
             .iter()

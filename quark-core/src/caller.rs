@@ -395,13 +395,7 @@ impl Call {
         let (Message { envelope, timeout, key }, router) = (self.message, &self.caller.0);
         let progress = match key {
             None => router.call_with(envelope, timeout, Box::new(done)),
-            Some(key) => CallProgress::Keyed(KeyedCall::begin(
-                router.clone(),
-                envelope.into_envelope(),
-                *key,
-                timeout,
-                Box::new(done),
-            )),
+            Some(key) => KeyedCall::begin(router, envelope.into_envelope(), *key, timeout, Box::new(done)),
         };
         CallHandle { caller: self.caller, progress }
     }

@@ -10,5 +10,5 @@ mod unawaited;
 
 pub use self::counters::CounterValues;
 pub(crate) use self::counters::{Counters, SiloMetrics};
-pub use self::logging::{HANDLER, LINK, MEMBERSHIP, SILO};
-pub(crate) use self::logging::{LogThrottle, health_changed};
+pub(crate) use self::logging::health_changed;
+pub use self::logging::{HANDLER, LINK, LogThrottle, MEMBERSHIP, SILO};

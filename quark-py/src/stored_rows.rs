@@ -8,7 +8,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use quark_actors::collections::stored::{Import, Listed, StoredCollections};
 use quark_actors::host::MapKey;
-use quark_actors::storage::commit::{Commit, CommitStore, Condition, Outcome, RowChange};
+use quark_actors::storage::commit::{Commit, CommitStore, Condition, RowChange};
 use quark_actors::storage::queues::{Progress, Queue, QueueStore, StoredKey, StoredMessage};
 use quark_actors::storage::{self, ActorKey, PARTITIONS};
 use quark_core::{Error, ErrorKind, Result};
@@ -70,7 +70,7 @@ impl Rows {
     /// Returns the number of commits that were stored.
     fn commit(&self, py: Python<'_>, commits: Vec<Commit>) -> PyResult<usize> {
         let outcomes = Store::run(py, storage::commit_all(self.store.clone(), commits))?;
-        Ok(outcomes.iter().filter(|outcome| **outcome == Outcome::Stored).count())
+        Ok(outcomes.iter().filter(|outcome| outcome.is_stored()).count())
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use quark_core::{Error, ErrorKind, Result};
 
 use crate::shelves::{Edits, Index, Item, Kind, MapKey, MapRange, Query, Shelf, Wanted};
-use crate::storage::commit::{Commit, Found, Outcome, RecordChange, RowChange, StateChange};
+use crate::storage::commit::{Commit, Found, RecordChange, RowChange, StateChange};
 use crate::storage::items::PAGE_BYTES;
 use crate::storage::{ActorKey, Committer, Store, Tag, no_items, whole_millis};
 
@@ -128,7 +128,7 @@ impl StoredCollections {
             let rows = vec![RowChange::Items(changes.into_write())];
             let commit = Commit { actor: actor.clone(), record: Some(change), conditions: Vec::new(), rows };
             // Otherwise a silo has just written.
-            if self.0.commit(commit).await? == Outcome::Stored {
+            if self.0.commit(commit).await?.is_stored() {
                 return Ok(written);
             }
         }

@@ -96,8 +96,9 @@ impl KeyedAttempt {
         &self.name
     }
 
+    /// Returns false if no earlier attempt can have written the row.
     pub(crate) fn may_be_repeated(&self) -> bool {
-        may_be_repeated(&self.key)
+        !self.key.is_made() || self.key.is_in_doubt()
     }
 
     /// Returns the rows that remember an answer.
@@ -135,11 +136,6 @@ impl KeyedAttempt {
 
 pub(crate) fn row_name(method: &str, key: &CallKey) -> Text {
     format!("{method}\n{}", key.text()).into()
-}
-
-/// Returns false if no earlier attempt can have written the row.
-pub(crate) fn may_be_repeated(key: &CallKey) -> bool {
-    !key.is_made() || key.is_in_doubt()
 }
 
 /// Spells arguments in one way: by their positions, without those that have their defaults. Frozen, because its digest is stored.

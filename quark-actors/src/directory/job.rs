@@ -17,14 +17,13 @@ use super::insight::Insight;
 use super::loans::Loan;
 use super::one_commit::{OneCommit, Subject};
 use super::saver::{SaveTarget, Saver};
-use super::slot::{ActorOf, Aftermath, Object, Slot};
+use super::slot::{ActorOf, Aftermath, Object, Slot, silo_ended};
 use super::visit::{Asked, Purpose, Visit, Wish};
 use crate::actor::{Answer, Duty, EndReason, Failure, Step, Success};
-use crate::delivery::keys::{KeyUse, KeyedAttempt};
 use crate::delivery::{self, DueCall};
 use crate::letter::Letter;
 use crate::operation::{Operation, OperationOptions};
-use crate::persist::StoredState;
+use crate::persist::{StoreLink, StoredState};
 use crate::storage::queues::MessageId;
 use crate::turn_changes::{Then, TurnChanges};
 
@@ -117,7 +116,7 @@ enum Role<H: Host> {
 }
 
 impl<H: Host> Job<H> {
-    /// `purpose` is that of the step's request. The turn of a call with a key goes on with [`call_with_key`](Self::call_with_key).
+    /// `purpose` is that of the step's request. The turn of a call with a key goes on with [`with_key`](Self::with_key).
     pub(super) fn new(slot: Arc<Slot<H>>, step: Step<Object<H>, Asked<H>>, purpose: Purpose) -> Self {
         let Step { number, duty, mut object, state } = step;
         let hook = || Some(RequestScope::of_hook(None, slot.turn(number)));
@@ -219,34 +218,38 @@ impl<H: Host> Job<H> {
         slot.tell(|actor, cx| actor.skip(cx, number));
     }
 
+    /// Returns the turn of a call with a key if that is known to be free. Otherwise a task asks the store.
+    pub(super) fn with_key(self, key: CallKey, operation: Operation) -> Option<Self> {
+        let directory = self.slot.directory();
+        let now = directory.link().and_then(StoreLink::known_time);
+        match self.request().zip(now).map(|(request, now)| directory.keyed_attempt(request, key.clone(), now))
+        {
+            Some(attempt) if directory.key_reader.is_free(self.slot.id(), &attempt) => {
+                Some(self.with_subject(Subject::Key(attempt, operation)))
+            }
+            _ => {
+                directory.clone().spawn(self.look_up_key(key, operation));
+                None
+            }
+        }
+    }
+
     /// Gives the turn of a call with a key its remembered answer, or else runs it.
-    pub(super) async fn call_with_key(mut self, key: CallKey, operation: Operation) {
-        let Some(Work::Turn(request)) = self.work.take() else { return };
+    async fn look_up_key(mut self, key: CallKey, operation: Operation) {
         let (slot, number) = (self.slot.clone(), self.number);
-        let directory = slot.directory();
+        let Some(Work::Turn(request)) = self.work.take() else { return };
         let looked_up = async {
-            let link = directory.link().ok_or_else(super::slot::silo_ended)?;
-            let usage = KeyUse {
-                method: request.method_name(),
-                arguments: request.payload(),
-                encoding: &directory.options.encoding,
-                parameters: directory.operations.parameters_of(request.method_name()),
-                is_message: false,
-                time_left: request.time_left(),
-                may_take: directory.options.turn_timeout,
-                keep_keys: directory.operations.keep_keys,
-            };
-            let attempt = KeyedAttempt::new(key, &usage, link.now().await?);
-            let stored = directory.key_reader.load(&slot, link, number, &attempt).await?;
+            let link = slot.directory().link().ok_or_else(silo_ended)?;
+            let attempt = slot.directory().keyed_attempt(&request, key, link.now().await?);
+            let stored = slot.directory().key_reader.load(&slot, link, number, &attempt).await?;
             let remembered = attempt.recall(stored)?;
             Ok((Subject::Key(attempt, operation), remembered))
         };
         self.role = Role::Over;
         match looked_up.await {
             Ok((subject, None)) => {
-                let (turn, request) = OneCommit::begin(subject, request);
-                (self.work, self.role) = (Some(Work::Turn(request)), Role::OneCommit(Box::new(turn)));
-                self.run();
+                self.work = Some(Work::Turn(request));
+                self.with_subject(subject).run();
             }
             Ok((subject, Some(remembered))) => subject.repeat(&slot, number, request, remembered),
             Err(error) => {
@@ -254,6 +257,15 @@ impl<H: Host> Job<H> {
                 slot.tell(|actor, cx| actor.skip(cx, number));
             }
         }
+    }
+
+    /// Makes this a turn with one commit.
+    fn with_subject(mut self, subject: Subject) -> Self {
+        if let Some(Work::Turn(request)) = self.work.take() {
+            let (turn, request) = OneCommit::begin(subject, request);
+            (self.work, self.role) = (Some(Work::Turn(request)), Role::OneCommit(Box::new(turn)));
+        }
+        self
     }
 
     /// Returns the host of the actor's type.

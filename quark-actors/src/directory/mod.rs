@@ -25,7 +25,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_core::host::{Activity, ActorWork, CallKey};
+use quark_core::host::{Activity, ActorWork, CallKey, LogThrottle, Spawner};
 use quark_core::metrics::MetricSet;
 use quark_core::{
     BoxFuture, Caller, Error, ErrorKind, Handler, HashRanges, Request, Result, SiloBuilder, Text, host,
@@ -51,14 +51,15 @@ use self::table::Table;
 use self::visit::{Asked, Visits};
 use self::watchdog::Watchdog;
 use crate::actor::{Description, EndReason, Entry, Luggage, Right, Success, Ticket};
-use crate::delivery::messages::{self, intake};
+use crate::delivery::keys::{KeyUse, KeyedAttempt};
+use crate::delivery::messages::{self, Wakeup, intake};
 use crate::delivery::{self, REMIND};
 use crate::following::{self, Feeds};
 use crate::handover::{self, Handover, Residents, RingKey};
 use crate::letter::Body;
 use crate::operation::OperationOptions;
 use crate::options::Options;
-use crate::persist::{Policy, Signature, StoreLink};
+use crate::persist::{Moment, Policy, Signature, StoreLink};
 use crate::storage::health::StoreHealth;
 use crate::storage::measured::MeasuredStore;
 use crate::storage::queues::Queue;
@@ -92,8 +93,8 @@ pub(crate) struct Directory<H: Host> {
     host: H,
     link: Option<StoreLink>,
     caller: OnceLock<Caller>,
-    /// The silo's runtime, because turns may end on other threads.
-    runtime: OnceLock<Handle>,
+    /// For the silo's runtime, because turns may end on other threads.
+    spawner: OnceLock<Spawner>,
     /// The time from which the type's times count, on the system's clock.
     epoch: Instant,
     stage: AtomicU8,
@@ -112,6 +113,8 @@ pub(crate) struct Directory<H: Host> {
     store_health: Arc<StoreHealth>,
     metrics: TypeMetrics,
     last_errors: LastErrors,
+    /// For the starts that fail because of the store.
+    outage_log: LogThrottle,
     loop_watch: LoopWatch,
 }
 
@@ -162,7 +165,7 @@ impl<H: Host> ActorType<H> {
             host,
             link,
             caller: OnceLock::new(),
-            runtime: OnceLock::new(),
+            spawner: OnceLock::new(),
             epoch,
             stage: AtomicU8::new(SERVING),
             live_count: AtomicUsize::new(0),
@@ -175,6 +178,7 @@ impl<H: Host> ActorType<H> {
             store_health,
             metrics,
             last_errors: LastErrors::default(),
+            outage_log: LogThrottle::default(),
             loop_watch: LoopWatch::default(),
         }))
     }
@@ -339,6 +343,7 @@ impl<H: Host> Directory<H> {
                 silo,
                 &self.operations,
                 |body| self.queue_for(body),
+                |name| _ = self.key_reader.take(request.actor_id(), name),
                 || self.post.alarm().work(),
             )
             .await
@@ -376,8 +381,8 @@ impl<H: Host> Directory<H> {
             following::STATES => return self.list_states(request),
             messages::WAKE => {
                 if self.check_queues().is_ok() {
-                    let kind = if request.payload() == messages::JOBS { Kind::Jobs } else { Kind::Messages };
-                    self.post.wake(&self.strong(), kind, request.envelope().actor_id.clone());
+                    let wakeup = Wakeup::decode(request.payload());
+                    self.post.wake(&self.strong(), request.envelope().actor_id.clone(), wakeup);
                 }
                 Bytes::new()
             }
@@ -407,7 +412,9 @@ impl<H: Host> Directory<H> {
             Err(error) => return request.refuse(error),
         };
         let of_type = (self.options.encoding.clone(), self.operations.logs.as_deref());
-        let Some(runtime) = self.runtime.get() else { return request.refuse(slot::silo_ended()) };
+        let Some(runtime) = self.spawner.get().map(Spawner::runtime) else {
+            return request.refuse(slot::silo_ended());
+        };
         let _entered = runtime.enter();
         runtime.spawn(self.feeds.take(request, store, of_type, self.max_payload()));
     }
@@ -495,6 +502,20 @@ impl<H: Host> Directory<H> {
         Success { state: state.map(|data| self.policy.state(data)), changes }
     }
 
+    fn keyed_attempt(&self, request: &Request, key: CallKey, now: Moment) -> KeyedAttempt {
+        let usage = KeyUse {
+            method: request.method_name(),
+            arguments: request.payload(),
+            encoding: &self.options.encoding,
+            parameters: self.operations.parameters_of(request.method_name()),
+            is_message: false,
+            time_left: request.time_left(),
+            may_take: self.options.turn_timeout,
+            keep_keys: self.operations.keep_keys,
+        };
+        KeyedAttempt::new(key, &usage, now)
+    }
+
     fn check_reminders(&self) -> Result<()> {
         match &self.options.store {
             None => Err(needs_store("reminders")),
@@ -555,8 +576,8 @@ impl<H: Host> Directory<H> {
 
     /// Spawns a task on the silo's runtime, from any thread.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        if let Some(runtime) = self.runtime.get() {
-            runtime.spawn(boxed(work));
+        if let Some(spawner) = self.spawner.get() {
+            spawner.spawn(boxed(work));
         }
     }
 
@@ -641,7 +662,7 @@ impl<H: Host> Handler for ActorType<H> {
     }
 
     fn start(&self, runtime: &Handle) {
-        let _ = self.0.runtime.set(runtime.clone());
+        let _ = self.0.spawner.set(Spawner::new(runtime.clone()));
     }
 
     fn collect_metrics(&self, metrics: &mut MetricSet) {

@@ -20,14 +20,14 @@ use tokio::time::{Instant, timeout};
 use super::Directory;
 use super::errand::{Errand, Errands};
 use super::job::Host;
-use super::slot::silo_ended;
+use super::slot::{ActorOf, silo_ended};
 use crate::clock::{Alarm, Clock, WorkGuard};
 use crate::delivery::Suspects;
-use crate::delivery::messages::{self, Attempt, Next, Rounds, Runner};
+use crate::delivery::messages::{Attempt, NewestRead, Next, Receivers, Rounds, Runner, Source, Wakeup};
 use crate::persist::StoreLink;
 use crate::rows::Rows;
 use crate::storage::ActorKey;
-use crate::storage::queues::{PageSize, Queue, StoredMessage};
+use crate::storage::queues::{DueMessages, PageSize, Queue, StoredMessage};
 
 /// The number of actors of a type that handle messages at once.
 const MAX_ROUNDS: usize = 1_024;
@@ -49,6 +49,7 @@ pub(super) enum Kind {
 pub(super) struct Post {
     /// By [`Kind`].
     rounds: [Mutex<Rounds>; 2],
+    newest_read: Mutex<NewestRead>,
     running: AtomicUsize,
     alarm: Arc<Alarm>,
     errands: Errands,
@@ -60,6 +61,7 @@ impl Post {
     pub(super) fn new(clock: &Clock, max_jobs: usize) -> Self {
         Self {
             rounds: [MAX_ROUNDS, max_jobs].map(|at_once| Mutex::new(Rounds::new(at_once))),
+            newest_read: Mutex::default(),
             running: AtomicUsize::new(0),
             alarm: Alarm::new(clock.clone()),
             errands: Errands::default(),
@@ -81,6 +83,10 @@ impl Post {
 
     fn rounds(&self, kind: Kind) -> MutexGuard<'_, Rounds> {
         self.rounds[kind as usize].lock().expect("no panic while locked")
+    }
+
+    fn newest_read(&self) -> MutexGuard<'_, NewestRead> {
+        self.newest_read.lock().expect("no panic while locked")
     }
 
     fn jobs(&self) -> MutexGuard<'_, BTreeMap<Text, Arc<Errand>>> {
@@ -107,8 +113,13 @@ impl Post {
         self.rounds(Kind::Messages).is_outdated(id)
     }
 
-    pub(super) fn wake<H: Host>(&self, directory: &Arc<Directory<H>>, kind: Kind, id: Text) {
-        self.rounds(kind).wake(id, self.alarm.now());
+    pub(super) fn wake<H: Host>(&self, directory: &Arc<Directory<H>>, id: Text, wakeup: Wakeup) {
+        let (kind, source) = match wakeup {
+            Wakeup::Messages => (Kind::Messages, Source::Store),
+            Wakeup::Jobs => (Kind::Jobs, Source::Store),
+            Wakeup::Carried(message) => (Kind::Messages, Source::Wakeups(vec![message])),
+        };
+        self.rounds(kind).wake(id, source, self.alarm.now());
         self.begin_rounds(directory, kind);
     }
 
@@ -116,7 +127,7 @@ impl Post {
     pub(super) fn begin_rounds<H: Host>(&self, directory: &Arc<Directory<H>>, kind: Kind) {
         loop {
             let mut rounds = self.rounds(kind);
-            let Some((id, woken)) = rounds.begin(self.alarm.now()) else {
+            let Some((id, source, woken)) = rounds.begin(self.alarm.now()) else {
                 return rounds.next_due().into_iter().for_each(|due| self.alarm.set(due));
             };
             drop(rounds);
@@ -124,7 +135,7 @@ impl Post {
             let (owner, work) = (directory.clone(), self.alarm.work());
             directory.spawn(async move {
                 let (post, mut work) = (&owner.post, work);
-                let next = Round::run(&owner, kind, id.clone(), woken, &mut work).await;
+                let next = Round::run(&owner, kind, id.clone(), source, woken, &mut work).await;
                 post.rounds(kind).ended(id, next);
                 post.begin_rounds(&owner, kind);
                 post.running.fetch_sub(1, Ordering::AcqRel);
@@ -155,6 +166,7 @@ impl<H: Host> Round<'_, H> {
         directory: &Directory<H>,
         kind: Kind,
         id: Text,
+        source: Source,
         woken: Option<Instant>,
         work: &mut WorkGuard,
     ) -> Next {
@@ -162,16 +174,16 @@ impl<H: Host> Round<'_, H> {
         let round = Round { directory, caller, link, actor: ActorKey::new(directory.name().clone(), id) };
         let next = match kind {
             _ if !round.is_here() => Ok(Next::Nothing),
-            Kind::Messages => round.handle_messages(woken).await,
-            Kind::Jobs => round.run_job(work).await,
+            Kind::Messages => round.handle_messages(source, woken).await,
+            Kind::Jobs => Box::pin(round.run_job(work)).await,
         };
         if round.is_here() {
             return next.unwrap_or_else(|_| round.soon());
         }
         let owner = caller.owner(&round.actor.actor_type, &round.actor.actor_id).ok().flatten();
         if owner.is_some_and(|owner| owner != *caller.id()) {
-            let queue = if kind == Kind::Jobs { Queue::JOBS } else { Queue::OUTSIDE };
-            messages::wake(caller, round.actor, &queue, directory.post.alarm.work());
+            let wakeup = if kind == Kind::Jobs { Wakeup::Jobs } else { Wakeup::Messages };
+            wakeup.send(caller, round.actor, directory.post.alarm.work());
             return Next::Nothing;
         }
         // The silo may only be cut off for a moment.
@@ -199,11 +211,10 @@ impl<H: Host> Round<'_, H> {
         }
     }
 
-    async fn handle_messages(&self, woken: Option<Instant>) -> Result<Next> {
+    async fn handle_messages(&self, source: Source, woken: Option<Instant>) -> Result<Next> {
         let now = self.link.now().await?.shown;
         let woken = woken.map(|woken| now - self.directory.post.alarm.now().saturating_duration_since(woken));
-        let queues = (self.directory.options.mailbox / 2).clamp(1, PAGE.queues);
-        let page = self.link.due_messages(self.actor.clone(), now, PageSize { queues, ..PAGE }).await?;
+        let page = self.due_messages(source, now).await?;
         let retry = page.next.map_or(Next::Nothing, |due| self.at(due, now));
         let queues =
             page.queues.into_iter().map(|(queue, messages)| self.handle_queue(queue, messages, woken));
@@ -219,6 +230,31 @@ impl<H: Host> Round<'_, H> {
         } else {
             endings.into_iter().map(|end| self.after(end)).fold(retry, Next::min)
         })
+    }
+
+    async fn due_messages(&self, source: Source, now: SystemTime) -> Result<DueMessages> {
+        let (post, queues) =
+            (&self.directory.post, (self.directory.options.mailbox / 2).clamp(1, PAGE.queues));
+        // An actor is not started for a message that may be gone.
+        let is_live =
+            || self.directory.find(&self.actor.actor_id).is_some_and(|slot| slot.read(ActorOf::<H>::is_live));
+        if let Source::Wakeups(messages) = source
+            && messages.len() <= queues
+            && !messages.iter().any(|message| post.newest_read().may_include(&self.actor, message))
+            && is_live()
+        {
+            let queues =
+                messages.into_iter().map(|message| (message.sender.clone(), vec![message])).collect();
+            return Ok(DueMessages { queues, ..DueMessages::default() });
+        }
+        let page =
+            Box::pin(self.link.due_messages(self.actor.clone(), now, PageSize { queues, ..PAGE })).await?;
+        if let Some(sent) =
+            page.queues.iter().flat_map(|(_, messages)| messages).map(|message| message.sent).max()
+        {
+            post.newest_read().add(&self.actor, sent);
+        }
+        Ok(page)
     }
 
     async fn handle_queue(
@@ -245,7 +281,7 @@ impl<H: Host> Round<'_, H> {
                 () if self.directory.operations.is_job(attempt.method()) => {
                     self.store(attempt.moved(Queue::JOBS), Ending::Gone).await
                 }
-                () => self.attempt(attempt, woken.take(), &mut WorkGuard::default()).await,
+                () => Box::pin(self.attempt(attempt, woken.take(), &mut WorkGuard::default())).await,
             };
             match ending.unwrap_or(Ending::Interrupted) {
                 Ending::Gone => {}
@@ -281,7 +317,10 @@ impl<H: Host> Round<'_, H> {
 
     async fn run_turn(&self, errand: Arc<Errand>) -> Ending {
         let result = self.call(&errand).await;
-        self.conclude(&errand, result).await.unwrap_or(Ending::Interrupted)
+        if errand.is_over() {
+            return Ending::Gone;
+        }
+        Box::pin(self.conclude(&errand, result)).await.unwrap_or(Ending::Interrupted)
     }
 
     async fn run_job(&self, work: &mut WorkGuard) -> Result<Next> {
@@ -447,16 +486,16 @@ impl<H: Host> Round<'_, H> {
         if self.directory.is_dropped() || !self.caller.is_running() {
             return Err(silo_ended());
         }
-        self.link.commit_rows(self.actor.clone(), rows).await
+        Box::pin(self.link.commit_rows(self.actor.clone(), rows)).await
     }
 
     /// Commits rows, and wakes the receivers of their messages. Returns `ending` if their message was still there.
     async fn store(&self, rows: Rows, ending: Ending) -> Result<Ending> {
-        let wake = messages::waker(&rows);
+        let receivers = Receivers::of(&rows);
         if !self.commit(rows).await? {
             return Ok(Ending::Changed);
         }
-        wake(self.caller, || self.directory.post.alarm.work());
+        receivers.wake(self.caller, None, || self.directory.post.alarm.work());
         Ok(ending)
     }
 }

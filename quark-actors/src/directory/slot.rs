@@ -13,7 +13,8 @@ use super::watchdog::Watch;
 use super::{Directory, errand, loans};
 use crate::actor::{Action, Actions, Actor, Context, Duty, Entry, RareAction, Report, Right, Step};
 use crate::clock::WorkGuard;
-use crate::delivery::{self, REMIND, messages};
+use crate::delivery::messages::Receivers;
+use crate::delivery::{self, REMIND};
 use crate::handover::RingKey;
 use crate::operation::{Operation, OperationKind};
 use crate::persist::{self, Draft};
@@ -237,8 +238,7 @@ impl<H: Host> Slot<H> {
         }
         let job = Job::new(self.clone(), step, purpose);
         if let Some((key, operation)) = keyed.map(Arc::unwrap_or_clone) {
-            self.directory.spawn(job.call_with_key(key, operation));
-            return None;
+            return job.with_key(key, operation);
         }
         match job.request().map(Request::method_name) {
             Some(REMIND) => self.directory.spawn(job.call_reminder()),
@@ -271,7 +271,10 @@ impl<H: Host> Slot<H> {
     fn perform(self: &Arc<Self>, action: RareAction<Object<H>, Asked<H>>) {
         let directory = &self.directory;
         match action {
-            RareAction::Read => directory.spawn(self.clone().read_record()),
+            RareAction::Read => {
+                directory.key_reader.forget(self.id());
+                directory.spawn(self.clone().read_record());
+            }
             RareAction::Commit(draft) => directory.spawn(self.clone().commit(draft)),
             RareAction::Refuse(entries, error) => self.refuse(entries, &error),
             RareAction::GiveBack(entries) => entries.into_iter().for_each(|entry| match entry {
@@ -337,18 +340,20 @@ impl<H: Host> Slot<H> {
 
     async fn commit(self: Arc<Self>, draft: Draft) {
         let Some(caller) = self.directory.caller() else { return };
-        let (wake, deletes) = (messages::waker(draft.rows()), draft.deletes());
+        let (receivers, deletes) = (Receivers::of(draft.rows()), draft.deletes());
         let cancels_job = deletes || draft.rows().cancels_jobs();
         let (items, settles) = (draft.rows().items().cloned(), draft.settles());
-        let sent = match self.directory.link() {
+        let decision = match self.directory.link() {
             Some(link) => link.commit(self.key(), caller.id().as_str().into(), draft).await,
             None => Err(silo_ended()),
         };
-        if let Ok((_, Some(first_due))) = sent {
+        if let Some(first_due) = decision.as_ref().ok().and_then(|decision| decision.first_due) {
             delivery::notify(caller, &self.directory.options.clock, self.key().partition(), first_due);
         }
-        let (outcome, post) = (sent.map(|(outcome, _)| outcome), &self.directory.post);
-        let is_stored = outcome == Ok(Outcome::Stored);
+        let at_front = decision.as_ref().ok().filter(|decision| decision.outcome == Outcome::StoredAtFront);
+        let (at_front, post) = (at_front.map(|decision| decision.sent), &self.directory.post);
+        let outcome = decision.map(|decision| decision.outcome);
+        let is_stored = outcome.as_ref().is_ok_and(Outcome::is_stored);
         let may_be_stored =
             is_stored || outcome.as_ref().is_err_and(|error| error.delivered() != Delivered::No);
         match items {
@@ -372,7 +377,7 @@ impl<H: Host> Slot<H> {
         self.tell(|actor, cx| actor.commit_ended(cx, outcome));
         cancelled.filter(|job| !job.is_over()).inspect(|job| job.cancel());
         if may_be_stored {
-            wake(caller, || post.alarm().work());
+            receivers.wake(caller, at_front, || post.alarm().work());
         }
     }
 
@@ -384,7 +389,12 @@ impl<H: Host> Slot<H> {
                 self.directory.report_work(Activity::Start, actor_id, "", error.as_ref());
                 if let Some(error) = error {
                     self.directory.last_errors.add(actor_id, Text::default(), &error);
-                    tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, error = %one_line(&error), "an actor did not start");
+                    let is_outage = error.kind() == ErrorKind::StorageUnavailable;
+                    if let Some(others) = if is_outage { self.directory.outage_log.allow() } else { Some(0) }
+                    {
+                        let suppressed = (others > 0).then_some(others);
+                        tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, error = %one_line(&error), suppressed, "an actor did not start");
+                    }
                 }
             }
             Report::Ended(reason) => metrics.ended(reason),

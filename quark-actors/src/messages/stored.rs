@@ -8,9 +8,9 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use quark_core::{Caller, Result, Text};
 
-use crate::delivery::messages::{Attempt, wake_call};
+use crate::delivery::messages::{Attempt, Wakeup};
 use crate::rows::Rows;
-use crate::storage::commit::{Commit, Outcome};
+use crate::storage::commit::Commit;
 use crate::storage::queues::{MessageId, Queue, QueueSummary};
 use crate::storage::{ActorKey, Committer, PARTITIONS, Store};
 
@@ -93,7 +93,7 @@ impl StoredMessages {
             messages.iter().map(|listed| (listed.actor(), listed.attempt.queue())).collect();
         receivers.dedup();
         let calls =
-            receivers.into_iter().filter_map(|(actor, queue)| wake_call(caller, actor.clone(), queue));
+            receivers.into_iter().filter_map(|(actor, queue)| Wakeup::of(queue).call(caller, actor.clone()));
         join_all(calls.map(IntoFuture::into_future).collect::<Vec<_>>()).await;
     }
 
@@ -118,8 +118,7 @@ impl StoredMessages {
 
     async fn commit_rows(&self, actor: &ActorKey, rows: Rows, now: SystemTime) -> Result<bool> {
         let (conditions, rows) = rows.into_commit(now);
-        Ok(self.0.commit(Commit { actor: actor.clone(), record: None, conditions, rows }).await?
-            == Outcome::Stored)
+        Ok(self.0.commit(Commit { actor: actor.clone(), record: None, conditions, rows }).await?.is_stored())
     }
 }
 

@@ -22,6 +22,15 @@ pub(crate) struct Moment {
     pub(crate) shown: SystemTime,
 }
 
+/// What has become of a commit.
+pub(crate) struct Decision {
+    pub(crate) outcome: Outcome,
+    /// The time of its new messages.
+    pub(crate) sent: SystemTime,
+    /// The time until the first reminder that it has set.
+    pub(crate) first_due: Option<Duration>,
+}
+
 /// The way from the writers of a type to its store.
 #[derive(Clone)]
 pub(crate) struct StoreLink {
@@ -40,20 +49,15 @@ impl StoreLink {
         self.committer.read(actor).await
     }
 
-    /// Sends a commit. Returns its outcome, and the time until the first reminder that it has set.
-    pub(crate) async fn commit(
-        &self,
-        actor: ActorKey,
-        silo: Text,
-        draft: Draft,
-    ) -> Result<(Outcome, Option<Duration>)> {
+    pub(crate) async fn commit(&self, actor: ActorKey, silo: Text, draft: Draft) -> Result<Decision> {
         let Draft { tags, state, reminders, amends, mut rows } = draft;
         if state == StateChange::Delete && self.has_queues() {
             let own = Queue::of(&actor);
             rows.push(RowChange::Clear { queue: Queue::JOBS, sender: Some(own.clone()) });
             rows.push(RowChange::Clear { queue: own, sender: None });
         }
-        let (mut conditions, mut rows) = self.dated(rows).await?;
+        let sent = self.date_for(&rows).await?;
+        let (mut conditions, mut rows) = rows.into_commit(sent);
         let (mut reminders, first_due) = self.schedule(reminders).await?;
         if let Some(reminder) = amends {
             conditions.push(Condition::ReminderDue { name: reminder.name.clone(), due: reminder.due });
@@ -63,24 +67,32 @@ impl StoreLink {
         let record = tags.map(|(expects, tag)| RecordChange { expects, tag, silo, written, state });
         rows.extend(reminders.into_iter().map(RowChange::Reminder));
         let outcome = self.committer.commit(Commit { actor, record, conditions, rows }).await?;
-        let first_due = first_due.filter(|_| outcome == Outcome::Stored);
-        Ok((outcome, first_due))
+        let first_due = first_due.filter(|_| outcome.is_stored());
+        Ok(Decision { outcome, sent, first_due })
     }
 
     /// Commits rows of messages or keys that depend on no state. Returns false if a condition does not hold.
     pub(crate) async fn commit_rows(&self, actor: ActorKey, rows: Rows) -> Result<bool> {
-        let (conditions, rows) = self.dated(rows).await?;
-        Ok(self.committer.commit(Commit { actor, record: None, conditions, rows }).await? == Outcome::Stored)
+        let sent = self.date_for(&rows).await?;
+        let (conditions, rows) = rows.into_commit(sent);
+        Ok(self.committer.commit(Commit { actor, record: None, conditions, rows }).await?.is_stored())
     }
 
-    async fn dated(&self, rows: Rows) -> Result<(Vec<Condition>, Vec<RowChange>)> {
-        let now = if rows.changes().is_empty() { SystemTime::UNIX_EPOCH } else { self.now().await?.shown };
-        Ok(rows.into_commit(now))
+    async fn date_for(&self, rows: &Rows) -> Result<SystemTime> {
+        Ok(if rows.changes().is_empty() { SystemTime::UNIX_EPOCH } else { self.now().await?.shown })
     }
 
     pub(crate) async fn now(&self) -> Result<Moment> {
-        let real = self.committer.now().await?;
-        Ok(Moment { real, shown: whole_millis(real + self.clock.ahead()) })
+        self.committer.now().await.map(|real| self.moment(real))
+    }
+
+    /// Same as [`now`](Self::now); `None` if the store has to be asked.
+    pub(crate) fn known_time(&self) -> Option<Moment> {
+        self.committer.known_time().map(|real| self.moment(real))
+    }
+
+    fn moment(&self, real: SystemTime) -> Moment {
+        Moment { real, shown: whole_millis(real + self.clock.ahead()) }
     }
 
     pub(crate) fn has_queues(&self) -> bool {
@@ -98,6 +110,10 @@ impl StoreLink {
 
     pub(crate) async fn load_key(&self, actor: ActorKey, name: Text) -> Result<Option<StoredKey>> {
         self.committer.read_rows("load_key", |store| store.load_key(actor, name)).await
+    }
+
+    pub(crate) async fn key_names(&self, actor: ActorKey, most: usize) -> Result<Option<Vec<Text>>> {
+        self.committer.read_rows("load_key", |store| store.key_names(actor, most)).await
     }
 
     pub(crate) async fn due_messages(

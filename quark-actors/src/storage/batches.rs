@@ -1,4 +1,7 @@
 //! Forms batches without a delay: what arrives while the senders are busy waits, and goes together. No I/O, clocks or locks.
+//!
+//! A batch costs the store as much as several of its parts. So it goes beside another only if it is as large as the last one, or
+//! if that other is overdue.
 
 use std::collections::VecDeque;
 
@@ -14,28 +17,43 @@ pub(super) struct Batches<Q, A> {
     waiting: VecDeque<(Q, oneshot::Sender<A>)>,
     /// The number of tasks that send batches.
     senders: usize,
+    /// Those of them whose batch is overdue.
+    overdue: usize,
+    last_size: usize,
 }
 
 impl<Q, A> Default for Batches<Q, A> {
     fn default() -> Self {
-        Self { waiting: VecDeque::new(), senders: 0 }
+        Self { waiting: VecDeque::new(), senders: 0, overdue: 0, last_size: 0 }
     }
 }
 
 impl<Q, A> Batches<Q, A> {
-    /// Adds a question. Also returns true if a sender must be started, because fewer than `at_once` run.
+    /// Adds a question. Also returns true if a sender must be started. At most `at_once` run.
     pub(super) fn add(&mut self, question: Q, at_once: usize) -> (oneshot::Receiver<A>, bool) {
         let (answer, answered) = oneshot::channel();
         self.waiting.push_back((question, answer));
-        let needs_sender = self.senders < at_once;
-        self.senders += usize::from(needs_sender);
-        (answered, needs_sender)
+        (answered, self.add_sender(at_once))
     }
 
-    /// Takes the questions whose askers still wait. If there are none, the sender must end.
+    /// Records that a sender's batch has become overdue, or has ended after that. Returns true if a sender must be started.
+    pub(super) fn set_overdue(&mut self, is_overdue: bool, at_once: usize) -> bool {
+        self.overdue = if is_overdue { self.overdue + 1 } else { self.overdue - 1 };
+        is_overdue && !self.waiting.is_empty() && self.add_sender(at_once)
+    }
+
+    fn add_sender(&mut self, at_once: usize) -> bool {
+        let is_needed = self.senders < at_once && (self.senders == self.overdue || self.has_enough());
+        self.senders += usize::from(is_needed);
+        is_needed
+    }
+
+    /// Takes the questions whose askers still wait. If there are none, or they are left to another sender, this one must end.
     pub(super) fn take(&mut self, size: impl Fn(&Q) -> usize) -> Option<(Vec<Q>, Vec<oneshot::Sender<A>>)> {
         let (mut batch, mut answers, mut bytes) = (Vec::new(), Vec::new(), 0);
-        while batch.len() < MAX_BATCH
+        let may_go = self.senders == self.overdue + 1 || self.has_enough();
+        while may_go
+            && batch.len() < MAX_BATCH
             && bytes < MAX_BATCH_BYTES
             && let Some((question, answer)) = self.waiting.pop_front()
         {
@@ -45,11 +63,45 @@ impl<Q, A> Batches<Q, A> {
                 answers.push(answer);
             }
         }
-        self.senders -= usize::from(batch.is_empty());
-        (!batch.is_empty()).then_some((batch, answers))
+        if batch.is_empty() {
+            self.senders -= 1;
+            return None;
+        }
+        self.last_size = batch.len();
+        Some((batch, answers))
+    }
+
+    fn has_enough(&self) -> bool {
+        self.waiting.len() >= self.last_size
     }
 
     pub(super) fn is_idle(&self) -> bool {
         self.senders == 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_goes_beside_another_only_if_it_is_as_large() {
+        let (mut batches, mut answers) = (Batches::<u8, ()>::default(), Vec::new());
+        let mut add = |batches: &mut Batches<u8, ()>| {
+            let (answer, needs_sender) = batches.add(0, 2);
+            answers.push(answer);
+            needs_sender
+        };
+        let take = |batches: &mut Batches<u8, ()>| batches.take(|_| 0).map(|(batch, _)| batch.len());
+        assert_eq!((add(&mut batches), take(&mut batches)), (true, Some(1)));
+        assert_eq!([(); 3].map(|()| add(&mut batches)), [true, false, false]);
+        assert_eq!(take(&mut batches), Some(3));
+        assert_eq!(
+            (add(&mut batches), take(&mut batches)),
+            (false, None),
+            "the first sender leaves it to the second"
+        );
+        assert_eq!(take(&mut batches), Some(1));
+        assert_eq!((take(&mut batches), batches.is_idle()), (None, true));
     }
 }

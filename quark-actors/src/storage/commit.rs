@@ -56,6 +56,12 @@ impl Commit {
         }
     }
 
+    /// Returns the outcome of a commit that was applied. `is_behind` is true if one of its messages may not be the first of its queue.
+    pub(super) fn stored(&self, is_behind: bool) -> Outcome {
+        let appends = || self.rows.iter().any(|row| matches!(row, RowChange::Append { .. }));
+        if !is_behind && appends() { Outcome::StoredAtFront } else { Outcome::Stored }
+    }
+
     /// Returns the outcome of a commit that must change nothing; `None` if it is to be applied. `holds` has an entry for
     /// each condition.
     pub(super) fn settled(
@@ -263,10 +269,21 @@ impl Found {
 pub enum Outcome {
     /// The commit is stored.
     Stored,
+    /// The commit is stored, has appended messages, and each was the first of its queue then. This spares their receivers a read.
+    /// A store may always say `Stored` instead.
+    StoredAtFront,
     /// Refused: the actor has another tag than expected, or none.
     OtherTag(Option<Head>),
     /// Refused: the condition with this index does not hold.
     Unmet(usize),
+}
+
+impl Outcome {
+    /// Returns true unless the commit is refused.
+    #[must_use]
+    pub fn is_stored(&self) -> bool {
+        matches!(self, Self::Stored | Self::StoredAtFront)
+    }
 }
 
 /// A store that takes commits.

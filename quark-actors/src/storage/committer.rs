@@ -22,6 +22,8 @@ use super::{ActorKey, Store, whole_millis};
 const DEADLINE: Duration = Duration::from_secs(25);
 /// The time after which the health names a store that has not answered.
 const SLOW: Duration = Duration::from_secs(3);
+/// The time after which the commits of a lane no longer wait for a batch that is under way, if the store takes another.
+const OVERDUE: Duration = Duration::from_millis(20);
 /// The time for which a store accepts a commit: far above [`DEADLINE`] and the differences between the clocks of shards, far
 /// below the lifetime of a mark.
 const COMMIT_LIFETIME: Duration = Duration::from_secs(600);
@@ -113,8 +115,17 @@ impl Committer {
     /// Returns the store's time in whole milliseconds, usually without asking it.
     pub(crate) async fn now(&self) -> Result<SystemTime> {
         let Some(clock) = &self.0.clock else { return Ok(whole_millis(SystemTime::now())) };
-        let now = timeout(DEADLINE, clock.now()).await.unwrap_or_else(|_| Err(no_answer()));
+        if let Some(now) = self.known_time() {
+            return Ok(now);
+        }
+        let now = Box::pin(timeout(DEADLINE, clock.now())).await.unwrap_or_else(|_| Err(no_answer()));
         now.map(whole_millis).map_err(|error| error.with_delivered(Delivered::No))
+    }
+
+    /// Same as [`now`](Self::now), on any thread; `None` if the store has to be asked.
+    pub(crate) fn known_time(&self) -> Option<SystemTime> {
+        let (at, time) = (*self.0.clock.as_ref()?.reading())?;
+        Some(at.elapsed()).filter(|age| *age < CLOCK_INTERVAL).map(|age| whole_millis(time + age))
     }
 
     /// Has the store decide about a commit. A refusal is certain: the commit is not stored, and never will be.
@@ -177,14 +188,30 @@ impl Shared {
         let number = self.store.lane(commit.actor.partition());
         let (answered, needs_sender) = self.lanes().entry(number).or_default().add(commit, at_once);
         if needs_sender {
-            tokio::spawn(self.clone().send_waiting(number));
+            self.start_sender(number, at_once);
         }
         answered.await.unwrap_or_else(|_| Err(no_answer()))
     }
 
-    async fn send_waiting(self: Arc<Self>, lane: u64) {
+    fn start_sender(self: &Arc<Self>, lane: u64, at_once: usize) {
+        tokio::spawn(self.clone().send_waiting(lane, at_once));
+    }
+
+    async fn send_waiting(self: Arc<Self>, lane: u64, at_once: usize) {
+        let set_overdue = |is_overdue| self.lanes().entry(lane).or_default().set_overdue(is_overdue, at_once);
         while let Some((batch, answers)) = self.next_batch(lane) {
-            let results = timeout(DEADLINE, self.send_batch(batch)).await.unwrap_or_default();
+            let mut sent = std::pin::pin!(self.send_batch(batch));
+            let results = match timeout(OVERDUE, &mut sent).await {
+                Ok(results) => results,
+                Err(_) => {
+                    if set_overdue(true) {
+                        self.start_sender(lane, at_once);
+                    }
+                    let results = timeout(DEADLINE - OVERDUE, sent).await.unwrap_or_default();
+                    set_overdue(false);
+                    results
+                }
+            };
             for (answer, result) in answers.into_iter().zip(results) {
                 let _ = answer.send(result);
             }
@@ -211,6 +238,9 @@ impl Shared {
         if results.iter().any(|result| result.as_ref().is_err_and(is_expired)) {
             clock.forget();
         }
+        if results.iter().any(|result| result.as_ref().is_ok_and(Outcome::is_stored)) {
+            self.health.report_write();
+        }
         results
     }
 
@@ -235,7 +265,7 @@ pub(super) async fn send_until_decided<F: Future<Output = Result<Outcome>>>(
         decided => return decided,
     };
     let error = match send().await {
-        Ok(Outcome::Stored) => return Ok(Outcome::Stored),
+        Ok(outcome) if outcome.is_stored() => return Ok(outcome),
         Err(error) if error.kind() == ErrorKind::StorageUnavailable => error,
         // The first attempt may have been stored, and replaced since.
         _ => lost,
@@ -315,7 +345,7 @@ impl StoreClock {
 #[cfg(test)]
 mod tests {
     use std::collections::VecDeque;
-    use std::sync::atomic::{AtomicU64, Ordering};
+    use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
     use futures_util::future::join_all;
     use quark_core::Text;
@@ -342,6 +372,7 @@ mod tests {
         store: MemoryStore,
         faults: Arc<Mutex<VecDeque<Fault>>>,
         sizes: Arc<Mutex<Vec<usize>>>,
+        takes_two: Arc<AtomicBool>,
     }
 
     impl CommitStore for Slow {
@@ -371,6 +402,10 @@ mod tests {
                 }
                 vec![Err(no_answer()); batch.len()]
             })
+        }
+
+        fn batches_at_once(&self) -> Option<usize> {
+            Some(1 + usize::from(self.takes_two.load(Ordering::Relaxed)))
         }
 
         fn lane(&self, partition: u16) -> u64 {
@@ -416,6 +451,21 @@ mod tests {
         assert_eq!(committer.commit(keep("c", None)).await.unwrap(), Outcome::Stored);
         let error = committer.read(ActorKey::new("Cart", "a")).await.unwrap_err();
         assert_eq!(committer.0.health.problem().as_deref(), Some(error.message()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_large_batch_that_hangs_holds_up_no_small_ones() {
+        let ((committer, store), began) = (slow(&[Fault::Hangs]), Instant::now());
+        store.takes_two.store(true, Ordering::Relaxed);
+        tokio::spawn(join_all((0..8).map(|id| committer.commit(keep(&id.to_string(), None)))));
+        sleep(OVERDUE / 2).await;
+        for id in ["a", "b"] {
+            assert_eq!(committer.commit(keep(id, None)).await.unwrap(), Outcome::Stored);
+        }
+        assert_eq!(
+            (began.elapsed(), &store.sizes.lock().unwrap()[..]),
+            (OVERDUE + 2 * SECOND, &[8, 1, 1][..])
+        );
     }
 
     #[tokio::test(start_paused = true)]

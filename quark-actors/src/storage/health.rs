@@ -1,5 +1,6 @@
 //! Tracks recent store failures for the silo's health.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
@@ -14,6 +15,8 @@ pub(super) const REPORTED_FOR: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub(crate) struct StoreHealth {
     recent: Mutex<Recent>,
+    /// A commit has been stored since the last failure.
+    has_recovered: AtomicBool,
     store: OnceLock<Arc<dyn CommitStore>>,
 }
 
@@ -37,6 +40,12 @@ impl StoreHealth {
 
     pub(crate) fn report(&self, problem: &str) {
         self.recent().failure = Some((problem.to_owned(), Instant::now()));
+        self.has_recovered.store(false, Ordering::Relaxed);
+    }
+
+    /// Reports a commit that was stored.
+    pub(super) fn report_write(&self) {
+        self.has_recovered.store(true, Ordering::Relaxed);
     }
 
     /// Reports that the store has lost writes.
@@ -51,7 +60,9 @@ impl StoreHealth {
         let rollback =
             rollback.map(|_| "the store was set back to an older copy and has lost writes".to_owned());
         let failure = recent.failure.as_ref().filter(|(_, at)| at.elapsed() < REPORTED_FOR);
-        own.or(rollback).or_else(|| failure.map(|(problem, _)| problem.clone()))
+        let since =
+            if self.has_recovered.load(Ordering::Relaxed) { " (writes have succeeded since)" } else { "" };
+        own.or(rollback).or_else(|| failure.map(|(problem, _)| format!("{problem}{since}")))
     }
 }
 
@@ -65,6 +76,8 @@ mod tests {
         health.report("away");
         health.report("full");
         assert_eq!(health.problem().as_deref(), Some("full"));
+        health.report_write();
+        assert_eq!(health.problem().as_deref(), Some("full (writes have succeeded since)"));
         health.report_rollback();
         tokio::time::sleep(REPORTED_FOR / 2).await;
         health.report("slow");

@@ -200,6 +200,11 @@ pub trait QueueStore: Send + Sync {
     /// Returns a key, also one whose time is over.
     fn load_key(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<StoredKey>>>;
 
+    /// Returns the names of any `most` keys of an actor, or of all if it has fewer; `None` if the store cannot find them cheaply.
+    fn key_names(&self, _actor: ActorKey, _most: usize) -> BoxFuture<'static, Result<Option<Vec<Text>>>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
     /// Returns up to `most` keys of all actors in a stable order, beginning after `after`. Some may have ended. A page may be
     /// short: only an empty one marks the end.
     fn list_keys(

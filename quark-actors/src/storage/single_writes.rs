@@ -38,7 +38,7 @@ pub(super) fn save(
             }
             match send(&store, &commit).await? {
                 Outcome::OtherTag(other) => head = other,
-                outcome => return Ok(outcome == Outcome::Stored),
+                outcome => return Ok(outcome.is_stored()),
             }
         }
     })
@@ -66,7 +66,7 @@ pub(super) fn update_reminder(
 }
 
 fn is_stored(store: impl CommitStore, commit: Commit) -> BoxFuture<'static, Result<bool>> {
-    Box::pin(async move { Ok(send(&store, &commit).await? == Outcome::Stored) })
+    Box::pin(async move { Ok(send(&store, &commit).await?.is_stored()) })
 }
 
 async fn send(store: &impl CommitStore, commit: &Commit) -> Result<Outcome> {

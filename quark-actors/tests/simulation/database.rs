@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use futures_util::FutureExt as _;
-use quark_actors::storage::commit::{Commit, CommitStore, Found, MARK_LIFETIME, Outcome};
+use quark_actors::storage::commit::{Commit, CommitStore, Found, MARK_LIFETIME, Outcome, RowChange};
 use quark_actors::storage::{
     ActorKey, MemoryStore, Record, Reminder, ReminderChange, ReminderStore, Store, Tag,
 };
@@ -86,6 +86,11 @@ impl Database {
 
     pub(crate) fn commit(&self, commit: Commit, expires: SystemTime, origin: Origin) -> Result<Outcome> {
         let (key, tag) = (commit.actor.clone(), commit.record.as_ref().map(|record| record.tag));
+        let removed = commit.rows.iter().filter_map(|row| match row {
+            RowChange::Remove { queue, .. } => Some(queue.clone()),
+            _ => None,
+        });
+        let removed: Vec<_> = removed.collect();
         let result =
             self.memory.commit(vec![commit], expires).now_or_never().expect("memory does not wait").remove(0);
         if let Some(tag) = tag.filter(|_| result.is_err()) {
@@ -96,7 +101,14 @@ impl Database {
             }
             expired.push(tag);
         }
-        self.decided(&key, origin, result == Ok(Outcome::Stored));
+        let is_stored = result.as_ref().is_ok_and(Outcome::is_stored);
+        if result == Ok(Outcome::StoredAtFront) {
+            self.run.count(Situation::MessageAtFront);
+        }
+        if is_stored && removed.windows(2).any(|two| two[0] == two[1]) {
+            self.run.count(Situation::SharedCommitOfOneSender);
+        }
+        self.decided(&key, origin, is_stored);
         result
     }
 

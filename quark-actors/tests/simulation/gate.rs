@@ -220,6 +220,15 @@ impl QueueStore for Gate {
         self.ask(|database| database.memory().load_key(actor, name))
     }
 
+    fn key_names(&self, actor: ActorKey, most: usize) -> Answer<Option<Vec<Text>>> {
+        // As in a store that cannot list them.
+        if one_in(3) {
+            return Box::pin(std::future::ready(Ok(None)));
+        }
+        self.run.count(Situation::KnownKeys);
+        self.ask(move |database| database.memory().key_names(actor, most))
+    }
+
     fn list_keys(
         &self,
         after: Option<(ActorKey, StoredKey)>,

@@ -102,10 +102,14 @@ listed! {
         ReminderCall,
         RefusedLateWrite,
         LateWriteAfterDeletion,
+        /// It may come with its wake-up.
+        MessageAtFront,
         RepeatedMessage,
         RefusedOperation,
         RepeatedJob,
         LastTurn,
+        /// An object learns the names of its keys.
+        KnownKeys,
         RememberedAnswer,
         ReadInTurn,
         ReadBeside,
@@ -119,6 +123,7 @@ listed! {
         ReadOfUnstored,
         /// The changes of several such turns in one commit.
         SharedCommit,
+        SharedCommitOfOneSender,
         /// A turn fails because the commit of an earlier one has.
         FailedDependent,
     }

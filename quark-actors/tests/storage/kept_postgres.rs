@@ -13,7 +13,7 @@ use crate::messages::poll;
 use crate::support::eventually;
 use crate::{kept_collections, kept_messages, store};
 
-const NEWEST: &str = "format-2.postgres.sql";
+const NEWEST: &str = "format-3.postgres.sql";
 
 fn store_of_records(server: &Postgres) -> std::sync::Arc<dyn Store> {
     open(&server.url().parse().unwrap(), "records").unwrap()
@@ -41,6 +41,11 @@ fn definitions(dump: &str) -> Vec<&str> {
 #[tokio::test]
 async fn a_database_of_format_1_is_read_as_it_is_and_updated_by_its_first_writer() {
     goes_on("format-1.postgres.sql", false).await;
+}
+
+#[tokio::test]
+async fn a_database_of_format_2_is_read_as_it_is_and_updated_by_its_first_writer() {
+    goes_on("format-2.postgres.sql", false).await;
 }
 
 #[tokio::test]

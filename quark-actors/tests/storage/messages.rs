@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::join_all;
-use quark_actors::storage::commit::{Commit, Outcome, RowChange};
+use quark_actors::storage::commit::{Commit, RowChange};
 use quark_actors::storage::queues::{MessageId, Progress, Queue, QueueSummary, StoredKey, StoredMessage};
 use quark_actors::storage::{ActorKey, PARTITIONS, Store};
 use quark_actors::{Delivered, Result};
@@ -26,7 +26,7 @@ pub(crate) fn remove(from: &ActorKey, number: u64) -> RowChange {
 /// Commits rows without a change of the record.
 pub(crate) async fn change(store: &dyn Store, actor: &ActorKey, rows: Vec<RowChange>) -> Result<()> {
     let rows = Commit { actor: actor.clone(), record: None, conditions: Vec::new(), rows };
-    commit(store, vec![rows]).await.remove(0).map(|outcome| assert_eq!(outcome, Outcome::Stored))
+    commit(store, vec![rows]).await.remove(0).map(|outcome| assert!(outcome.is_stored(), "{outcome:?}"))
 }
 
 /// Returns the numbers in a queue.

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::join_all;
-use quark_actors::storage::commit::{Commit, Condition, Outcome, RowChange};
+use quark_actors::storage::commit::{Commit, Condition, Outcome, RecordChange, RowChange};
 use quark_actors::storage::queues::{MessageId, Progress, Queue, StoredKey, StoredMessage};
 use quark_actors::storage::{
     ActorKey, Record, Store, StoreOptions, Tag, check_store, open_with, postgres_schema,
@@ -132,9 +132,9 @@ async fn a_server_in_trouble_is_named_and_loses_nothing() {
             "ALTER ROLE ann VALID UNTIL 'infinity'",
         ),
         (
-            "UPDATE quark.format SET format = 3",
-            "the format 3 of a later release",
-            "UPDATE quark.format SET format = CASE part WHEN 'store' THEN 2 ELSE 1 END",
+            "UPDATE quark.format SET format = 4",
+            "the format 4 of a later release",
+            "UPDATE quark.format SET format = CASE part WHEN 'store' THEN 3 ELSE 1 END",
         ),
         (
             "UPDATE quark.format SET id = reverse(id)",
@@ -468,12 +468,23 @@ async fn what_has_ended_is_swept_and_a_transaction_that_holds_back_vacuum_is_nam
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn racing_writers_meet_no_deadlock_and_take_each_message_once() {
+    race_for_messages(false).await;
+}
+
+#[tokio::test]
+async fn racing_turns_meet_no_deadlock_and_take_each_message_once() {
+    race_for_messages(true).await;
+}
+
+/// With `has_tags`, each commit also replaces the tag that its actor had a moment before.
+async fn race_for_messages(has_tags: bool) {
     let cluster = crate::support::unique("race");
     let actors: Vec<_> = (0..6).map(|id| ActorKey::new("Cart", id.to_string())).collect();
     let race = async || {
         let store =
             quark_actors::storage::open(&crate::support::postgres_url().parse().unwrap(), &cluster).unwrap();
         let (commits, mut taken) = (store.commits().unwrap(), Vec::new());
+        let sender = someone().actor;
         for round in 0.. {
             let (mut batch, mut ids) = (Vec::new(), Vec::new());
             for actor in &actors {
@@ -498,16 +509,17 @@ async fn racing_writers_meet_no_deadlock_and_take_each_message_once() {
             if round < 10 {
                 let mut rows: Vec<_> = actors.iter().map(|to| letter(to, &Queue::OUTSIDE)).collect();
                 fastrand::shuffle(&mut rows);
-                batch.push(Commit { rows, ..someone() });
+                batch.push(Commit { actor: sender.clone(), record: None, conditions: Vec::new(), rows });
             } else if batch.is_empty() {
                 break;
             }
+            for commit in batch.iter_mut().filter(|_| has_tags) {
+                let expects = commits.read(commit.actor.clone()).await.unwrap().head().map(|head| head.tag);
+                commit.record = someone().record.map(|change| RecordChange { expects, ..change });
+            }
             let outcomes: Vec<_> = commit(&*store, batch).await.into_iter().map(Result::unwrap).collect();
             taken.extend(
-                ids.into_iter()
-                    .zip(outcomes)
-                    .filter(|(_, outcome)| *outcome == Outcome::Stored)
-                    .map(|(id, _)| id),
+                ids.into_iter().zip(outcomes).filter(|(_, outcome)| outcome.is_stored()).map(|(id, _)| id),
             );
         }
         taken

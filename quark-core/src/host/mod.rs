@@ -15,6 +15,7 @@ mod request_operations;
 mod request_scope;
 mod runtime;
 mod runtime_driver;
+mod spawner;
 
 pub use crate::process::signal_masks::SignalMask;
 pub use crate::process::threads::{set_stack_size, start as start_thread};
@@ -38,8 +39,12 @@ pub use runtime::{
     Polled, ResultSender, Waiter, check_fork, check_may_block, fork_hook_installed, handle, poll_once,
     result_channel, run,
 };
+#[doc(hidden)]
+pub use spawner::Spawner;
 
 pub use crate::process::fork::{ProcessGeneration, after_fork_in_child, is_forked};
+#[doc(hidden)]
+pub use crate::telemetry::LogThrottle;
 #[doc(hidden)]
 pub use crate::telemetry::failures::{Activity, ActorWork};
 pub use crate::types::call_key::CallKey;

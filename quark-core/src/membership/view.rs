@@ -53,6 +53,9 @@ impl MembershipEvent {
             Self::Left(_) => {
                 tracing::info!(target: MEMBERSHIP, %silo, %endpoint, incarnation, "silo left");
             }
+            Self::Updated(_) if info.status == SiloStatus::ShuttingDown => {
+                tracing::info!(target: MEMBERSHIP, %silo, %endpoint, incarnation, "silo is leaving");
+            }
             Self::Updated(_) => {
                 tracing::info!(target: MEMBERSHIP, %silo, %endpoint, incarnation, status = ?info.status, "silo changed");
             }

@@ -33,7 +33,8 @@ pub(crate) enum CallProgress {
     Ended,
     Sent(Ticket),
     Queued(Arc<QueuedCall>),
-    Keyed(Arc<KeyedCall>),
+    /// With its first attempt.
+    Keyed(Arc<KeyedCall>, Box<Self>),
 }
 
 impl From<Option<Ticket>> for CallProgress {
@@ -108,7 +109,11 @@ impl CallProgress {
     pub(crate) fn cancel(&self, engine: &Engine) -> bool {
         let ticket = match self {
             Self::Ended => return false,
-            Self::Keyed(call) => return call.cancel(),
+            Self::Keyed(call, first) => {
+                let was_running = call.cancel();
+                first.cancel(engine);
+                return was_running;
+            }
             Self::Sent(ticket) => *ticket,
             Self::Queued(waiting) => {
                 let mut state = waiting.lock();

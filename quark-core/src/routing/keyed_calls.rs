@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::callback_calls::ResultCallback;
+use super::callback_calls::{CallProgress, ResultCallback};
 use super::router::Router;
 use crate::requests::inherited_context;
 use crate::types::argument_checks::MAX_TIMEOUT;
@@ -19,62 +19,97 @@ use crate::types::error::{Delivered, Error, ErrorKind, Result, not_running};
 
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 
-/// Makes attempts, each with the key and the time that is left, until one ends in a way that another would too.
-pub(crate) async fn repeat<F: Future<Output = Result<Bytes>>>(
-    router: &Router,
-    mut key: CallKey,
-    timeout: Option<Duration>,
-    mut attempt: impl FnMut(&CallKey, Duration) -> F,
-) -> Result<Bytes> {
-    key.check()?;
-    let mut left = timeout.unwrap_or(router.engine().config().default_timeout).min(MAX_TIMEOUT);
-    let (deadline, mut pauses) = (Instant::now() + left, PAUSES);
-    loop {
-        let error = match attempt(&key, left).await {
-            Ok(reply) => return Ok(reply),
-            Err(error) => error,
-        };
-        if error.delivered() == Delivered::Unknown {
-            key.set_in_doubt();
-        }
-        let pause = pauses.next_wait();
-        let again = Instant::now() + pause;
-        // An attempt without time for its answer would end in doubt, and its timeout would hide the cause.
-        if may_pass(error.kind()) && router.engine().is_running() && again + pause < deadline {
-            tokio::time::sleep_until(again).await;
-            left = deadline.saturating_duration_since(Instant::now());
-            if !left.is_zero() {
-                continue;
+/// What the attempts of one call have in common.
+struct Attempts {
+    key: CallKey,
+    deadline: Instant,
+    /// The time limit of the next attempt.
+    left: Duration,
+    pauses: Backoff,
+}
+
+impl Attempts {
+    fn new(router: &Router, key: CallKey, timeout: Option<Duration>) -> Result<Self> {
+        key.check()?;
+        let left = timeout.unwrap_or(router.engine().config().default_timeout).min(MAX_TIMEOUT);
+        Ok(Self { key, deadline: Instant::now() + left, left, pauses: PAUSES })
+    }
+
+    /// Makes attempts until one ends in a way that another would too. `failed` is the error of one that was made before.
+    async fn run<F: Future<Output = Result<Bytes>>>(
+        mut self,
+        router: &Router,
+        mut failed: Option<Error>,
+        mut attempt: impl FnMut(&CallKey, Duration) -> F,
+    ) -> Result<Bytes> {
+        loop {
+            if let Some(error) = failed.take()
+                && !self.pause(router, &error).await
+            {
+                return Err(self.last_error(error));
+            }
+            match attempt(&self.key, self.left).await {
+                Ok(reply) => return Ok(reply),
+                Err(error) => failed = Some(error),
             }
         }
+    }
+
+    /// Waits for the time of the next attempt. Returns false if there is none.
+    async fn pause(&mut self, router: &Router, error: &Error) -> bool {
+        if error.delivered() == Delivered::Unknown {
+            self.key.set_in_doubt();
+        }
+        let pause = self.pauses.next_wait();
+        let again = Instant::now() + pause;
+        // An attempt without time for its answer would end in doubt, and its timeout would hide the cause.
+        if !may_pass(router, error) || again + pause >= self.deadline {
+            return false;
+        }
+        tokio::time::sleep_until(again).await;
+        self.left = self.deadline.saturating_duration_since(Instant::now());
+        !self.left.is_zero()
+    }
+
+    fn last_error(&self, error: Error) -> Error {
+        let is_in_doubt = self.key.is_in_doubt() || error.delivered() == Delivered::Unknown;
         // Only the actor's silo knows whether the method's own error is a remembered one, and it was told of the doubt.
-        let is_in_doubt = key.is_in_doubt() && error.kind() != ErrorKind::HandlerFailed;
-        return Err(if is_in_doubt {
-            error.with_delivered(Delivered::Unknown).with_retryable(false)
-        } else {
-            error
-        });
+        match is_in_doubt && error.kind() != ErrorKind::HandlerFailed {
+            true => error.with_delivered(Delivered::Unknown).with_retryable(false),
+            false => error,
+        }
     }
 }
 
+/// Makes attempts, each with the key and the time that is left, until one ends in a way that another would too.
+pub(crate) async fn repeat<F: Future<Output = Result<Bytes>>>(
+    router: &Router,
+    key: CallKey,
+    timeout: Option<Duration>,
+    attempt: impl FnMut(&CallKey, Duration) -> F,
+) -> Result<Bytes> {
+    Attempts::new(router, key, timeout)?.run(router, None, attempt).await
+}
+
 /// Returns true for the errors that a crash, a move, an update or an outage of the store causes.
-fn may_pass(kind: ErrorKind) -> bool {
+fn may_pass(router: &Router, error: &Error) -> bool {
     use ErrorKind::*;
-    matches!(
-        kind,
-        ActivationFailed
-            | Conflict
-            | ConnectionLost
-            | Incompatible
-            | Isolated
-            | NoHandler
-            | NoSilo
-            | NotOwner
-            | NotRunning
-            | Overloaded
-            | StorageUnavailable
-            | Unreachable
-    )
+    router.engine().is_running()
+        && matches!(
+            error.kind(),
+            ActivationFailed
+                | Conflict
+                | ConnectionLost
+                | Incompatible
+                | Isolated
+                | NoHandler
+                | NoSilo
+                | NotOwner
+                | NotRunning
+                | Overloaded
+                | StorageUnavailable
+                | Unreachable
+        )
 }
 
 /// Makes a call with a key.
@@ -84,19 +119,20 @@ pub(crate) async fn call(
     key: CallKey,
     timeout: Option<Duration>,
 ) -> Result<Bytes> {
-    let attempt = |key: &CallKey, left| {
-        let mut envelope = envelope.clone();
-        envelope.encoding = key.behind(&envelope.encoding);
-        async move {
-            let (view, actor_type) = (router.view(), envelope.actor_type.clone());
-            if !view.has_actors(&actor_type) && !view.ring(&actor_type).is_empty() {
-                return Err(key_for_handler(&actor_type));
-            }
-            let response = router.call(PooledEnvelope::from(envelope), Some(left)).await;
-            response.and_then(PooledEnvelope::into_result).map_err(explain_old_silo)
-        }
-    };
-    repeat(router, key, timeout, attempt).await
+    repeat(router, key, timeout, |key, left| attempt(router, with_key(router, &envelope, key), left)).await
+}
+
+/// Returns the request of an attempt.
+fn with_key(router: &Router, envelope: &Envelope, key: &CallKey) -> Result<PooledEnvelope> {
+    let (view, actor_type) = (router.view(), &envelope.actor_type);
+    if !view.has_actors(actor_type) && !view.ring(actor_type).is_empty() {
+        return Err(key_for_handler(actor_type));
+    }
+    Ok(Envelope { encoding: key.behind(&envelope.encoding), ..envelope.clone() }.into())
+}
+
+async fn attempt(router: &Router, request: Result<PooledEnvelope>, left: Duration) -> Result<Bytes> {
+    router.call(request?, Some(left)).await.and_then(PooledEnvelope::into_result).map_err(explain_old_silo)
 }
 
 pub(crate) fn key_for_handler(actor_type: &str) -> Error {
@@ -133,25 +169,41 @@ impl Drop for Running {
 }
 
 impl KeyedCall {
+    /// Sends the first attempt, in order with other calls. Only further ones need a task.
     pub(crate) fn begin(
-        router: Arc<Router>,
+        router: &Arc<Router>,
         envelope: Envelope,
         key: CallKey,
         timeout: Option<Duration>,
         done: ResultCallback,
-    ) -> Arc<Self> {
-        let this = Arc::new(Self { done: Mutex::new(Some(done)), cancelled: Notify::new() });
-        let (running, engine) = (Running(this.clone()), router.engine().clone());
-        // The first attempt leaves before this returns, in order with other calls.
-        engine.spawn_eagerly(inherited_context::inheriting(inherited_context::current(), async move {
-            tokio::select! {
-                biased;
-                () = running.0.cancelled.notified() => {}
-                result = call(&router, envelope, key, timeout) => drop(running.0.end(|| result)),
+    ) -> CallProgress {
+        let first = |attempts: Attempts| Ok((with_key(router, &envelope, &attempts.key)?, attempts));
+        let (request, attempts) = match Attempts::new(router, key, timeout).and_then(first) {
+            Ok(first) => first,
+            Err(error) => {
+                done(Err(error));
+                return CallProgress::Ended;
             }
-            drop(running);
-        }));
-        this
+        };
+        let this = Arc::new(Self { done: Mutex::new(Some(done)), cancelled: Notify::new() });
+        let (running, context, left) = (Running(this.clone()), inherited_context::current(), attempts.left);
+        let owner = router.clone();
+        let ended = move |result: Result<Bytes>| match result.map_err(explain_old_silo) {
+            Err(error) if may_pass(&owner, &error) => {
+                owner.engine().clone().spawn(inherited_context::inheriting(context, async move {
+                    let again = |key: &CallKey, left| attempt(&owner, with_key(&owner, &envelope, key), left);
+                    tokio::select! {
+                        biased;
+                        () = running.0.cancelled.notified() => {}
+                        result = attempts.run(&owner, Some(error), again) => drop(running.0.end(|| result)),
+                    }
+                    drop(running);
+                }));
+            }
+            result => drop(running.0.end(|| result.map_err(|error| attempts.last_error(error)))),
+        };
+        let first = router.call_with(request, Some(left), Box::new(ended));
+        CallProgress::Keyed(this, Box::new(first))
     }
 
     /// Returns false if the call had already ended.

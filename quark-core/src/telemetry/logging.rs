@@ -31,16 +31,17 @@ pub(crate) fn health_changed(health: &Health) {
     }
 }
 
-/// Allows one log message per interval. For messages that remote peers can trigger at will.
+/// Allows one log message per interval. For messages that remote peers or an outage can trigger at will.
 #[derive(Default)]
-pub(crate) struct LogThrottle(Mutex<(Option<Instant>, u64)>);
+pub struct LogThrottle(Mutex<(Option<Instant>, u64)>);
 
 impl LogThrottle {
     const INTERVAL: Duration = Duration::from_secs(10);
 
     /// Returns `None` if this message must be suppressed, otherwise the number suppressed since the last logged
     /// message.
-    pub(crate) fn allow(&self) -> Option<u64> {
+    #[must_use]
+    pub fn allow(&self) -> Option<u64> {
         let mut state = self.0.lock().expect("no panic while locked");
         let (last_logged, suppressed) = &mut *state;
         if last_logged.is_some_and(|last_logged| last_logged.elapsed() < Self::INTERVAL) {

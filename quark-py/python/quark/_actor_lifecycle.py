@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Any, Awaitable, Callable, Iterator, Mapping, O
 from . import _handlers, _logging, _parts, _quark
 from ._actor_errors import ArgumentsError, failure, is_own, own
 from ._actor_encoding import Method, State, own_method, shortened, turn_method
+from ._actor_functions import needs_task
 from ._actor_interleaving import NO_TURN, Turn, View, running
-from ._errors import InvalidArgumentError, QuarkError
+from ._errors import InvalidArgumentError, QuarkError, StorageUnavailableError
 from ._handlers import current
 from ._process import Done, has_running_loop
 
@@ -334,7 +335,10 @@ class Runner:
         if log and not is_refusal and not job.is_cancelled:
             what = f"timer {job.timer}" if job.timer else "start" if job.reason is None else "end"
             step = job.request or f"the {what} of {self.actor_type} {job.actor_id!r}"
-            _logging.log_failure("quark.handler", self.actor_type, error, "%s failed", step)
+            if isinstance(error, StorageUnavailableError):
+                _logging.log_outage(step, error)
+            else:
+                _logging.log_failure("quark.handler", self.actor_type, error, "%s failed", step)
         if isinstance(error, QuarkError) and is_own(error):
             return job.fail(error.message, None, changed, is_refusal, error.code)
         return job.fail(message, data, changed, is_refusal)

@@ -88,6 +88,8 @@ _failures: Dict[_FailureKind, int] = {}
 _period_start = 0.0
 #: The time at which suppressed failures are to be reported; infinity if there are none.
 _report_at = math.inf
+_OUTAGE_INTERVAL = 10
+_next_outage_line = 0.0
 
 
 def log_failure(name: str, what: str, error: BaseException, text: str, *arguments: object) -> None:
@@ -110,6 +112,17 @@ def log_failure(name: str, what: str, error: BaseException, text: str, *argument
         _report_at = _period_start + 1
 
 
+def log_outage(what: object, error: BaseException) -> None:
+    """Logs that an outage of the store has failed a method: no fault of the program, so at intervals and without a traceback."""
+    global _next_outage_line
+    with _lock:
+        now, due = time.monotonic(), _next_outage_line
+        if now >= due:
+            _next_outage_line = now + _OUTAGE_INTERVAL
+    if now >= due:
+        _log("quark.handler", "%s failed, as others may for the next %d s: %s", what, _OUTAGE_INTERVAL, error, level=logging.WARNING)
+
+
 def handler_succeeded() -> None:
     """Called after a successful answer. Reports suppressed failures that are due."""
     if _report_at < math.inf and _report_at < time.monotonic():
@@ -127,8 +140,8 @@ def log_suppressed() -> None:
         _log(name, "%s: %d more failures by %s within a second are not logged", what, count, error.__name__)
 
 
-def _log(name: str, text: str, *arguments: object, **options: Any) -> None:
+def _log(name: str, text: str, *arguments: object, level: int = logging.ERROR, **options: Any) -> None:
     try:
-        logger(name).error(text, *arguments, **options)
+        logger(name).log(level, text, *arguments, **options)
     except Exception:
         traceback.print_exc()  # The program's logging itself failed.

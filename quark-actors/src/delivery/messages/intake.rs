@@ -10,7 +10,7 @@ use prost::Message;
 use quark_core::host::{self, CallKey};
 use quark_core::{Caller, Delivered, Error, ErrorKind, Request, Result};
 
-use super::reader;
+use super::{Wakeup, reader};
 use crate::clock::WorkGuard;
 use crate::delivery::keys::{KeyUse, KeyedAttempt};
 use crate::letter::{Addressed, Body};
@@ -60,12 +60,13 @@ pub(crate) async fn hand_in(
     caller.repeat(key, timeout, attempt).await.map(drop)
 }
 
-/// Handles [`ENQUEUE`]. `queue_for` checks the message, and chooses its queue.
+/// Handles [`ENQUEUE`]. `queue_for` checks the message, and chooses its queue. `uses_key` gets the name of its key once that may be stored.
 pub(crate) async fn take_in(
     request: &Request,
     (caller, link): (&Caller, &StoreLink),
     options: &OperationOptions,
     queue_for: impl FnOnce(&Body) -> Result<Queue>,
+    uses_key: impl FnOnce(&str),
     work: impl Fn() -> WorkGuard,
 ) -> Result<()> {
     let unreadable = || {
@@ -93,13 +94,17 @@ pub(crate) async fn take_in(
     let attempt = KeyedAttempt::new(key, &usage, link.now().await?);
     let mut rows = attempt.remember(&Ok(Bytes::new()));
     rows.enqueue(&letter, Queue::OUTSIDE, queue.clone())?;
-    if !link.commit_rows(to.clone(), rows).await? {
+    let is_new = link.commit_rows(to.clone(), rows).await;
+    if !attempt.key().is_made() {
+        uses_key(attempt.name());
+    }
+    if !is_new? {
         let stored = link.load_key(to.clone(), attempt.name().clone()).await?;
         let late =
             || Error::new(ErrorKind::Conflict, "the message reached the store too late, and is not stored");
         let (_, again) = attempt.recall(stored)?.ok_or_else(late)?;
         link.commit_rows(to.clone(), again).await?;
     }
-    super::wake(caller, to, &queue, work());
+    Wakeup::of(&queue).send(caller, to, work());
     Ok(())
 }

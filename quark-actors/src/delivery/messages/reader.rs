@@ -13,8 +13,8 @@ use quark_core::metrics::{Backlog, Instrument, InstrumentKind, MetricSet, QueueB
 use quark_core::{Caller, Handler, Request, Result, SiloBuilder};
 use tokio::runtime::Handle;
 
-use super::WAKE;
 use super::intake::{self, ENQUEUE};
+use super::{WAKE, Wakeup};
 use crate::clock::{Alarm, Clock, ReminderPoller};
 use crate::operation::OperationOptions;
 use crate::persist::StoreLink;
@@ -190,7 +190,7 @@ impl Reader {
             let mut due: Vec<_> = page.iter().filter(is_wanted).collect();
             due.dedup_by_key(|queue| (&queue.actor, queue.queue == Queue::JOBS));
             let calls = due.into_iter().filter_map(|queue| {
-                let call = super::wake_call(caller, queue.actor.clone(), &queue.queue)?;
+                let call = Wakeup::of(&queue.queue).call(caller, queue.actor.clone())?;
                 Some(async {
                     call.await.is_err_and(|error| super::is_unknown(WAKE, &error)).then_some(&queue.actor)
                 })
@@ -223,8 +223,15 @@ impl Handler for ReaderHandler {
         runtime.spawn(async move {
             let Some(caller) = reader.caller.get() else { return };
             let (options, work) = (OperationOptions::default(), || reader.alarm.work());
-            match intake::take_in(&request, (caller, &reader.link), &options, |_| Ok(Queue::OUTSIDE), work)
-                .await
+            match intake::take_in(
+                &request,
+                (caller, &reader.link),
+                &options,
+                |_| Ok(Queue::OUTSIDE),
+                |_| (),
+                work,
+            )
+            .await
             {
                 Ok(()) => drop(request.reply(Bytes::new())),
                 Err(error) => request.refuse(error),

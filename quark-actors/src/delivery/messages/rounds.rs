@@ -5,8 +5,29 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use quark_core::Text;
 use tokio::time::Instant;
 
+use crate::storage::queues::StoredMessage;
+
 /// Beyond this many actors, wake-ups are dropped. The reader of their partition repeats them.
 const MAX_ACTORS: usize = 100_000;
+/// The most messages that an actor's next round keeps from wake-ups. It reads the store if there are more.
+const MAX_CARRIED: usize = 64;
+
+/// Where a round finds its messages.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    Store,
+    /// They have come with wake-ups, and each is the first in the queue of its sender.
+    Wakeups(Vec<StoredMessage>),
+}
+
+impl Source {
+    fn add(&mut self, other: Self) {
+        match (&mut *self, other) {
+            (Self::Wakeups(own), Self::Wakeups(more)) if own.len() < MAX_CARRIED => own.extend(more),
+            _ => *self = Self::Store,
+        }
+    }
+}
 
 /// What follows a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,8 +38,12 @@ pub(crate) enum Next {
 }
 
 enum Stage {
-    Ready,
-    Running { is_woken: bool, is_outdated: bool },
+    Ready(Source),
+    /// `next` is set by wake-ups.
+    Running {
+        next: Option<Source>,
+        is_outdated: bool,
+    },
     Later(Instant),
 }
 
@@ -36,43 +61,49 @@ impl Rounds {
         Self { free: at_once, actors: HashMap::new(), ready: VecDeque::new(), later: BTreeSet::new() }
     }
 
-    pub(crate) fn wake(&mut self, id: Text, now: Instant) {
+    pub(crate) fn wake(&mut self, id: Text, source: Source, now: Instant) {
         let is_full = self.actors.len() >= MAX_ACTORS;
         match self.actors.get_mut(&id) {
-            Some(Stage::Ready) => {}
-            Some(Stage::Running { is_woken, .. }) => *is_woken = true,
+            Some(Stage::Ready(next) | Stage::Running { next: Some(next), .. }) => next.add(source),
+            Some(Stage::Running { next, .. }) => *next = Some(source),
             Some(Stage::Later(time)) => {
                 self.later.remove(&(*time, id.clone()));
-                self.make_ready(id, Some(now));
+                // Only a read finds the time of the retry again.
+                self.make_ready(id, Source::Store, Some(now));
             }
             None if is_full => {
                 // One that only waits for a retry gives way.
                 if let Some((_, other)) = self.later.pop_last() {
                     self.actors.remove(&other);
-                    self.make_ready(id, Some(now));
+                    self.make_ready(id, source, Some(now));
                 }
             }
-            None => self.make_ready(id, Some(now)),
+            None => self.make_ready(id, source, Some(now)),
         }
     }
 
-    fn make_ready(&mut self, id: Text, woken: Option<Instant>) {
-        self.actors.insert(id.clone(), Stage::Ready);
+    fn make_ready(&mut self, id: Text, source: Source, woken: Option<Instant>) {
+        // An actor that has to wait keeps no messages, so that their number is bounded.
+        let source = if self.ready.len() < self.free { source } else { Source::Store };
+        self.actors.insert(id.clone(), Stage::Ready(source));
         self.ready.push_back((id, woken));
     }
 
-    /// Returns an actor whose round begins, and the time of its wake-up. Call it until it returns `None`.
-    pub(crate) fn begin(&mut self, now: Instant) -> Option<(Text, Option<Instant>)> {
+    /// Returns an actor whose round begins, its source, and the time of its wake-up. Call it until it returns `None`.
+    pub(crate) fn begin(&mut self, now: Instant) -> Option<(Text, Source, Option<Instant>)> {
         while self.later.first().is_some_and(|(time, _)| *time <= now)
             && let Some((_, id)) = self.later.pop_first()
         {
-            self.make_ready(id, None);
+            self.make_ready(id, Source::Store, None);
         }
         let free = self.free.checked_sub(1)?;
         let (id, woken) = self.ready.pop_front()?;
         self.free = free;
-        self.actors.insert(id.clone(), Stage::Running { is_woken: false, is_outdated: false });
-        Some((id, woken))
+        let source = match self.actors.insert(id.clone(), Stage::Running { next: None, is_outdated: false }) {
+            Some(Stage::Ready(source)) => source,
+            _ => Source::Store,
+        };
+        Some((id, source, woken))
     }
 
     /// Records that messages which the actor's running round has read may be gone.
@@ -89,7 +120,12 @@ impl Rounds {
     pub(crate) fn ended(&mut self, id: Text, next: Next) {
         self.free += 1;
         match (self.actors.remove(&id), next) {
-            (Some(Stage::Running { is_woken: true, .. }), _) | (_, Next::Again) => self.make_ready(id, None),
+            (Some(Stage::Running { next: Some(source), .. }), Next::Nothing) => {
+                self.make_ready(id, source, None);
+            }
+            (Some(Stage::Running { next: Some(_), .. }), _) | (_, Next::Again) => {
+                self.make_ready(id, Source::Store, None);
+            }
             (_, Next::At(time)) => {
                 self.actors.insert(id.clone(), Stage::Later(time));
                 self.later.insert((time, id));
@@ -113,10 +149,10 @@ mod tests {
     #[test]
     fn a_busy_actor_goes_behind_the_others_and_misses_no_wake_up() {
         let (mut rounds, now) = (Rounds::new(1), Instant::now());
-        let begin = |rounds: &mut Rounds, now| rounds.begin(now).map(|(id, _)| id.to_string());
-        ["a", "b", "b"].into_iter().for_each(|id| rounds.wake(id.into(), now));
+        let begin = |rounds: &mut Rounds, now| rounds.begin(now).map(|(id, ..)| id.to_string());
+        ["a", "b", "b"].into_iter().for_each(|id| rounds.wake(id.into(), Source::Store, now));
         assert_eq!((begin(&mut rounds, now).as_deref(), begin(&mut rounds, now)), (Some("a"), None));
-        rounds.wake("a".into(), now);
+        rounds.wake("a".into(), Source::Store, now);
         rounds.ended("a".into(), Next::Nothing);
         assert_eq!(begin(&mut rounds, now).unwrap(), "b");
         let later = now + Duration::from_secs(1);

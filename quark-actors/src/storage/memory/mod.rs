@@ -68,10 +68,13 @@ impl Tables {
         if let Some(change) = &commit.record {
             self.replace(actor, change, found, now);
         }
-        for row in commit.rows {
+        let mut is_behind = false;
+        for row in commit.rows.iter().cloned() {
             match row {
                 RowChange::Reminder(change) => self.change(actor, change),
-                RowChange::Append { to, queue, message } => self.queues.append(&to, &queue, message),
+                RowChange::Append { to, queue, message } => {
+                    is_behind |= !self.queues.append(&to, &queue, message);
+                }
                 RowChange::Update { queue, id, progress } => self.queues.update(actor, &queue, id, progress),
                 RowChange::Remove { queue, id } => self.queues.remove(actor, &queue, id),
                 RowChange::Clear { queue, sender } => self.queues.clear(actor, &queue, sender.as_ref()),
@@ -82,7 +85,7 @@ impl Tables {
                 }
             }
         }
-        Outcome::Stored
+        commit.stored(is_behind)
     }
 
     fn holds(&self, actor: &ActorKey, condition: &Condition, time: SystemTime) -> bool {
@@ -296,6 +299,10 @@ impl ItemStore for MemoryStore {
 impl QueueStore for MemoryStore {
     fn load_key(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<StoredKey>>> {
         self.run(move |tables| tables.queues.key(&actor, &name).cloned())
+    }
+
+    fn key_names(&self, actor: ActorKey, most: usize) -> BoxFuture<'static, Result<Option<Vec<Text>>>> {
+        self.run(move |tables| Some(tables.queues.key_names(&actor, most)))
     }
 
     fn list_keys(

@@ -16,7 +16,7 @@ pub(super) struct Queues {
     actors: BTreeMap<(u16, ActorKey), Inbox>,
     /// Numbers the messages, and the moments at which they become first.
     counter: u64,
-    keys: HashMap<(ActorKey, Text), StoredKey>,
+    keys: BTreeMap<(ActorKey, Text), StoredKey>,
     key_ends: BTreeSet<(SystemTime, ActorKey, Text)>,
 }
 
@@ -79,12 +79,15 @@ impl Queues {
         }
     }
 
-    pub(super) fn append(&mut self, actor: &ActorKey, queue: &Queue, message: StoredMessage) {
+    /// Returns true if the queue is new.
+    pub(super) fn append(&mut self, actor: &ActorKey, queue: &Queue, message: StoredMessage) -> bool {
+        let is_new = self.messages(actor, queue).is_none();
         self.change(actor, queue, |messages, position| {
             if *messages.positions.entry(message.id).or_insert(position) == position {
                 messages.by_position.insert(position, message);
             }
         });
+        is_new
     }
 
     pub(super) fn remove(&mut self, actor: &ActorKey, queue: &Queue, id: MessageId) {
@@ -174,6 +177,11 @@ impl Queues {
 
     pub(super) fn key(&self, actor: &ActorKey, name: &Text) -> Option<&StoredKey> {
         self.keys.get(&(actor.clone(), name.clone()))
+    }
+
+    pub(super) fn key_names(&self, actor: &ActorKey, most: usize) -> Vec<Text> {
+        let own = self.keys.range((actor.clone(), Text::default())..).take_while(|((of, _), _)| of == actor);
+        own.take(most).map(|((_, name), _)| name.clone()).collect()
     }
 
     pub(super) fn list_keys(

@@ -1,4 +1,4 @@
-//! Turns commits into the arguments of `quark.commit_2`, and its result into outcomes. `turns.sql` explains the numbers. No I/O.
+//! Turns commits into the arguments of `quark.commit_3`, and its result into outcomes. `commit.sql` explains the numbers. No I/O.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::LazyLock;
@@ -15,7 +15,7 @@ use crate::storage::{ActorKey, ReminderChange, Tag, to_millis};
 pub(super) static COMMIT: LazyLock<String> = LazyLock::new(|| {
     let places: Vec<_> =
         (1..=Arguments::default().values(&"", &0).len()).map(|at| format!("${at}")).collect();
-    format!("SELECT * FROM quark.commit_2({})", places.join(","))
+    format!("SELECT * FROM quark.commit_3({})", places.join(","))
 });
 
 /// What of an actor a commit compares or changes.
@@ -55,6 +55,35 @@ pub(super) fn decidable(commits: &[Commit]) -> usize {
     commits.len()
 }
 
+/// Returns the time up to which the changes of a commit can check its conditions themselves; `None` if they cannot.
+fn hasty_until(commit: &Commit) -> Option<i64> {
+    commit.record.as_ref().filter(|change| change.state != StateChange::Delete)?.expects?;
+    let (mut keys, mut removed, mut appended) = (Vec::new(), Vec::new(), Vec::new());
+    for row in &commit.rows {
+        match row {
+            RowChange::Key(key) => keys.push(&key.name),
+            RowChange::Remove { queue, id } => removed.push((queue, id)),
+            RowChange::Append { to, message, .. } if *to == commit.actor => appended.push(&message.id),
+            RowChange::Update { .. } | RowChange::Clear { .. } | RowChange::Items(_) => return None,
+            RowChange::Append { .. } | RowChange::Reminder(_) => {}
+        }
+    }
+    let mut until = i64::MAX;
+    for condition in &commit.conditions {
+        // Each row checks one condition.
+        match condition {
+            Condition::Before(end) => until = until.min(to_millis(*end)),
+            Condition::KeyIsFree { name, .. } => _ = keys.remove(keys.iter().position(|key| *key == name)?),
+            Condition::Message { queue, id, .. } if !appended.contains(&id) => {
+                removed.remove(removed.iter().position(|row| *row == (queue, id))?);
+            }
+            Condition::Message { .. } | Condition::ReminderDue { .. } => return None,
+        }
+    }
+    // A key without a condition is expected to be there.
+    (keys.is_empty() && removed.is_empty()).then_some(until)
+}
+
 fn queue_of<'a>(commit: &'a Commit, row: &'a RowChange) -> Option<(&'a ActorKey, &'a Queue)> {
     match row {
         RowChange::Append { to, queue, .. } => Some((to, queue)),
@@ -72,12 +101,13 @@ macro_rules! arguments {
         pub(super) struct Arguments<'a> {
             /// The place in the batch of each commit of the call.
             order: Vec<usize>,
+            hasty_until: Option<i64>,
             $($name: Vec<$element>,)+
         }
 
         impl Arguments<'_> {
             pub(super) fn values<'b>(&'b self, cluster: &'b &str, expires: &'b i64) -> Vec<&'b dyn Parameter> {
-                vec![cluster, expires, $(&self.$name,)+]
+                vec![cluster, expires, &self.hasty_until, $(&self.$name,)+]
             }
         }
     };
@@ -92,7 +122,7 @@ arguments! {
     r_commit: i32, r_op: i32, r_name: &'a [u8], r_time: i64, r_body: Vec<u8>,
     q_type: &'a str, q_id: &'a str, q_part: i32, q_name: &'a [u8], q_for_turns: bool, q_changes: i32, q_only: Option<i32>,
     m_commit: i32, m_op: i32, m_id: Option<Vec<u8>>, m_sender: Option<&'a [u8]>, m_sent: i64, m_version: i64, m_due: i64,
-    m_note: &'a [u8], m_body: &'a [u8],
+    m_note: &'a [u8], m_body: &'a [u8], m_is_first: Option<bool>,
 }
 
 impl<'a> Arguments<'a> {
@@ -113,11 +143,11 @@ impl<'a> Arguments<'a> {
             for row in &commit.rows {
                 queue_of(commit, row)
                     .into_iter()
-                    .for_each(|queue| queues.entry(queue).or_default().push((place, row)));
+                    .for_each(|queue| queues.entry(queue).or_default().push((place, commit, row)));
             }
         }
         for ((actor, queue), changes) in queues {
-            changes.iter().for_each(|(place, row)| all.add_queue_change(*place, row));
+            changes.iter().for_each(|(place, commit, row)| all.add_queue_change(*place, commit, row));
             all.q_only.push((changes.len() == 1).then(|| count(&all.m_op)));
             all.q_type.push(&actor.actor_type);
             all.q_id.push(&actor.actor_id);
@@ -126,7 +156,8 @@ impl<'a> Arguments<'a> {
             all.q_for_turns.push(queue.is_for_turns());
             all.q_changes.push(count(&all.m_op));
         }
-        Self { order, ..all }
+        let hasty_until = commits.iter().map(hasty_until).min().flatten();
+        Self { order, hasty_until, ..all }
     }
 
     fn add_commit(&mut self, commit: &'a Commit) {
@@ -231,7 +262,7 @@ impl<'a> Arguments<'a> {
         }
     }
 
-    fn add_queue_change(&mut self, commit: i32, row: &'a RowChange) {
+    fn add_queue_change(&mut self, place: i32, commit: &Commit, row: &'a RowChange) {
         let (op, id, sender, progress, message): (_, _, _, Option<&Progress>, _) = match row {
             RowChange::Append { message, .. } => {
                 (0, Some(&message.id), Some(&message.sender), Some(&message.progress), Some(message))
@@ -241,21 +272,30 @@ impl<'a> Arguments<'a> {
             RowChange::Clear { sender, .. } => (3, None, sender.as_ref(), None, None),
             _ => return,
         };
-        self.m_commit.push(commit);
+        let needs = commit.conditions.iter().find_map(|condition| match (condition, row) {
+            (
+                Condition::Message { queue, id, version, is_first },
+                RowChange::Remove { queue: of, id: removed },
+            ) => (queue == of && id == removed).then_some((*version, *is_first)),
+            _ => None,
+        });
+        let version = progress.map(|progress| progress.version).or(needs.map(|(version, _)| version));
+        self.m_commit.push(place);
+        self.m_is_first.push(needs.map(|(_, is_first)| is_first));
         self.m_op.push(op);
         self.m_id.push(id.map(bytes_of));
         self.m_sender.push(sender.map(|sender| sender.name().as_bytes()));
         self.m_sent.push(message.map_or(0, |message| to_millis(message.sent)));
-        self.m_version.push(progress.map_or(0, |progress| progress.version.cast_signed()));
+        self.m_version.push(version.unwrap_or(0).cast_signed());
         self.m_due.push(progress.map_or(0, |progress| to_millis(progress.due)));
         self.m_note.push(progress.map_or(&[], |progress| &progress.note));
         self.m_body.push(message.map_or(&[], |message| &message.body));
     }
 
     /// Returns the outcomes in the order of the batch.
-    pub(super) fn outcomes(&self, unchanged: &[Row]) -> Result<Vec<Outcome>> {
-        let mut outcomes = vec![Outcome::Stored; self.order.len()];
-        for row in unchanged {
+    pub(super) fn outcomes(&self, commits: &[Commit], verdicts: &[Row]) -> Result<Vec<Outcome>> {
+        let mut outcomes: Vec<_> = commits.iter().map(|commit| commit.stored(false)).collect();
+        for row in verdicts {
             let nth = field::<i32>(row, 0)?;
             let outcome = match field::<i32>(row, 1)? {
                 -3 => return Err(expired()),
@@ -267,7 +307,7 @@ impl<'a> Arguments<'a> {
                     }),
                     None => None,
                 }),
-                -1 => Outcome::Stored,
+                -4 | -1 => Outcome::Stored,
                 condition => {
                     Outcome::Unmet(condition as usize - 1 - self.k_commit.partition_point(|of| *of < nth))
                 }

@@ -41,6 +41,21 @@ impl Lookup for KeyLookup {
     }
 }
 
+/// Asks for the names of some keys.
+pub(super) struct NamesLookup(pub(super) ActorKey, pub(super) usize);
+
+impl Lookup for NamesLookup {
+    const SQL: &str = "SELECT * FROM quark.read_key_names_3($1, $2, $3, $4)";
+
+    fn actor(&self) -> &ActorKey {
+        &self.0
+    }
+
+    fn columns(batch: &[Self]) -> Vec<Column<'_>> {
+        vec![column(batch, |Self(_, most)| signed(*most))]
+    }
+}
+
 pub(super) struct DueLookup(pub(super) ActorKey, pub(super) SystemTime, pub(super) PageSize);
 
 impl Lookup for DueLookup {

@@ -1,4 +1,4 @@
-//! The store in PostgreSQL. `store.sql` has the tables, and `turns.sql` the function that decides about a batch of commits in one round trip.
+//! The store in PostgreSQL. `store.sql` has the tables, and `commit.sql` the function that decides about a batch of commits in one round trip.
 
 mod batch;
 mod links;
@@ -14,7 +14,7 @@ use quark_core::{BoxFuture, Delivered, Error, PostgresUrl, Result, Text};
 
 use self::batch::{Arguments, COMMIT};
 use self::links::Links;
-use self::lookups::{DueLookup, KeyLookup, Lookups};
+use self::lookups::{DueLookup, KeyLookup, Lookups, NamesLookup};
 use self::upkeep::Upkeep;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::items::{ItemPage, ItemStore, PAGE_BYTES, Span};
@@ -25,8 +25,10 @@ use super::{
 };
 
 /// The tables and functions of the store. They are frozen: a change is a new format, and a changed function gets a new name.
-pub(super) static STORE_PART: PostgresPart =
-    PostgresPart { name: "store", steps: &[include_str!("store.sql"), include_str!("turns.sql")] };
+pub(super) static STORE_PART: PostgresPart = PostgresPart {
+    name: "store",
+    steps: &[include_str!("store.sql"), include_str!("reads.sql"), include_str!("commit.sql")],
+};
 
 // The first value of each statement is the cluster. An empty type in a listing stands for all.
 const READ: &str = "SELECT type, id, tag, silo, data, encoding, schema, written, life, collections FROM quark.read_actor_1($1, $2, $3)";
@@ -54,6 +56,7 @@ pub(super) struct PostgresStore(Arc<Inner>);
 struct Inner {
     links: Arc<Links>,
     keys: Arc<Lookups<KeyLookup>>,
+    names: Arc<Lookups<NamesLookup>>,
     due: Arc<Lookups<DueLookup>>,
     upkeep: Arc<Upkeep>,
     /// Without the password, for errors.
@@ -66,9 +69,19 @@ impl PostgresStore {
     pub(super) fn new(url: &PostgresUrl, cluster: &str, options: StoreOptions) -> Result<Self> {
         let links = Arc::new(Links::new(url, options.postgres_credentials)?);
         let (keys, due) = (Lookups::new(links.clone(), cluster), Lookups::new(links.clone(), cluster));
+        let names = Lookups::new(links.clone(), cluster);
         let (upkeep, url, cluster) =
             (Arc::new(Upkeep::new(links.clone())), url.to_string(), cluster.to_owned());
-        Ok(Self(Arc::new(Inner { links, keys, due, upkeep, url, cluster, max_state: options.max_state })))
+        Ok(Self(Arc::new(Inner {
+            links,
+            keys,
+            names,
+            due,
+            upkeep,
+            url,
+            cluster,
+            max_state: options.max_state,
+        })))
     }
 
     /// Runs an operation that holds the store, so that its future can outlive the handle. Adds the URL to its error.
@@ -111,7 +124,7 @@ impl Inner {
             let (arguments, cluster, expires) =
                 (Arguments::new(commits), self.cluster.as_str(), to_millis(expires));
             match self.links.write(&COMMIT, &arguments.values(&cluster, &expires)).await {
-                Ok(unchanged) => match arguments.outcomes(&unchanged) {
+                Ok(verdicts) => match arguments.outcomes(commits, &verdicts) {
                     Ok(outcomes) => results.extend(outcomes.into_iter().map(Ok)),
                     Err(error) => results.resize(results.len() + commits.len(), Err(error)),
                 },
@@ -195,6 +208,13 @@ impl QueueStore for PostgresStore {
             let found = store.keys.read(KeyLookup(actor, name.clone())).await?;
             let key = |row| Ok(StoredKey { name, until: rows::time(row, 0)?, body: rows::bytes(row, 1)? });
             found.first().map(key).transpose()
+        })
+    }
+
+    fn key_names(&self, actor: ActorKey, most: usize) -> BoxFuture<'static, Result<Option<Vec<Text>>>> {
+        self.run(move |store| async move {
+            let found = store.names.read(NamesLookup(actor, most)).await?;
+            found.iter().map(|row| rows::name(row, 0)).collect::<Result<_>>().map(Some)
         })
     }
 

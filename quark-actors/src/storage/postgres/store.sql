@@ -1,4 +1,4 @@
--- The store. Times are Unix milliseconds. Names of any length are indexed by their `quark.key_1`.
+-- Format 1: the store. Times are Unix milliseconds. Names of any length are indexed by their `quark.key_1`.
 
 -- An actor without `data` is a mark, which is kept until `ends`. `items` names the items of its `life`.
 CREATE TABLE quark.actor (

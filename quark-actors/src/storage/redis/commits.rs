@@ -219,6 +219,7 @@ fn lifetime() -> Bytes {
 pub(super) fn outcome(value: &RedisValue) -> Option<Result<Outcome>> {
     let parts = match value {
         RedisValue::Integer(1) => return Some(Ok(Outcome::Stored)),
+        RedisValue::Integer(2) => return Some(Ok(Outcome::StoredAtFront)),
         RedisValue::List(parts) => parts,
         _ => return None,
     };

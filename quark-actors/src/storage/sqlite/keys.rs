@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use quark_core::Text;
 use rusqlite::{Connection, OptionalExtension as _, Result, Row, params};
 
 use crate::storage::queues::StoredKey;
@@ -9,6 +10,7 @@ use crate::storage::{ActorKey, MAX_LIST_BYTES, from_millis, to_millis};
 
 const LOAD: &str =
     "SELECT until_ms, body FROM answer WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND name = ?4";
+const NAMES: &str = "SELECT name FROM answer WHERE cluster = ?1 AND type = ?2 AND id = ?3";
 const LIST: &str = "SELECT type, id, name, until_ms, body FROM answer
     WHERE cluster = ?1 AND (type, id, name) > (?2, ?3, ?4) ORDER BY type, id, name";
 const IS_TAKEN: &str =
@@ -28,6 +30,17 @@ pub(super) fn load(
         Ok(StoredKey { name: name.into(), until, body })
     };
     connection.prepare_cached(LOAD)?.query_row(key, read).optional()
+}
+
+pub(super) fn names(
+    connection: &Connection,
+    cluster: &str,
+    actor: &ActorKey,
+    most: usize,
+) -> Result<Vec<Text>> {
+    let (mut names, actor) =
+        (connection.prepare_cached(NAMES)?, (cluster, actor.actor_type.as_str(), actor.actor_id.as_str()));
+    names.query_map(actor, |row| Ok(row.get_ref(0)?.as_str()?.into()))?.take(most).collect()
 }
 
 pub(super) fn list(

@@ -115,6 +115,12 @@ impl QueueStore for SqliteStore {
         self.query_table("answer", move |connection, cluster| keys::load(connection, cluster, &actor, &name))
     }
 
+    fn key_names(&self, actor: ActorKey, most: usize) -> BoxFuture<'static, Result<Option<Vec<Text>>>> {
+        self.query_table("answer", move |connection, cluster| {
+            keys::names(connection, cluster, &actor, most).map(Some)
+        })
+    }
+
     fn list_keys(
         &self,
         after: Option<(ActorKey, StoredKey)>,

@@ -88,7 +88,8 @@ impl<'a> Messages<'a> {
         Ok(self.find(id)?.is_some_and(|row| row.version == version && (row.is_first() || !is_first)))
     }
 
-    pub(super) fn append(&self, message: &StoredMessage) -> Result<()> {
+    /// Returns true if the queue is new.
+    pub(super) fn append(&self, message: &StoredMessage) -> Result<bool> {
         let (queue, is_new) = match self.row()? {
             Some(queue) => (queue, false),
             None => (self.create()?, true),
@@ -104,7 +105,7 @@ impl<'a> Messages<'a> {
             &note[..],
             &message.body[..],
         ])?;
-        self.changed(queue, signed(added), is_new)
+        self.changed(queue, signed(added), is_new).map(|()| is_new)
     }
 
     pub(super) fn update(&self, id: MessageId, progress: &Progress) -> Result<()> {

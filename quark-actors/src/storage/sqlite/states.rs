@@ -55,10 +55,19 @@ pub(super) fn commit(
     if let Some(change) = &commit.record {
         replace(connection, cluster, actor, change, has_state, now)?;
     }
+    let (messages, mut is_behind) = (|actor, queue| Messages::new(connection, cluster, actor, queue), false);
     for row in &commit.rows {
-        change_row(connection, cluster, actor, row)?;
+        match row {
+            RowChange::Reminder(change) => reminders::change(connection, cluster, actor, change)?,
+            RowChange::Append { to, queue, message } => is_behind |= !messages(to, queue).append(message)?,
+            RowChange::Update { queue, id, progress } => messages(actor, queue).update(*id, progress)?,
+            RowChange::Remove { queue, id } => messages(actor, queue).remove(*id)?,
+            RowChange::Clear { queue, sender } => messages(actor, queue).clear(sender.as_ref())?,
+            RowChange::Key(key) => keys::set(connection, cluster, actor, key)?,
+            RowChange::Items(write) => items::write(connection, cluster, actor, write)?,
+        }
     }
-    Ok(Outcome::Stored)
+    Ok(commit.stored(is_behind))
 }
 
 fn holds(
@@ -78,24 +87,6 @@ fn holds(
         }
         Condition::KeyIsFree { name, now } => keys::is_free(connection, cluster, actor, name, *now),
         Condition::Before(end) => Ok(time <= *end),
-    }
-}
-
-fn change_row(
-    connection: &Connection,
-    cluster: &str,
-    actor: &ActorKey,
-    row: &RowChange,
-) -> rusqlite::Result<()> {
-    let messages = |actor, queue| Messages::new(connection, cluster, actor, queue);
-    match row {
-        RowChange::Reminder(change) => reminders::change(connection, cluster, actor, change),
-        RowChange::Append { to, queue, message } => messages(to, queue).append(message),
-        RowChange::Update { queue, id, progress } => messages(actor, queue).update(*id, progress),
-        RowChange::Remove { queue, id } => messages(actor, queue).remove(*id),
-        RowChange::Clear { queue, sender } => messages(actor, queue).clear(sender.as_ref()),
-        RowChange::Key(key) => keys::set(connection, cluster, actor, key),
-        RowChange::Items(write) => items::write(connection, cluster, actor, write),
     }
 }
 

@@ -74,7 +74,18 @@ impl CheckCommits<'_> {
         self.stores(&first).await?;
         self.stores(&with(&closed, commit(&actor, Some(&first), StateChange::Delete))).await?;
         has(store, &actor, &paid, "after a deletion").await?;
-        has(store, &actor, &closed, "after a deletion with a key").await
+        has(store, &actor, &closed, "after a deletion with a key").await?;
+        let names = |most| async move {
+            done("key_names", store.key_names(self.check.key("-key", "deleted"), most).await)
+        };
+        if let Some((mut all, one)) = names(3).await?.zip(names(1).await?) {
+            all.sort();
+            ensure!(
+                all == [closed.name, paid.name] && one.len() == 1,
+                "key_names returned {all:?} and {one:?}"
+            );
+        }
+        Ok(())
     }
 
     async fn the_names_of_keys_are_kept_apart(&self, store: &dyn QueueStore) -> Checked {

@@ -8,7 +8,7 @@ use super::commits::{CheckCommits, MINUTES, commit, head, rows, set};
 use super::{Checked, done};
 use crate::storage::commit::{Commit, Condition, Found, Outcome, RowChange, StateChange};
 use crate::storage::queues::{
-    DueMessages, MessageId, PageSize, Progress, Queue, QueueStore, QueueSummary, StoredMessage,
+    DueMessages, MessageId, PageSize, Progress, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
 };
 use crate::storage::{ActorKey, PARTITIONS, from_millis};
 
@@ -19,7 +19,9 @@ impl CheckCommits<'_> {
     pub(super) async fn messages(&self, store: &dyn QueueStore) -> Checked {
         let check = CheckQueues { commits: self, store };
         check.messages_arrive_with_their_commit_once_and_in_order().await?;
+        check.a_message_behind_another_is_not_at_the_front().await?;
         check.a_condition_sees_place_and_version().await?;
+        check.one_refused_turn_leaves_the_others_of_its_batch_alone().await?;
         check.messages_move_and_are_cleared().await?;
         check.a_queue_is_due_with_its_first_message().await?;
         check.pages_are_bounded_and_pass_over_no_queue().await?;
@@ -73,7 +75,7 @@ impl CheckQueues<'_> {
 
     async fn change(&self, actor: &ActorKey, changes: Vec<RowChange>) -> Checked {
         let commit = rows(actor, Vec::new(), changes);
-        self.commits.decides(&[(&commit, Outcome::Stored)], "a commit without conditions").await
+        self.commits.decides(&[(&commit, Outcome::StoredAtFront)], "a commit without conditions").await
     }
 
     /// Reads a queue page by page.
@@ -178,6 +180,24 @@ impl CheckQueues<'_> {
         self.change(&ann, vec![remove(&queue, &own)]).await
     }
 
+    async fn a_message_behind_another_is_not_at_the_front(&self) -> Checked {
+        let [ann, bob] = ["front", "behind"].map(|id| self.actor(id));
+        let [one, two, three] = ["1", "2", "3"].map(from);
+        let sends = |over, queues: &[&Queue]| {
+            let rows = queues.iter().map(|queue| append(&bob, queue, &message(queue, ""))).collect();
+            Commit { rows, ..commit(&ann, over, StateChange::Keep) }
+        };
+        let first = sends(None, &[&one]);
+        self.commits.decides(&[(&first, Outcome::StoredAtFront)], "a message for a new queue").await?;
+        let second = sends(Some(&first), &[&one, &two]);
+        let twice = sends(Some(&second), &[&three, &three]);
+        for commit in [&first, &second, &twice] {
+            self.commits.decides(&[(commit, Outcome::Stored)], "a message behind another").await?;
+        }
+        self.arrive(5).await?;
+        self.change(&bob, [one, two, three].iter().map(|queue| clear(queue, None)).collect()).await
+    }
+
     async fn a_condition_sees_place_and_version(&self) -> Checked {
         let (actor, queue) = (self.actor("conditions"), from("a"));
         let [one, mut two, three] = ["1", "2", "3"].map(|body| message(&queue, body));
@@ -208,6 +228,62 @@ impl CheckQueues<'_> {
         let batch = [(&take(&three, false), Outcome::Stored), (&take(&two, true), Outcome::Stored)];
         self.commits.decides(&batch, "commits for the last messages").await?;
         self.holds(&actor, &queue, &[], "after its last message").await
+    }
+
+    /// The commits of ordinary turns, for which a store may have a shorter way.
+    async fn one_refused_turn_leaves_the_others_of_its_batch_alone(&self) -> Checked {
+        let ([ann, bob], [long, short], now) =
+            (["fine", "refused"].map(|id| self.actor(id)), ["a", "b"].map(from), self.commits.now);
+        let [one, two, alone] = [&long, &long, &short].map(|queue| message(queue, ""));
+        let key = |name: &str| {
+            let row =
+                RowChange::Key(StoredKey { name: name.into(), until: now + MINUTES, body: Bytes::new() });
+            (Condition::KeyIsFree { name: name.into(), now }, row)
+        };
+        let take = |message: &StoredMessage| {
+            (is_there(&message.sender, message, true), remove(&message.sender, message))
+        };
+        let changed = |message: &StoredMessage| {
+            take(&StoredMessage {
+                progress: Progress { version: 1, ..Progress::default() },
+                ..message.clone()
+            })
+        };
+        let turn = |actor, over, (condition, row): (Condition, RowChange)| Commit {
+            conditions: vec![condition],
+            rows: vec![row],
+            ..commit(actor, Some(over), set("2"))
+        };
+
+        let sends = [&one, &two, &alone].map(|message| append(&bob, &message.sender, message));
+        let begun = Commit { rows: [&sends[..], &[key("taken").1]].concat(), ..commit(&bob, None, set("1")) };
+        let mut last = commit(&ann, None, set("1"));
+        self.commits.decides(&[(&begun, Outcome::Stored), (&last, Outcome::Stored)], "first commits").await?;
+        let late = (Condition::Before(now - MINUTES), append(&bob, &short, &message(&short, "")));
+        let unmet =
+            [key("taken"), late, take(&two), changed(&one), changed(&alone), take(&message(&short, ""))];
+        let unmet = unmet.map(|part| (turn(&bob, &begun, part), Outcome::Unmet(0)));
+        let stranger = commit(&bob, None, set("1"));
+        let outdated = (turn(&bob, &stranger, take(&alone)), Outcome::OtherTag(head(&begun)));
+        for (number, (refused, outcome)) in unmet.into_iter().chain([outdated]).enumerate() {
+            let (condition, row) = key(&number.to_string());
+            last = Commit {
+                conditions: vec![condition],
+                rows: vec![row],
+                ..commit(&ann, Some(&last), set("2"))
+            };
+            self.commits.decides(&[(&last, Outcome::Stored), (&refused, outcome)], "two turns").await?;
+            let heads = (self.commits.read(&ann).await?.head(), self.commits.read(&bob).await?.head());
+            ensure!(heads == (head(&last), head(&begun)), "after {refused:?}, two actors have {heads:?}");
+        }
+        self.holds(&bob, &long, &[&one, &two], "after refused turns").await?;
+        self.holds(&bob, &short, &[&alone], "after refused turns").await?;
+        let mut all = turn(&bob, &begun, take(&alone));
+        all.conditions.extend([is_there(&long, &one, true), is_there(&long, &two, false)]);
+        all.rows.extend([remove(&long, &one), remove(&long, &two)]);
+        self.commits.stores(&all).await?;
+        self.holds(&bob, &long, &[], "after the turns of all messages").await?;
+        self.holds(&bob, &short, &[], "after the turns of all messages").await
     }
 
     async fn messages_move_and_are_cleared(&self) -> Checked {

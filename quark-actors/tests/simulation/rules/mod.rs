@@ -39,6 +39,10 @@ pub(crate) const RULES: &[(&str, Rule)] = &[
     ("a message is stored with its turn, once", operations::sent_with_their_turn),
     ("a message or job leaves its queue when it takes effect, and only then", operations::take_effect_once),
     ("the messages of one sender keep their order", operations::keep_their_order),
+    (
+        "a message runs after those ahead of it, and without faults not after its end",
+        operations::run_only_when_due,
+    ),
     ("only the run that holds a job stores its turns", operations::only_the_holder_of_a_job_stores),
     ("every message and job is handled in the end", operations::all_are_handled),
     ("a call with a key takes effect once, and has one answer", operations::keys_take_effect_once),

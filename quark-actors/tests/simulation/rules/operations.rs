@@ -148,6 +148,20 @@ pub(super) fn keep_their_order(model: &Model, event: &Event) -> Option<String> {
     Some(format!("{overtaken:?}"))
 }
 
+pub(super) fn run_only_when_due(model: &Model, event: &Event) -> Option<String> {
+    let Event::Began { cause: Cause::Message(letter), .. } = event else { return None };
+    let ledger = model.ledger();
+    let Some(own) = ledger.waiting().find(|queued| queued.letter == *letter) else {
+        return (model.is_undisturbed() && model.gone_silos() == 0).then(|| "it has left its queue".into());
+    };
+    let mut ahead = ledger.waiting().take_while(|queued| queued.letter != *letter);
+    let untried = ahead.find(|other| {
+        (other.actor, &other.queue) == (own.actor, &own.queue)
+            && ledger.letters[&other.letter].turns.is_empty()
+    })?;
+    Some(format!("{untried:?} is ahead of it"))
+}
+
 pub(super) fn only_the_holder_of_a_job_stores(model: &Model, event: &Event) -> Option<String> {
     let Event::Written(write) = event else { return None };
     let mut jobs = model.ledger().mail.iter().filter(|it| it.actor == write.actor && it.queue == Queue::JOBS);

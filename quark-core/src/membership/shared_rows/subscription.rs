@@ -109,7 +109,7 @@ pub(super) async fn listen<V: StoreBackend>(backend: V, buffer: Arc<ChannelBuffe
             // A lost connection is logged only if it cannot be replaced.
             Err(error) => {
                 if !std::mem::replace(&mut is_unavailable, true) {
-                    tracing::warn!(target: MEMBERSHIP, %error, "lost the subscription to {}; changes are seen later until it is restored", V::NAME);
+                    tracing::warn!(target: MEMBERSHIP, %error, "cannot watch the members in {}; changes are seen later until it works again", V::NAME);
                 }
             }
         }

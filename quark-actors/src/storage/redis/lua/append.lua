@@ -1,5 +1,6 @@
 function step.append(key, actor, name, turns, id, sent, sender, due, progress, body)
   local q = open(key, actor, name)
+  at_front = at_front ~= false and not q.number
   if find(q, id) then return end
   local position = count(q)
   if q.number then

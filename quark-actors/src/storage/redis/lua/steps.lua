@@ -1,5 +1,7 @@
 -- The beginning of each script that has steps. A step is the name of a function in `step`, the number of its arguments, and these.
 local call, step = redis.call, {}
+-- Nil until a message is appended, then whether each was the first of its queue.
+local at_front
 local time = call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 local function run(at)
