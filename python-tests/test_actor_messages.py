@@ -586,7 +586,7 @@ class Mill(quark.Actor[List[str]]):
         for go_on in (self.silo.actor(Mill, "other").texts, self.turn().__enter__):
             try:
                 go_on()
-            except quark.CallCancelledError:
+            except (quark.CallCancelledError, quark.NotRunningError):  # A killed silo ends before it cancels its jobs.
                 runs.append("stopped")
         gate("ended").set()
 

@@ -113,15 +113,15 @@ static void inside_a_callback(enum kind kind) {
     config = config_of("other", "memory://stops-inside");
     quark_config_set_handler_for(config, "Other", echo, NULL, NULL);
     const char *type = kind == REQUEST ? "Each" : kind == BATCH ? "Batch" : "Echo";
-    /* The log callback is armed below, just before the start of another silo, which is logged. */
-    if (kind != LOG) atomic_store(&armed, (int)kind);
+    /* Events and the log are armed below, just before the start of another silo. Earlier ones could free the silo before its call. */
+    if (kind != LOG && kind != EVENT) atomic_store(&armed, (int)kind);
     quark_reply_fn callback = kind == ENDINGS ? NULL : on_reply;
     CHECK(quark_silo_call_async(self, type, "1", "", QUARK_BYTES("x"), LIMIT, callback, NULL, NULL) == QUARK_OK);
     if (kind == LOG) {
         wait_or_run(&ended, endings + 1);
         CHECK(quark_set_log_callback(on_log, NULL, NULL, QUARK_LOG_INFO) == QUARK_OK);
-        atomic_store(&armed, LOG);
     }
+    if (kind == LOG || kind == EVENT) atomic_store(&armed, (int)kind);
     OK(quark_silo_start(config, &other, &error));
     quark_config_free(config);
     wait_or_run(&stopped_inside, stops + 1);
