@@ -10,8 +10,10 @@ from typing import Any, Deque, Dict, List, Optional, Tuple
 import pytest
 
 import quark
-from quark import _actor_errors, _actor_registration, _handlers, _proxies
-from quark._actors import Actor
+from quark._actors import proxies, refusals
+from quark._actors.base import Actor
+from quark._host import registration
+from quark._runtime import requests
 from support import LIMIT
 
 
@@ -78,7 +80,7 @@ class Job:
     def fail(self, message: str, data: Any = None, changed: bool = False, refusal: bool = False, code: Any = None) -> Optional["Job"]:
         message.encode()  # Like the native job, rejects text that cannot be encoded as UTF-8.
         self.mailbox.failed.append((message, changed, refusal))
-        error = quark.HandlerFailedError(message) if data is None else _actor_errors.received(message, data)
+        error = quark.HandlerFailedError(message) if data is None else refusals.received(message, data)
         self.reply.set_exception(error)
         if self.mailbox.object is None:  # The start failed.
             while self.mailbox.waiting:
@@ -184,7 +186,7 @@ class BlockingSilo:
     """Stands in for `quark.blocking.Silo`."""
 
     def __init__(self, *actors: Any) -> None:
-        self.native = {native[0]: native for native in _actor_registration.native_actors(actors, _handlers.HandlerContext(), self)}
+        self.native = {native[0]: native for native in registration.native_actors(actors, requests.HandlerContext(), self)}
         self.mailboxes: Dict[Any, Mailbox] = {}
         self.threads = concurrent.futures.ThreadPoolExecutor(8)
         self.calls: List[Any] = []
@@ -209,7 +211,7 @@ class BlockingSilo:
         self.send(*message, **options)
 
     def actor(self, actor: Any, actor_id: str, **options: Any) -> Any:
-        return _proxies.proxy(self, actor, actor_id, **options)
+        return proxies.proxy(self, actor, actor_id, **options)
 
 
 class Silo(BlockingSilo):

@@ -10,7 +10,7 @@ from typing import Any, List, Optional
 import pytest
 
 import quark
-from quark._actors import Actor
+from quark._actors.base import Actor
 from fake_silos import Basket, BlockingSilo, Cart, Shelf, Silo, refused
 
 

@@ -15,9 +15,10 @@ from typing import Any, AsyncIterator, Dict, Generic, List, Optional, TypeVar
 import pytest
 
 import quark
-from quark import _actor_registration, _handlers
-from quark._actor_interleaving import interleaved
-from quark._actors import Actor
+from quark._actors.base import Actor
+from quark._actors.interleaving import interleaved
+from quark._host import registration
+from quark._runtime import requests
 from fake_silos import BlockingSilo, Cart, Shelf, refused
 
 T = TypeVar("T")
@@ -153,7 +154,7 @@ def test_unusable_actor_classes_are_refused_by_name():
     assert refused(actor(NoDefault, get=lambda self: None)).startswith("Bad: the state NoDefault needs a default")
     assert refused(Paid).startswith("Paid: missing a required argument: 'payments'; pass dependencies as")
     with pytest.raises(TypeError, match="must be a list of classes"):
-        _actor_registration.native_actors(Shelf, _handlers.HandlerContext(), None)
+        registration.native_actors(Shelf, requests.HandlerContext(), None)
 
 
 def test_a_class_can_be_given_with_its_dependencies_and_its_constructor_knows_the_id():

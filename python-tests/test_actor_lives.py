@@ -8,8 +8,9 @@ from typing import Any, List
 import pytest
 
 import quark
-from quark import _actor_lifecycle, _handlers
-from quark._actors import Actor
+from quark._actors.base import Actor
+from quark._host import lifecycle
+from quark._runtime import requests
 from fake_silos import BlockingSilo, Cart, Fragile, Shelf, Silo
 from support import LIMIT, until
 
@@ -135,8 +136,8 @@ def test_ctrl_c_in_a_turn_ends_the_event_loop_and_fails_the_call():
 
 def test_a_child_forked_by_a_method_ends_with_it(monkeypatch: pytest.MonkeyPatch):
     ended: List[Any] = []
-    monkeypatch.setattr(_actor_lifecycle._quark, "is_forked", lambda: True)
-    monkeypatch.setattr(_handlers, "_exit_child", ended.append)
+    monkeypatch.setattr(lifecycle._quark, "is_forked", lambda: True)
+    monkeypatch.setattr(requests, "exit_child", ended.append)
     silo = BlockingSilo(Shelf, Fragile)
     silo.actor(Shelf, "1").add("apple")
     with pytest.raises(quark.HandlerFailedError):

@@ -9,9 +9,9 @@ from typing import Any, List, Optional
 import pytest
 
 import quark
-from quark import _actor_errors
-from quark._actor_errors import ActorError
-from quark._actors import Actor
+from quark._actors import refusals
+from quark._actors.base import Actor
+from quark._actors.refusals import ActorError
 from fake_silos import BlockingSilo
 
 
@@ -43,7 +43,7 @@ class Seller(Actor[List[str]]):
             raise TooMany(3)
         # As from a program in another language.
         data = b'{"type": "Unknown", "text": "no class here", "fields": {"size": 4}}'
-        raise _actor_errors.received("Unknown: no class here", data)
+        raise refusals.received("Unknown: no class here", data)
 
 
 class Agent(Actor):
@@ -95,4 +95,4 @@ def test_a_refusal_without_text_shows_its_fields():
 
 def test_an_error_with_other_data_is_an_ordinary_one():
     for data in (b"", b"\xff", b"[]", b'{"type": "OutOfStock", "text": "x"}'):
-        assert type(_actor_errors.received("ValueError: x", data)) is quark.HandlerFailedError
+        assert type(refusals.received("ValueError: x", data)) is quark.HandlerFailedError

@@ -443,7 +443,7 @@ class Ledger(quark.Actor[int]):
 
 
 async def test_an_outage_is_logged_in_a_few_lines_and_named_as_over(cluster_name: str, caplog: Any, monkeypatch: Any):
-    monkeypatch.setattr(quark._logging, "_next_outage_line", 0.0)
+    monkeypatch.setattr(quark._runtime.logging, "_next_outage_line", 0.0)
     with OwnRedis("--appendonly", "yes") as redis:
         async with quark.Silo("a", membership="memory://outage", storage=redis.url, cluster=cluster_name, actors=[Ledger]) as silo:
             await silo.actor(Ledger, "0").set_line(0)

@@ -7,9 +7,9 @@ from typing import Any, Dict, List
 import pytest
 
 import quark
-from quark import _actor_interleaving
-from quark._actor_interleaving import interleaved
-from quark._actors import Actor
+from quark._actors import interleaving
+from quark._actors.base import Actor
+from quark._actors.interleaving import interleaved
 from fake_silos import Basket, BlockingSilo, Cart, Fragile, Shelf, Silo
 from support import LIMIT, until
 
@@ -262,7 +262,7 @@ def test_a_turn_ends_whatever_the_text_of_its_error(error: Exception, text: str)
 
 @pytest.mark.parametrize("moment", ["while it waits", "just before the turn", "just after it"])
 async def test_a_cancelled_method_gives_up_the_turn_it_asked_for(room: Any, monkeypatch: Any, moment: str):
-    give = _actor_interleaving.Turn.give
+    give = interleaving.Turn.give
 
     def give_and_cancel(ticket: Any, *arguments: Any) -> Any:
         if moment == "just before the turn":
@@ -271,7 +271,7 @@ async def test_a_cancelled_method_gives_up_the_turn_it_asked_for(room: Any, monk
         Room.asking.cancel()
         return following
 
-    monkeypatch.setattr(_actor_interleaving.Turn, "give", give_and_cancel)
+    monkeypatch.setattr(interleaving.Turn, "give", give_and_cancel)
     turn = asyncio.ensure_future(room.say("one", until="a"))
     waiting = asyncio.ensure_future(room.say_twice("never"))
     await until("the method asks for a turn", lambda: len(room._caller.mailbox("Room", "1").waiting) == 1)

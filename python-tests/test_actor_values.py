@@ -30,7 +30,7 @@ from pydantic import BaseModel, Field, SecretStr
 
 import quark
 from fake_silos import BlockingSilo
-from quark._actor_encoding import State
+from quark._actors.encoding import State
 
 T = TypeVar("T")
 BERLIN = dt.datetime(2026, 3, 28, 9, tzinfo=ZoneInfo("Europe/Berlin"))

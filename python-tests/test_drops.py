@@ -209,7 +209,7 @@ async def main():
         client = quark.Client(membership=url)
         await client.start()
         message = ("T", "1", "", b"", None, None, None, None)
-        future, handle = client._native.call(quark._event_loop.bridge(), message, None, False, None)
+        future, handle = client._native.call(quark._runtime.event_loop.bridge(), message, None, False, None)
         while not entered:
             await asyncio.sleep(0.001)
         del client

@@ -14,7 +14,7 @@ import pytest
 
 import quark
 from command_for_tests import CLUSTER, on_a_terminal, printed
-from quark._event_loop import bridge
+from quark._runtime.event_loop import bridge
 from support import LIMIT, OwnRedis, until
 from test_command_actors import gossip
 

@@ -1,4 +1,4 @@
-"""Tasks for handlers, which can run their first step immediately: `quark._async_handlers`."""
+"""Tasks for handlers, which can run their first step immediately: `quark._host.async_handlers`."""
 
 import asyncio
 import contextvars
@@ -7,7 +7,7 @@ import sys
 from typing import Any, List
 
 import pytest
-from quark import _async_handlers
+from quark._host import async_handlers
 
 where: "contextvars.ContextVar[str]" = contextvars.ContextVar("where", default="elsewhere")
 
@@ -54,7 +54,7 @@ def test_an_eager_task_starts_at_once_in_its_context_and_continues_after_a_wait(
         order.append(("second", where.get()))
 
     def work(loop: asyncio.AbstractEventLoop) -> None:
-        _async_handlers.start_eagerly(loop, handle(), context_of_a_handler())
+        async_handlers.start_eagerly(loop, handle(), context_of_a_handler())
         order.append(("begun", where.get()))
         assert asyncio.current_task() is None and not tasks[0].done()
         tasks[0].add_done_callback(lambda task: order.append("done"))
@@ -73,7 +73,7 @@ def test_a_scheduled_task_starts_after_callbacks_scheduled_earlier():
 
     def work(loop: asyncio.AbstractEventLoop) -> None:
         loop.call_soon(order.append, "before")
-        _async_handlers.schedule(loop, handle(), context_of_a_handler(), _async_handlers.has_standard_tasks(loop))
+        async_handlers.schedule(loop, handle(), context_of_a_handler(), async_handlers.has_standard_tasks(loop))
         loop.call_soon(order.append, "behind")
 
     from_the_loop(work)
@@ -86,7 +86,7 @@ def test_a_keyboard_interrupt_in_the_first_step_is_raised_where_the_task_is_star
 
     def work(loop: asyncio.AbstractEventLoop) -> None:
         try:
-            _async_handlers.start_eagerly(loop, handle(), context_of_a_handler())
+            async_handlers.start_eagerly(loop, handle(), context_of_a_handler())
         except KeyboardInterrupt:
             return
         raise AssertionError("nothing was raised")
@@ -111,7 +111,7 @@ if sys.version_info < (3, 12):  # Later versions of CPython support eager tasks 
             with monkeypatch.context() as patch:
                 patch.setattr(asyncio, "Task", Interrupted)
                 with pytest.raises(KeyboardInterrupt):
-                    _async_handlers.start_eagerly(loop, handle(), context_of_a_handler())
+                    async_handlers.start_eagerly(loop, handle(), context_of_a_handler())
             assert begun == [] and "call_soon" not in vars(loop)
 
         from_the_loop(work)
@@ -140,7 +140,7 @@ def test_callbacks_scheduled_by_finalizers_during_the_creation_of_a_task_run():
             gc.set_threshold(1_000_000)
             Cycle(loop, number)
             gc.set_threshold(gc.get_count()[0] + number % 20)
-            _async_handlers.start_eagerly(loop, handle(number), context_of_a_handler())
+            async_handlers.start_eagerly(loop, handle(number), context_of_a_handler())
         gc.set_threshold(*threshold)
         gc.collect()
 
@@ -161,8 +161,8 @@ def test_a_call_soon_method_replaced_by_the_program_is_kept_and_used():
             return type(loop).call_soon(loop, callback, *arguments, **options)
 
         loop.call_soon = call_soon  # type: ignore[method-assign]
-        assert not _async_handlers.has_standard_tasks(loop)
-        _async_handlers.schedule(loop, handle(), context_of_a_handler(), False)
+        assert not async_handlers.has_standard_tasks(loop)
+        async_handlers.schedule(loop, handle(), context_of_a_handler(), False)
         assert loop.call_soon is call_soon and len(asked) == 1
 
     from_the_loop(work)

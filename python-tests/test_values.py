@@ -2,12 +2,15 @@
 
 import copy
 import pickle
+import pickletools
 import random
 import re
 
 import pytest
 import quark
-from quark import _errors, _quark
+from quark import _quark
+from quark._runtime import errors
+from quark._silo.metrics import Durations, Metric
 from support import ends_well, vectors
 
 
@@ -86,15 +89,29 @@ def test_invalid_envelopes_are_rejected():
 
 def test_every_error_code_has_its_own_class():
     kinds = _quark.error_kinds()
-    assert len(kinds) == len(_errors._IN_ORDER) == 24
+    assert len(kinds) == len(errors._IN_ORDER) == 24
     for code, (name, _, delivered, retryable) in kinds.items():
-        error = _errors.error_from_code(code, "why", delivered, retryable)
+        error = errors.error_from_code(code, "why", delivered, retryable)
         assert isinstance(error, quark.QuarkError) and error.code == code and error.name == name
         assert str(error) == f"{name}: why" and type(error).__name__ in repr(error)
         again = pickle.loads(pickle.dumps(error))
         assert type(again) is type(error) and (again.delivered, again.retryable) == (delivered, retryable)
         expected = name.replace("_", "").lower().replace("timeout", "quarktimeout").replace("cancelled", "callcancelled")
         assert type(error).__name__.lower() == expected + "error"
+
+
+@pytest.mark.parametrize(
+    "value, names",
+    [
+        (quark.ConflictError("why"), {"quark._errors._restore", "quark.ConflictError"}),
+        (quark.ActorError(left=2), {"quark._actor_errors._restore", "quark.ActorError"}),
+        (Metric("m", "histogram", "s", "", [({}, Durations((1,), 0.5))]), {"quark._metrics.Metric", "quark._metrics.Durations"}),
+    ],
+)
+def test_pickles_use_the_names_that_every_version_knows(value: object, names: "set[str]"):
+    data = pickle.dumps(value, 2)
+    assert {name.replace(" ", ".") for step, name, _ in pickletools.genops(data) if step.name == "GLOBAL"} == names
+    ends_well(f"import pickle; assert repr(pickle.loads({data!r})) == {repr(value)!r}")
 
 
 def test_silo_infos_can_be_compared_hashed_and_pickled():

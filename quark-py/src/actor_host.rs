@@ -1,4 +1,4 @@
-//! Actors written in Python. `quark._actor_lifecycle` runs their jobs: those of classes with coroutine functions on the silo's event
+//! Actors written in Python. `quark._host.lifecycle` runs their jobs: those of classes with coroutine functions on the silo's event
 //! loop, others on worker threads.
 
 use std::sync::{Arc, Mutex};
@@ -28,7 +28,7 @@ const MAX_THREADS: usize = 32;
 /// The number of further ones that may wait in calls of Quark.
 const MAX_BLOCKED: usize = 4096;
 
-/// An actor type as passed by `quark._actor_registration`: its name, the function that starts jobs, whether the function
+/// An actor type as passed by `quark._host.registration`: its name, the function that starts jobs, whether the function
 /// needs an event loop, and the settings.
 pub(crate) type ActorSpec = (String, Py<PyAny>, bool, Py<PyDict>);
 

@@ -12,7 +12,7 @@ use crate::args;
 use crate::interpreter_state::call_python;
 use crate::shared_callable::SharedCallable;
 
-/// Converts the settings that `quark._actor_registration` passes.
+/// Converts the settings that `quark._host.registration` passes.
 pub(crate) fn options(settings: &Bound<'_, PyDict>) -> PyResult<Options> {
     let mut options = Options::default();
     for (name, value) in settings.iter() {

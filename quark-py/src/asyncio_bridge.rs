@@ -34,7 +34,7 @@ pub(crate) enum LoopEvent {
     Ping(tokio::sync::oneshot::Sender<()>),
 }
 
-/// An event as passed to `quark._event_loop._process_events`: `(future, result, error)` or `(None, handler, request)`.
+/// An event as passed to `quark._runtime.event_loop._process_events`: `(future, result, error)` or `(None, handler, request)`.
 type EventTuple<'py> = (Option<Py<PyAny>>, Option<Py<PyAny>>, Option<Py<PyAny>>);
 
 impl LoopEvent {
@@ -71,7 +71,7 @@ impl LoopEvent {
 }
 
 impl LoopEvent {
-    /// Processes a single event, which is cheaper than calling `quark._event_loop._process_events`.
+    /// Processes a single event, which is cheaper than calling `quark._runtime.event_loop._process_events`.
     fn run_alone(self, bridge: &Bound<'_, Bridge>, eagerly: bool) -> PyResult<()> {
         let py = bridge.py();
         match self {
@@ -103,7 +103,7 @@ impl LoopEvent {
     }
 }
 
-/// Queue of events for one event loop. Created by `quark._event_loop`, which registers its file descriptor with the
+/// Queue of events for one event loop. Created by `quark._runtime.event_loop`, which registers its file descriptor with the
 /// loop.
 #[pyclass(frozen, weakref)]
 pub(crate) struct Bridge {
@@ -112,7 +112,7 @@ pub(crate) struct Bridge {
     mailbox: Arc<Mailbox<LoopEvent>>,
     /// Weak: the loop owns the bridge, and a cycle would keep both alive.
     event_loop: Py<PyAny>,
-    /// `quark._event_loop._process_events`. Dispatching a batch is cheaper in Python than from Rust.
+    /// `quark._runtime.event_loop._process_events`. Dispatching a batch is cheaper in Python than from Rust.
     process_events: Py<PyAny>,
     /// Set while events are processed.
     busy: AtomicBool,
@@ -385,7 +385,7 @@ impl Drop for Bridge {
 
 /// Returns the bridge of the event loop running on this thread, if any.
 pub(crate) fn current_bridge(py: Python<'_>) -> PyResult<Option<Bound<'_, Bridge>>> {
-    py.import("quark._process")?.call_method0("current_bridge")?.extract().map_err(Into::into)
+    py.import("quark._runtime.process")?.call_method0("current_bridge")?.extract().map_err(Into::into)
 }
 
 /// Cancels an operation.

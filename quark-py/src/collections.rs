@@ -1,4 +1,4 @@
-//! Logs, maps, followers and lists of states: the native half of `quark._collections` and `quark._following`.
+//! Logs, maps, followers and lists of states: the native half of `quark._actors.collections` and `quark._actors.following`.
 
 use std::sync::Arc;
 

@@ -1,12 +1,12 @@
-//! Conversion of errors to Python exceptions. Their classes are in `quark/_errors.py`, one per code.
+//! Conversion of errors to Python exceptions. Their classes are in `quark/_runtime/errors.py`, one per code.
 
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyDict};
 use quark_core::{Error, ErrorKind};
 
-/// `quark._errors.error_from_code`.
-static ERROR_FROM_CODE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+/// `quark._actors.refusals.error_from_core`.
+static ERROR_FROM_CORE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
 
 /// Converts an error to an exception that can be raised.
 pub(crate) fn raise(py: Python<'_>, error: &Error) -> PyErr {
@@ -15,8 +15,9 @@ pub(crate) fn raise(py: Python<'_>, error: &Error) -> PyErr {
 
 /// Converts an error to an exception object.
 pub(crate) fn exception<'py>(py: Python<'py>, error: &Error) -> PyResult<Bound<'py, PyAny>> {
-    let make = ERROR_FROM_CODE
-        .get_or_try_init(py, || py.import("quark._errors")?.getattr("error_from_code").map(Bound::unbind))?;
+    let make = ERROR_FROM_CORE.get_or_try_init(py, || {
+        py.import("quark._actors.refusals")?.getattr("error_from_core").map(Bound::unbind)
+    })?;
     let (delivered, retryable) = (error.delivered().as_str(), error.is_retryable());
     let data = (!error.data().is_empty()).then(|| PyBytes::new(py, error.data()));
     let arguments =

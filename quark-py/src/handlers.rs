@@ -14,7 +14,7 @@ use crate::request::Request;
 use crate::shared_callable::SharedCallable;
 use crate::thread_setup::python_hooks;
 
-/// A handler as passed by `quark._handlers`: actor type or None, wrapper, and whether the wrapper starts a
+/// A handler as passed by `quark._host.handlers`: actor type or None, wrapper, and whether the wrapper starts a
 /// coroutine.
 pub(crate) type HandlerSpec = (Option<String>, Py<PyAny>, bool);
 

@@ -1,4 +1,4 @@
-//! Looks into the running methods of a Python class, with the functions of `quark._stacks`.
+//! Looks into the running methods of a Python class, with the functions of `quark._host.stacks`.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ impl PythonInsight {
         })
     }
 
-    /// Passes a function of `quark._stacks` to `ask`, on the helper thread. The result is the default if that fails.
+    /// Passes a function of `quark._host.stacks` to `ask`, on the helper thread. The result is the default if that fails.
     fn ask<T: Default + Send + 'static>(
         &self,
         function: &'static str,
@@ -44,7 +44,7 @@ impl PythonInsight {
             if sender.is_closed() {
                 return;
             }
-            match py.import("quark._stacks").and_then(|stacks| ask(&stacks.getattr(function)?)) {
+            match py.import("quark._host.stacks").and_then(|stacks| ask(&stacks.getattr(function)?)) {
                 Ok(found) => drop(sender.send(found)),
                 Err(error) => error.write_unraisable(py, None),
             }

@@ -42,7 +42,7 @@ pub(crate) fn keyed_call(caller: &Caller, envelope: Envelope, key: Option<String
     }
 }
 
-/// Converts the settings that `quark._actor_registration` passes.
+/// Converts the settings that `quark._host.registration` passes.
 pub(crate) fn options(settings: &Bound<'_, PyDict>) -> PyResult<OperationOptions> {
     /// Name, default, and whether it has sets.
     type Parameters = Vec<(String, Option<String>, bool)>;

@@ -137,7 +137,7 @@ impl PythonPolicy {
             // Python code runs next here.
             let _ = module("_thread").and_then(|thread| thread.call_method0("interrupt_main"));
         } else if let Ok(log_failure) =
-            module("quark._placement").and_then(|module| module.getattr("log_failure"))
+            module("quark._host.placement").and_then(|module| module.getattr("log_failure"))
         {
             let _ = call_python(&log_failure, (&self.actor_type, error.value(py)));
         }

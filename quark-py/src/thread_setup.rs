@@ -32,7 +32,7 @@ fn begin_thread(py: Python<'_>) -> PyResult<()> {
     if interpreter_state::is_exiting() {
         return Ok(());
     }
-    let begin = py.import(intern!(py, "quark._handlers"))?.getattr(intern!(py, "begin_thread"))?;
+    let begin = py.import(intern!(py, "quark._host.handlers"))?.getattr(intern!(py, "begin_thread"))?;
     call_python(&begin, ()).map(drop)
 }
 

@@ -25,7 +25,7 @@ pub(crate) fn silo_info(py: Python<'_>, info: &SiloInfo) -> PyResult<Py<PyAny>> 
         // Leaves out Quark's internal actor types.
         info.actors.iter().filter(|name| !name.starts_with("quark.")).cloned().collect::<Vec<_>>(),
     );
-    let make = py.import("quark._types")?.getattr("_silo_info")?;
+    let make = py.import("quark._runtime.types")?.getattr("_silo_info")?;
     Ok(make.call1(arguments)?.unbind())
 }
 

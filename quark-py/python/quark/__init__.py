@@ -18,12 +18,13 @@ from . import _quark
 
 _quark.check_interpreter()  # Must be the first call into the native module.
 
-from . import blocking, testing
-from ._clock import now
-from ._errors import *
-from ._handlers import current_request, operation_id
+from . import _pickles, blocking, testing
+from ._actors.refusals import ActorError
 from ._quark import Envelope, HashRanges, HashRing, Request, __version__, hash
-from ._types import Explanation, Health, MembershipEvent, OwnershipChange, Reminder, SiloInfo, SiloStatus, Tls
+from ._runtime.clock import now
+from ._runtime.errors import *
+from ._runtime.requests import current_request, operation_id
+from ._runtime.types import Explanation, Health, MembershipEvent, OwnershipChange, Reminder, SiloInfo, SiloStatus, Tls
 
 # Written out for type checkers, which do not run the module.
 __all__ = [
@@ -90,24 +91,22 @@ __all__ = [
 ]
 
 if TYPE_CHECKING:
-    from ._actor_errors import ActorError
-    from ._actor_interleaving import interleaved, job
-    from ._actors import Actor, Enqueued, call
-    from ._asyncio_api import Client, Membership, Silo, Transport
-    from ._collections import Log, Map
-    from ._following import Entries, States
-    from ._messages import enqueue
+    from ._actors.base import Actor, Enqueued, call
+    from ._actors.collections import Log, Map
+    from ._actors.following import Entries, States
+    from ._actors.interleaving import interleaved, job
+    from ._actors.messages import enqueue
+    from ._silo.asyncio_api import Client, Membership, Silo, Transport
 else:
     # Imported on first use, because blocking programs do not need asyncio, which takes a third of an idle silo's
     # memory, and programs without actors do not need msgspec.
     _LATER = {
-        **dict.fromkeys(("Client", "Membership", "Silo", "Transport"), "_asyncio_api"),
-        **dict.fromkeys(("Actor", "Enqueued", "call"), "_actors"),
-        **dict.fromkeys(("interleaved", "job"), "_actor_interleaving"),
-        **dict.fromkeys(("Log", "Map"), "_collections"),
-        **dict.fromkeys(("Entries", "States"), "_following"),
-        "enqueue": "_messages",
-        "ActorError": "_actor_errors",
+        **dict.fromkeys(("Client", "Membership", "Silo", "Transport"), "_silo.asyncio_api"),
+        **dict.fromkeys(("Actor", "Enqueued", "call"), "_actors.base"),
+        **dict.fromkeys(("interleaved", "job"), "_actors.interleaving"),
+        **dict.fromkeys(("Log", "Map"), "_actors.collections"),
+        **dict.fromkeys(("Entries", "States"), "_actors.following"),
+        "enqueue": "_actors.messages",
     }
 
     def __getattr__(name: str) -> Any:

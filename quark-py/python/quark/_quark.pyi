@@ -5,8 +5,8 @@ from typing import Any, Awaitable, Callable, Dict, Iterable, Iterator, List, Opt
 
 from typing_extensions import disjoint_base
 
-from ._errors import QuarkError
-from ._types import Call, Payload, Reminder, Seconds, SiloInfo, Strings
+from ._runtime.errors import QuarkError
+from ._runtime.types import Call, Payload, Reminder, Seconds, SiloInfo, Strings
 
 __all__ = [
     "__version__",

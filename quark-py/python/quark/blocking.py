@@ -8,13 +8,13 @@ from types import TracebackType
 from typing import Any, Iterable, Iterator, List, Literal, Optional, Type, Union, overload
 
 from . import _package_conflict
-from . import _handlers, _logging, _process
-from ._shared_api import Base, ClientBase, MembershipBase, Self, SiloBase, TransportBase, results_or_raise
-from ._errors import NotRunningError, QuarkError
-from ._handlers import current
-from ._parts import BlockingParts
 from ._quark import Envelope, OwnershipWatch
-from ._types import Call, events_between, MembershipEvent, OwnershipChange, Payload, Seconds, SiloInfo
+from ._runtime import logging, process, requests, signals
+from ._runtime.errors import NotRunningError, QuarkError
+from ._runtime.parts import BlockingParts
+from ._runtime.requests import current
+from ._runtime.types import Call, events_between, MembershipEvent, OwnershipChange, Payload, Seconds, SiloInfo
+from ._silo.base import Base, ClientBase, MembershipBase, Self, SiloBase, TransportBase, results_or_raise
 
 __all__ = ["Client", "Membership", "Silo", "Transport"]
 
@@ -24,7 +24,7 @@ class _BlockingMethods(Base):
 
     def start(self) -> None:
         """Starts, and returns when the first view is available."""
-        _logging.install()
+        logging.install()
         self._context.capture()
         self._native.start(None)
 
@@ -35,12 +35,12 @@ class _BlockingMethods(Base):
         returns immediately, and the stop happens after the handler has returned. Ctrl-C ends everything
         immediately.
         """
-        if _handlers.is_in_handler_of(self._context):
+        if requests.is_in_handler_of(self._context):
             self._native.stop_soon(drain)
         else:
-            _process.close_dead_bridges()
+            process.close_dead_bridges()
             self._native.stop(None, drain)
-            _logging.log_suppressed()
+            logging.log_suppressed()
 
     def __enter__(self: Self) -> Self:
         self.start()  # type: ignore[attr-defined]
@@ -200,12 +200,11 @@ class Silo(SiloBase, _BlockingMethods):
 
     def ready(self, timeout: Optional[Seconds] = None) -> None:
         """Blocks until the silo serves; see :meth:`quark.Silo.ready`."""
-        from . import _signals
 
         def interrupt(error: Exception) -> None:
             raise error
 
-        with _signals.interrupting(interrupt):
+        with signals.interrupting(interrupt):
             self._native.ready(None, timeout)
 
     def ownership(self, actor_type: Optional[str] = None) -> Iterator[OwnershipChange]:
@@ -248,7 +247,7 @@ class Membership(MembershipBase):
 
     def start(self, silo_id: str, endpoint: Optional[str] = None) -> int:
         """Joins as a silo at ``endpoint`` or, without one, only observes. Returns the incarnation."""
-        _logging.install()
+        logging.install()
         incarnation: int = self._native.start(None, silo_id, endpoint)
         return incarnation
 
@@ -266,7 +265,7 @@ class Transport(TransportBase):
 
     def start(self) -> None:
         """Starts the transport, which listens if ``listen`` was given."""
-        _logging.install()
+        logging.install()
         self._context.capture()
         self._native.start(None)
 

@@ -18,14 +18,17 @@ from opentelemetry import context, trace
 from opentelemetry.trace import Span, SpanKind, Status, StatusCode, Tracer, TracerProvider
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-from . import _handlers, _parts, blocking
-from ._errors import QuarkError
-from ._metrics import BOUNDS, Durations, Metric
+from . import blocking
+from ._host import handlers
 from ._quark import HelperThread, Request, __version__
+from ._runtime import requests
+from ._runtime.errors import QuarkError
+from ._runtime.parts import sending_parts
+from ._silo.base import Base
+from ._silo.metrics import BOUNDS, Durations, Metric
 
 if TYPE_CHECKING:
-    from ._messages import Letter
-    from ._shared_api import Base
+    from ._actors.messages import Letter
 
 __all__ = ["MetricProducer", "instrument", "uninstrument"]
 
@@ -45,19 +48,21 @@ def instrument(tracer_provider: Optional[TracerProvider] = None) -> None:
     """
     if _replaced:
         return
-    from . import _actor_lifecycle, _asyncio_api, _messages, _shared_api
+    from ._actors import messages
+    from ._host import lifecycle
+    from ._silo import asyncio_api
 
     tracer = trace.get_tracer("quark", __version__, tracer_provider)
-    for methods in (_asyncio_api._AsyncMethods, blocking._BlockingMethods):
+    for methods in (asyncio_api._AsyncMethods, blocking._BlockingMethods):
         for name in ("call", "notify"):
             _replace(methods, name, _traced_call(tracer, getattr(methods, name)))
-    _replace(_shared_api.Base, "_call_parts", _traced_parts(tracer, _shared_api.Base._call_parts))
+    _replace(Base, "_call_parts", _traced_parts(tracer, Base._call_parts))
     helper = HelperThread()
-    wrap, runner = _handlers.wrap, _actor_lifecycle.Runner
+    wrap, runner = handlers.wrap, lifecycle.Runner
     begin, end, fail, reject = runner.begin, runner.end, runner.fail, runner.reject
 
     def wrap_traced(handler: Any, *others: Any) -> Any:
-        return wrap(_traced_handler(tracer, _parts.sending_parts(handler)) if callable(handler) else handler, *others)
+        return wrap(_traced_handler(tracer, sending_parts(handler)) if callable(handler) else handler, *others)
 
     def begin_traced(self: Any, job: Any) -> Any:
         if job.request is not None:
@@ -80,8 +85,8 @@ def instrument(tracer_provider: Optional[TracerProvider] = None) -> None:
         _end_request(error)
         return reject(self, job, error)
 
-    _replace(_messages, "sending", functools.partial(_traced_letter, tracer))
-    _replace(_handlers, "wrap", wrap_traced)
+    _replace(messages, "sending", functools.partial(_traced_letter, tracer))
+    _replace(handlers, "wrap", wrap_traced)
     for name, function in (("begin", begin_traced), ("end", end_traced), ("fail", fail_traced), ("reject", reject_traced)):
         _replace(runner, name, function)
 
@@ -104,7 +109,7 @@ def _attributes(actor_type: str, method: str) -> Dict[str, str]:
 
 def _fail(span: Span, error: BaseException) -> None:
     span.set_attribute("error.type", error.name if isinstance(error, QuarkError) else type(error).__qualname__)
-    span.set_status(Status(StatusCode.ERROR, _handlers._describe(error)))
+    span.set_status(Status(StatusCode.ERROR, requests.describe(error)))
 
 
 @contextlib.contextmanager

@@ -9,10 +9,10 @@ from prometheus_client import Metric as Family
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 from prometheus_client.registry import Collector as _Collector
 
-from ._metrics import BOUNDS, Durations, Metric
+from ._silo.metrics import BOUNDS, Durations, Metric
 
 if TYPE_CHECKING:
-    from ._shared_api import Base
+    from ._silo.base import Base
 
 __all__ = ["Collector"]
 

@@ -18,13 +18,14 @@ from typing import TYPE_CHECKING, Any, Awaitable, Callable, List, Optional, Type
 from uuid import uuid4
 
 from . import _package_conflict
-from . import _clock, _process, _quark
-from ._process import Done, has_running_loop
-from ._shared_api import Base, ClientBase, SiloBase
-from ._types import Seconds
+from . import _quark
+from ._runtime import clock, process
+from ._runtime.process import Done, has_running_loop
+from ._runtime.types import Seconds
+from ._silo.base import Base, ClientBase, SiloBase
 
 if TYPE_CHECKING:
-    from ._asyncio_api import Client, Silo
+    from ._silo.asyncio_api import Client, Silo
 
 __all__ = ["Cluster"]
 
@@ -55,7 +56,7 @@ class Cluster:
         The states, reminders and messages of actors are stored in memory, so that they outlive killed silos. ``storage=None``
         prevents that.
         """
-        from ._asyncio_api import Silo
+        from ._silo.asyncio_api import Silo
 
         if options.get("actors"):
             options.setdefault("storage", self.url)
@@ -63,7 +64,7 @@ class Cluster:
 
     def client(self, **options: Any) -> "Client":
         """Creates a client in this cluster, to be started; takes the options of :class:`quark.Client`."""
-        from ._asyncio_api import Client
+        from ._silo.asyncio_api import Client
 
         return Client(membership=self.url, **options)
 
@@ -153,8 +154,8 @@ class Cluster:
 
     def close(self) -> None:
         """Kills all remaining silos and clients. Closing twice has no effect."""
-        if _clock.cluster.get() == self._name:
-            _clock.cluster.set(None)
+        if clock.cluster.get() == self._name:
+            clock.cluster.set(None)
         self._network.close()
         left = self._running()
         for native in left:
@@ -163,10 +164,10 @@ class Cluster:
             self._network.settle()
 
     def _running(self) -> "List[_quark.SiloOrClient]":
-        return [native for native in list(_process.silos_and_clients) if native.network == self._name and native.is_running]
+        return [native for native in list(process.silos_and_clients) if native.network == self._name and native.is_running]
 
     def __enter__(self: Self) -> Self:
-        _clock.cluster.set(self._name)
+        clock.cluster.set(self._name)
         return self
 
     def __exit__(
@@ -187,7 +188,7 @@ class Cluster:
 
 
 async def _on_loop(begin: Callable[..., Any], *arguments: Any) -> None:
-    from ._event_loop import bridge
+    from ._runtime.event_loop import bridge
 
     ended, _ = begin(bridge(), *arguments)
     await ended

@@ -4,8 +4,8 @@ import argparse
 import json
 from typing import Any, Dict, List, NamedTuple, Optional, Tuple
 
-from .._errors import QuarkError
-from .._types import SiloInfo, SiloStatus
+from .._runtime.errors import QuarkError
+from .._runtime.types import SiloInfo, SiloStatus
 from ..blocking import Client
 from . import output
 from .options import Options, add_cluster, seconds

@@ -5,8 +5,8 @@ import sys
 import traceback
 from typing import Callable, List, Optional, Tuple, Type
 
-from .. import _errors as errors
-from .._actor_errors import ActorError
+from .._actors.refusals import ActorError
+from .._runtime import errors
 from . import output
 from .options import Options
 

@@ -3,7 +3,7 @@
 import sys
 from typing import Callable, Optional, Sequence
 
-from .._errors import InvalidArgumentError
+from .._runtime.errors import InvalidArgumentError
 from . import error_messages, output
 from .options import Options, UsageError, parse
 

@@ -10,7 +10,7 @@ import time
 from typing import Callable, Iterator, NamedTuple, Optional, Tuple
 
 from .. import _quark
-from .._errors import QuarkError
+from .._runtime.errors import QuarkError
 from ..blocking import Client
 from . import cluster_text, output, stores
 from .options import Options, add_cluster

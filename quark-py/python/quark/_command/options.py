@@ -6,7 +6,7 @@ import math
 from typing import TYPE_CHECKING, Any, Callable, List, NoReturn, Optional, Sequence, Tuple, Type
 
 from .._quark import variable
-from .._types import Tls
+from .._runtime.types import Tls
 from . import output
 
 if TYPE_CHECKING:
@@ -80,7 +80,7 @@ class Options(argparse.Namespace):
     def url(self) -> str:
         """Returns the membership URL, which is required unless ``quark run`` runs in this folder."""
         if not self.membership:
-            from . import local_cluster
+            from .._silo import local_cluster
 
             runs = local_cluster.runs()
             if not runs:
@@ -157,9 +157,8 @@ def parse(argv: Sequence[str]) -> Options:
         raise UsageError(f"a command is missing: {', '.join(COMMANDS)}", "quark")
     name = argv[0]
     if name == "certs":
-        from . import certs
-
-        return certs.parsed(argv[1:])
+        parsed: Options = _command(name).parsed(argv[1:])
+        return parsed
     if name in COMMANDS:
         command = _command(name)
         parser = Parser(f"quark {name}", command.DESCRIPTION)

@@ -4,7 +4,7 @@ import argparse
 from typing import Callable, List, NamedTuple, Optional, Tuple
 
 from .._quark import HashRing, variable
-from .._types import SiloInfo
+from .._runtime.types import SiloInfo
 from ..blocking import Client
 from . import ring_json, ring_svg, ring_text
 from .options import Options, actor_key, add_cluster

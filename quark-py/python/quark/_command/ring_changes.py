@@ -3,7 +3,7 @@
 from typing import Callable, Dict, List, Mapping, NamedTuple, Optional, Sequence, Set, Tuple
 
 from .._quark import HashRing
-from .._types import SiloInfo, SiloStatus
+from .._runtime.types import SiloInfo, SiloStatus
 from .options import Options
 
 #: The default number of virtual nodes for silos named on the command line.

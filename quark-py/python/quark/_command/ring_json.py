@@ -4,7 +4,7 @@ import json
 from typing import TYPE_CHECKING, Any, Dict, List, Mapping
 
 from .._quark import hash as place_of
-from .._types import SiloInfo
+from .._runtime.types import SiloInfo
 from .ring_changes import Ring, Rings
 
 if TYPE_CHECKING:

@@ -3,7 +3,7 @@
 import sys
 from typing import TYPE_CHECKING, List
 
-from .._types import SiloStatus
+from .._runtime.types import SiloStatus
 from . import output
 from .ring_changes import Changes, Ring, Rings
 

@@ -9,7 +9,7 @@ import time
 from typing import Dict, List, Optional
 
 from .._quark import Request
-from .._asyncio_api import Silo
+from .._silo.asyncio_api import Silo
 from . import echo_actor, suggestions, output
 from .options import Options, add_cluster, count
 

@@ -3,7 +3,7 @@
 from typing import Any, BinaryIO, Callable, List, Optional, Tuple
 
 from .. import _quark
-from .._errors import InvalidArgumentError
+from .._runtime.errors import InvalidArgumentError
 from .export_format import as_utf8, data_of, parser
 from .state_export import Record, Reminder
 

@@ -4,7 +4,8 @@ import argparse
 import os
 
 from .. import _quark
-from . import local_cluster, output
+from .._silo import local_cluster
+from . import output
 from .options import Options
 
 

@@ -6,7 +6,7 @@ import shutil
 import sys
 from typing import List, Optional, Sequence
 
-from .._types import SiloInfo
+from .._runtime.types import SiloInfo
 
 
 def program() -> str:

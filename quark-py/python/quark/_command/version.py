@@ -3,7 +3,7 @@
 import argparse
 import platform
 
-from .. import __version__
+from .._quark import __version__
 from .options import Options
 
 HELP = "print the versions of Quark and of its protocol"

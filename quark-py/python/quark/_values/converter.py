@@ -4,7 +4,7 @@ import enum
 import functools
 from typing import Any, Callable, List, Optional, Set, Tuple
 
-from .. import _logging
+from .._runtime import logging
 from .catalog import Catalog
 from .codecs import Codec, Decode, RawCodec
 from .comparison import Difference, differences
@@ -27,7 +27,7 @@ def warn(owner: Any, text: str) -> None:
     """Logs a warning about an actor class, or raises ``TypeError`` if the class has ``exact_values``."""
     if getattr(owner, "exact_values", False) is True:
         raise TypeError(text)
-    _logging.logger("quark.handler").warning("%s", text)
+    logging.logger("quark.handler").warning("%s", text)
 
 
 class Converter:

@@ -10,7 +10,8 @@ import os
 from typing import Dict
 
 from ..._quark import new_silo_id, variable
-from .. import local_cluster, output
+from ..._silo import local_cluster
+from .. import output
 from ..options import Options, add_cluster, count, seconds
 
 HELP = "run the actors of a module"

@@ -9,8 +9,8 @@ import sys
 from types import ModuleType
 from typing import Any, List, Sequence
 
-from ..._actor_encoding import methods_of
-from ..._actors import Actor
+from ..._actors.base import Actor
+from ..._actors.encoding import methods_of
 from .. import output
 from ..options import UsageError
 

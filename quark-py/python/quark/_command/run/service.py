@@ -12,10 +12,11 @@ import traceback
 from types import FrameType
 from typing import Any, Callable, List, NamedTuple, Optional
 
-from ..._asyncio_api import Silo
-from ..._errors import NotRunningError
 from ..._quark import variable
-from .. import local_cluster, output, suggestions
+from ..._runtime.errors import NotRunningError
+from ..._silo import local_cluster
+from ..._silo.asyncio_api import Silo
+from .. import output, suggestions
 from ..options import UsageError
 from ..silo import SIGNAL_DEBOUNCE
 from . import discovery

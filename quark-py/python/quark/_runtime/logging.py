@@ -7,7 +7,7 @@ import time
 import traceback
 from typing import Any, Dict, List, Tuple, Type
 
-from . import _quark
+from .. import _quark
 
 _LEVELS = {1: logging.ERROR, 2: logging.WARNING, 3: logging.INFO, 4: logging.DEBUG, 5: logging.DEBUG}
 _TARGETS = ("quark.silo", "quark.membership", "quark.link", "quark.handler", "quark.storage")

@@ -6,14 +6,15 @@ import inspect
 import sys
 from typing import Any, Callable, Coroutine, List, Optional, Set, Tuple, TypeVar
 
-from . import _handlers, _quark
-from ._handlers import answer, current, fail
-from ._quark import Request
+from .. import _quark
+from .._quark import Request
+from .._runtime import requests
+from .._runtime.requests import answer, current, fail
 
 _Result = TypeVar("_Result")
 
 
-def wrap(handler: Callable[[Request], Any], handler_context: _handlers.HandlerContext) -> Callable[[Request, _quark.Bridge, bool], None]:
+def wrap(handler: Callable[[Request], Any], handler_context: requests.HandlerContext) -> Callable[[Request, _quark.Bridge, bool], None]:
     """Returns the function with which the native module starts a coroutine function."""
     tasks: "Set[Optional[asyncio.Task[None]]]" = set()  # Waiting tasks, to which the loop has only weak references.
 

@@ -3,9 +3,9 @@
 import inspect
 from typing import Any, AsyncIterator, Awaitable, Callable, Generic, Iterator, List, Optional, TypeVar
 
-from ._errors import CallCancelledError
-from ._process import Done, has_running_loop
-from ._quark import Parts, Request
+from .._quark import Parts, Request
+from .errors import CallCancelledError
+from .process import Done, has_running_loop
 
 T = TypeVar("T")
 
@@ -47,15 +47,14 @@ class _AsyncIterator(AsyncIterator[T]):
         if not self._ready:
             import asyncio
 
-            from ._asyncio_api import _wait_for
-            from ._event_loop import bridge
+            from .event_loop import bridge, wait_for
 
             if self._was_cancelled:
                 raise CallCancelledError("the wait for a part was cancelled, which ended the answer")
             if self._parts is None:
                 raise StopAsyncIteration
             try:
-                self._ready = await _wait_for(self._parts.next(bridge()))
+                self._ready = await wait_for(self._parts.next(bridge()))
             except asyncio.CancelledError:
                 self._was_cancelled = True
                 raise
@@ -117,10 +116,9 @@ def send_part(request: Request, part: Any) -> Awaitable[None]:
 
 
 async def _room(request: Request) -> None:
-    from ._asyncio_api import _wait_for
-    from ._event_loop import bridge
+    from .event_loop import bridge, wait_for
 
-    await _wait_for(request._room(bridge()))
+    await wait_for(request._room(bridge()))
 
 
 def _at_once(then: Callable[[], object]) -> None:
@@ -138,7 +136,7 @@ async def send_all(
     """
     import asyncio
 
-    from ._event_loop import bridge
+    from .event_loop import bridge
 
     task: Any = asyncio.current_task()
     is_running = has_reader = True

@@ -1,20 +1,20 @@
 """Proxies: objects with the methods of an actor, which call it wherever it lives."""
 
 import functools
-import inspect
 from typing import TYPE_CHECKING, Any, Callable, Dict, Mapping, NamedTuple, Optional, Sequence, Type, TypeVar
 
-from ._actor_encoding import Method, cached, checked, methods_of, payload_encoder, untyped
-from ._actors import Actor
-from ._collections import Log, collections_of, values_of
-from ._errors import InvalidArgumentError
-from ._following import Decode, Entries, as_plain, follow, typed
-from ._parts import AsyncParts, BlockingParts
-from ._types import Seconds
-from ._values.codecs import CODECS, Codec
+from .._runtime.errors import InvalidArgumentError
+from .._runtime.parts import AsyncParts, BlockingParts
+from .._runtime.process import has_async_calls, is_async
+from .._runtime.types import Seconds
+from .._values.codecs import CODECS, Codec
+from .base import Actor
+from .collections import Log, collections_of, values_of
+from .encoding import Method, cached, checked, methods_of, payload_encoder, untyped
+from .following import Decode, Entries, as_plain, follow, typed
 
 if TYPE_CHECKING:
-    from ._actors import _Encoding
+    from .base import _Encoding
 
 ActorT = TypeVar("ActorT", bound=Actor[Any])
 _Encode = Callable[[Sequence[Any], Mapping[str, Any]], bytes]
@@ -96,16 +96,6 @@ def target_of(function: Any) -> Optional[Target]:
         return None
     key = proxy._key and proxy._key.get("idempotency_key")
     return Target(proxy._caller, proxy._type, proxy._id, name, codec.name, encode, method, proxy._timeout, key)
-
-
-def is_async(caller: Any) -> bool:
-    """Returns whether the calls of a silo or client have to be awaited."""
-    return _has_async_calls(type(caller))
-
-
-@cached
-def _has_async_calls(kind: Any) -> bool:
-    return inspect.iscoroutinefunction(kind.call)
 
 
 class _Proxy:
@@ -192,9 +182,9 @@ def _collection(kind: Any, declared: Any) -> property:
     return property(lambda proxy: _FollowedLog(proxy, declared._name, decode))
 
 
-def _new_untyped_function(make: Any, actor_type: str, name: str, codec: Codec, has_async_calls: bool) -> Any:
+def _new_untyped_function(make: Any, actor_type: str, name: str, codec: Codec, is_awaited: bool) -> Any:
     full_name = f"{actor_type}.{name}"
-    return make(full_name, name, codec, payload_encoder(full_name, codec), checked(full_name, untyped(codec)), has_async_calls)
+    return make(full_name, name, codec, payload_encoder(full_name, codec), checked(full_name, untyped(codec)), is_awaited)
 
 
 _untyped_function: Callable[..., Any] = functools.lru_cache(maxsize=1024)(_new_untyped_function)
@@ -215,14 +205,14 @@ def _proxy_class(actor: Any, caller: Any) -> Type[_Proxy]:
     names.update({name: _collection(actor, declared) for name, declared in collections_of(actor).items() if name[0] != "_"})
     for name, method in methods_of(actor).callable.items():
         make = _parts_function if method.has_parts else _function
-        function = make(method.full_name, name, method.codec, method.payload, method.result, _has_async_calls(caller))
+        function = make(method.full_name, name, method.codec, method.payload, method.result, has_async_calls(caller))
         function.__name__, function.__qualname__, function.__doc__ = name, method.full_name, method.function.__doc__
         names[name] = function
     return type(actor.__name__, (_Proxy,), names)
 
 
 def _function(
-    full_name: str, name: str, codec: Codec, encode: _Encode, decode: Callable[[bytes], Any], has_async_calls: bool
+    full_name: str, name: str, codec: Codec, encode: _Encode, decode: Callable[[bytes], Any], is_awaited: bool
 ) -> Callable[..., Any]:
     """Returns a proxy method with a single reply."""
     encoding = codec.name
@@ -245,16 +235,16 @@ def _function(
             return decode(caller.call(proxy._type, proxy._id, name, content, **options))
         return decode(caller.call(proxy._type, proxy._id, name, content, timeout=proxy._timeout, encoding=encoding))
 
-    function = call if has_async_calls else call_blocking
+    function = call if is_awaited else call_blocking
     function.__name__ = name
     return function
 
 
 def _parts_function(
-    full_name: str, name: str, codec: Codec, encode: _Encode, decode: Callable[[bytes], Any], has_async_calls: bool
+    full_name: str, name: str, codec: Codec, encode: _Encode, decode: Callable[[bytes], Any], is_awaited: bool
 ) -> Callable[..., Any]:
     """Returns a proxy method whose answer comes in parts."""
-    kind: Any = AsyncParts if has_async_calls else BlockingParts
+    kind: Any = AsyncParts if is_awaited else BlockingParts
 
     def call(proxy: Any, /, *values: Any, **names: Any) -> Any:
         if proxy._one_way:

@@ -1,17 +1,20 @@
 """State of this process: silos and clients, bridges of event loops, and handlers for exits and forks.
 
-Separate from ``_event_loop`` so that blocking programs do not import asyncio, which takes a third of an idle silo's memory.
+Separate from ``event_loop`` so that blocking programs do not import asyncio, which takes a third of an idle silo's memory.
 """
 
 import atexit
+import functools
+import inspect
 import os
 import sys
 import threading
 import weakref
 from typing import TYPE_CHECKING, Any, Generator, Optional
 
-from . import _logging, _quark
-from ._errors import NotRunningError
+from .. import _quark
+from . import logging
+from .errors import NotRunningError
 
 if TYPE_CHECKING:
     import asyncio
@@ -45,6 +48,17 @@ def has_running_loop() -> bool:
     return asyncio is not None and asyncio._get_running_loop() is not None
 
 
+def is_async(caller: Any) -> bool:
+    """Returns whether the calls of a silo or client have to be awaited."""
+    return has_async_calls(caller.__class__)
+
+
+@functools.lru_cache(maxsize=None)
+def has_async_calls(kind: Any) -> bool:
+    """Like `is_async`, for a class."""
+    return inspect.iscoroutinefunction(kind.call)
+
+
 class Done:
     """An already completed awaitable, for methods that work with or without ``await``."""
 
@@ -55,7 +69,7 @@ class Done:
 def _on_exit() -> None:
     _quark.begin_exit()
     try:
-        _logging.close()
+        logging.close()
     except NotRunningError:
         pass  # In a forked child, in which nothing can log.
 

@@ -9,7 +9,7 @@ import threading
 from types import FrameType
 from typing import Any, Callable, Dict, Iterator, Optional
 
-from ._errors import NotRunningError
+from .errors import NotRunningError
 
 
 @contextlib.contextmanager

@@ -1,26 +1,25 @@
 """The base class of actors, with the defaults and checks of its settings, and ``quark.call``."""
 
-import functools
 import inspect
 import math
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, ClassVar, Dict, Generic
 from typing import List, Optional, Sequence, Tuple, Type, Union, overload
 
-from ._actor_interleaving import Turn, View, running
-from ._errors import InvalidArgumentError
-from ._process import Done
-from ._types import Seconds
+from .._runtime.errors import InvalidArgumentError
+from .._runtime.process import Done
+from .._runtime.types import Seconds
+from .interleaving import Turn, View, running
 
 if TYPE_CHECKING:
     from typing import Literal
 
     from typing_extensions import ParamSpec, TypeVar
 
-    from ._actor_lifecycle import Runner
-    from ._asyncio_api import Silo
-    from ._collections import InStep
-    from .blocking import Silo as BlockingSilo
+    from .._host.lifecycle import Runner
+    from .._silo.asyncio_api import Silo
+    from ..blocking import Silo as BlockingSilo
+    from .collections import InStep
 
     _Encoding = Literal["json", "msgpack", "raw"]
     StateT = TypeVar("StateT", default=Any)
@@ -260,7 +259,7 @@ class Actor(Generic[StateT]):
         ``give_up_after``, is set aside, unless :meth:`Enqueued.on_error` names another.
         """
         self._quark_require_turn("enqueue() works")
-        return Enqueued(self, _enqueue_in_turn()(self, method, values, names))
+        return Enqueued(self, self._quark_runner.enqueue(self, method, values, names))
 
     def cancel_jobs(self) -> None:
         """Ends the actor's running job and drops those that wait, when this turn is stored. Jobs that the turn enqueues
@@ -307,18 +306,7 @@ class Enqueued(Done):
             raise RuntimeError(f"{self._actor!r}: on_error() works only in the turn that has enqueued the message")
         if self._receipt is None:
             raise RuntimeError(f"{self._actor!r}: the message has its on_error() already")
-        self._receipt = _enqueue_in_turn()(self._actor, method, values, names, self._receipt)
-
-
-def _import_enqueue() -> Callable[..., Any]:
-    """Imports on first use what needs this module itself."""
-    from ._messages import enqueue_in_turn
-
-    return enqueue_in_turn
-
-
-#: Cached, because an import statement would slow each message down.
-_enqueue_in_turn: Callable[[], Callable[..., Any]] = functools.lru_cache(maxsize=None)(_import_enqueue)
+        self._receipt = self._actor._quark_runner.enqueue(self._actor, method, values, names, self._receipt)
 
 
 @overload

@@ -11,12 +11,12 @@ import time
 from types import FrameType
 from typing import Any, Iterator, List, NamedTuple, Optional, Tuple
 
-from . import _handlers, _process
+from .._runtime import process, requests
 
 #: Seconds for which an event loop must run the same code to count as blocked by it.
 _STANDSTILL = 0.05
 _MAX_STACKS = _MAX_FRAMES = 10
-_MACHINERY = (os.path.dirname(__file__) + os.sep, os.path.dirname(asyncio.__file__) + os.sep)
+_MACHINERY = (os.path.dirname(os.path.dirname(__file__)) + os.sep, os.path.dirname(asyncio.__file__) + os.sep)
 _LIBRARIES = tuple(sysconfig.get_path(name) + os.sep for name in ("stdlib", "purelib", "platlib"))
 
 
@@ -70,8 +70,8 @@ def _of_thread(frame: Optional[FrameType]) -> List[FrameType]:
 
 
 def _tasks() -> "Iterator[asyncio.Task[Any]]":
-    with _process.lock:
-        loops = list(_process.bridges)
+    with process.lock:
+        loops = list(process.bridges)
     return (task for loop in loops for task in asyncio.all_tasks(loop))
 
 
@@ -81,7 +81,7 @@ def _of_task(task: "asyncio.Task[Any]") -> List[FrameType]:
     while frame := getattr(waiting, "cr_frame", None) or getattr(waiting, "ag_frame", None):
         stack.append(frame)
         waiting = getattr(waiting, "cr_await", None) or getattr(waiting, "ag_await", None)
-        if _is_function(frame, "quark._parts", "send_all"):  # What `async for` awaits does not lead to its generator.
+        if _is_function(frame, "quark._runtime.parts", "send_all"):  # What `async for` awaits does not lead to its generator.
             waiting = frame.f_locals.get("parts")
     return stack
 
@@ -90,7 +90,7 @@ def _steps(stack: List[FrameType]) -> List[_Step]:
     """Returns the steps in a stack. It has several if a call has begun its method at once."""
     steps: List[_Step] = []
     for frame in stack:
-        if _is_function(frame, "quark._actor_lifecycle", "run", "call") and "actor" in frame.f_code.co_varnames:
+        if _is_function(frame, "quark._host.lifecycle", "run", "call") and "actor" in frame.f_code.co_varnames:
             actor, method = frame.f_locals.get("actor"), frame.f_locals.get("method")
             if actor is not None and method is not None:
                 name = getattr(method, "name", None) or getattr(method.function, "__name__", "")
@@ -105,7 +105,7 @@ def _is_function(frame: FrameType, module: str, *names: str) -> bool:
 
 
 def _place(frame: FrameType) -> str:
-    return _handlers.encodable(f"{os.path.basename(frame.f_code.co_filename)}:{frame.f_lineno}")
+    return requests.encodable(f"{os.path.basename(frame.f_code.co_filename)}:{frame.f_lineno}")
 
 
 def _line(frame: FrameType) -> str:

@@ -4,15 +4,15 @@ import contextlib
 import inspect
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, ContextManager, Mapping, NamedTuple, Optional, Sequence
 
-from ._actor_encoding import Method, own_method
-from ._actor_errors import ArgumentsError
-from ._actor_functions import functions_of
-from ._actor_interleaving import View, running
-from ._errors import InvalidArgumentError
-from ._handlers import current
-from ._process import Done
-from ._proxies import Target, is_async, target_of
-from ._values.messages import shortened
+from .._runtime.errors import InvalidArgumentError
+from .._runtime.process import Done, is_async
+from .._runtime.requests import current
+from .._values.messages import shortened
+from .encoding import Method, own_method
+from .functions import functions_of
+from .interleaving import View, running
+from .proxies import Target, target_of
+from .refusals import ArgumentsError
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -61,11 +61,10 @@ def enqueue(
 
 
 async def _enqueue_on_loop(target: Target, letter: Letter) -> None:
-    from ._asyncio_api import _wait_for
-    from ._event_loop import bridge
+    from .._runtime.event_loop import bridge, wait_for
 
     with sending(letter) as letter:
-        await _wait_for(target.caller._native.enqueue(bridge(), letter, target.timeout, current.get(), target.key))
+        await wait_for(target.caller._native.enqueue(bridge(), letter, target.timeout, current.get(), target.key))
 
 
 def enqueue_in_turn(actor: Any, method: Any, values: Sequence[Any], names: Mapping[str, Any], instead_of: Any = None) -> Any:

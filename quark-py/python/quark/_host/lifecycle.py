@@ -7,14 +7,17 @@ import inspect
 import time
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, Iterator, Mapping, Optional, Protocol, Sequence, Set, Tuple, Union
 
-from . import _handlers, _logging, _parts, _quark
-from ._actor_errors import ArgumentsError, failure, is_own, own
-from ._actor_encoding import Method, State, own_method, shortened, turn_method
-from ._actor_functions import needs_task
-from ._actor_interleaving import NO_TURN, Turn, View, running
-from ._errors import InvalidArgumentError, QuarkError, StorageUnavailableError
-from ._handlers import current
-from ._process import Done, has_running_loop
+from .. import _quark
+from .._actors.encoding import Method, State, own_method, shortened, turn_method
+from .._actors.functions import needs_task
+from .._actors.interleaving import NO_TURN, Turn, View, running
+from .._actors.messages import enqueue_in_turn
+from .._actors.refusals import ArgumentsError, failure, is_own, own
+from .._runtime import logging, requests
+from .._runtime.errors import InvalidArgumentError, QuarkError, StorageUnavailableError
+from .._runtime.parts import send_all, send_all_blocking
+from .._runtime.process import Done, has_running_loop
+from .._runtime.requests import current
 
 if TYPE_CHECKING:
     import asyncio
@@ -110,13 +113,15 @@ Step = Tuple[Any, Union[Method, Hook], Sequence[Any], Mapping[str, Any]]
 class Runner:
     """Runs the jobs of one actor class of a silo."""
 
+    enqueue = staticmethod(enqueue_in_turn)
+
     def __init__(
         self,
         create: "functools.partial[Any]",
         methods: Mapping[str, Method],
         hooks: Tuple[Hook, Hook],
         state: State,
-        handler_context: _handlers.HandlerContext,
+        handler_context: requests.HandlerContext,
         silo: Callable[[], Any],
         has_loop: bool,
     ) -> None:
@@ -230,11 +235,9 @@ class Runner:
         """Logs, once for each method, that it has changed its copy of the state or of a map's value."""
         name = job.request.method_name if job.request else ""
         if name not in self._careless:
-            import logging
-
             self._careless.add(name)
             text = "%s.%s has changed %s outside of a turn, so the change is not stored; use `with self.turn()`"
-            logging.getLogger("quark.handler").warning(text, self.actor_type, name, what)
+            logging.logger("quark.handler").warning(text, self.actor_type, name, what)
 
     def _has_fresh_default(self, job: Job, actor: Any) -> bool:
         """Returns whether another activation would read a different state, because a default is a token or a time."""
@@ -261,7 +264,7 @@ class Runner:
             except Exception:
                 actor._quark_stored = before
                 raise
-        _logging.handler_succeeded()
+        logging.handler_succeeded()
         return following
 
     def leave_turn(self, actor: Any) -> Tuple[Optional[bytes], Optional[str]]:
@@ -285,7 +288,7 @@ class Runner:
         return Done()
 
     async def _save_on_loop(self, actor: Any) -> None:
-        from ._event_loop import bridge
+        from .._runtime.event_loop import bridge
 
         with self._saving(actor) as state:
             stored, _ = actor._quark_turn.save(bridge(), state)
@@ -336,16 +339,16 @@ class Runner:
             what = f"timer {job.timer}" if job.timer else "start" if job.reason is None else "end"
             step = job.request or f"the {what} of {self.actor_type} {job.actor_id!r}"
             if isinstance(error, StorageUnavailableError):
-                _logging.log_outage(step, error)
+                logging.log_outage(step, error)
             else:
-                _logging.log_failure("quark.handler", self.actor_type, error, "%s failed", step)
+                logging.log_failure("quark.handler", self.actor_type, error, "%s failed", step)
         if isinstance(error, QuarkError) and is_own(error):
             return job.fail(error.message, None, changed, is_refusal, error.code)
         return job.fail(message, data, changed, is_refusal)
 
     def reject(self, job: Job, error: ArgumentsError) -> Optional[Job]:
         """Ends a step whose arguments do not fit."""
-        return job.reject(_handlers.encodable(error.message))
+        return job.reject(requests.encodable(error.message))
 
     def run_on_thread(self, job: Optional[Job]) -> None:
         """Runs a job of a class without coroutine functions, and the actor's subsequent jobs."""
@@ -408,16 +411,16 @@ def call(job: Job, method: Union[Method, Hook], actor: Any, values: Sequence[Any
     try:
         result = method.function(actor, *values, **names)
         if method.has_parts and job.request is not None:
-            _parts.send_all_blocking(job.request, result, method.reply)
+            send_all_blocking(job.request, result, method.reply)
             result = None
     except BaseException as error:
         if _quark.is_forked():
-            _handlers._exit_child(error)
+            requests.exit_child(error)
         if isinstance(error, StopIteration):  # An asyncio future cannot carry it to the waiting task.
             raise RuntimeError(f"{method.function.__qualname__} raised StopIteration") from error
         raise
     if _quark.is_forked():
-        _handlers._exit_child(None)
+        requests.exit_child(None)
     return result
 
 
@@ -425,7 +428,7 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
     """Returns the function that runs the jobs of a class on the event loop of its silo, each in a task of its own if it may wait."""
     import asyncio
 
-    from ._async_handlers import _mark_exception_retrieved, has_standard_tasks, run_without_task, schedule, start_eagerly
+    from .async_handlers import _mark_exception_retrieved, has_standard_tasks, run_without_task, schedule, start_eagerly
 
     tasks: "Set[asyncio.Task[Any]]" = set()  # Waiting tasks, to which the loop has only weak references.
     cancelled = "its silo stops, or it took too long"
@@ -439,7 +442,7 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
             result = None
             if method.has_parts and method.is_async and job.request is not None:
                 parts, outside_turn = method.function(actor, *values, **names), running.get().outside_turn
-                await _parts.send_all(job.request, parts, method.reply, outside_turn)
+                await send_all(job.request, parts, method.reply, outside_turn)
             elif method.is_async:
                 result = await method.function(actor, *values, **names)
             else:

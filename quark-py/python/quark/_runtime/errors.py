@@ -3,7 +3,7 @@
 import re
 from typing import Any, ClassVar, Dict, Tuple, Type
 
-from . import _quark
+from .. import _quark
 
 __all__ = [
     "AddressInUseError",
@@ -261,11 +261,7 @@ def error_from_code(
     view_version: "int | None" = None,
     data: "bytes | None" = None,
 ) -> QuarkError:
-    """Creates the exception for an error from the core."""
-    if data is not None and code == HandlerFailedError.code:
-        from ._actor_errors import received
-
-        return received(message, data, delivered=delivered, retryable=retryable)
+    """Creates the exception of an error code."""
     if data is not None and code == InvalidArgumentError.code and data.startswith(_LOG_BEGINS):
         gap = LogGapError(message, delivered=delivered, retryable=retryable)
         gap.begins = int(data[len(_LOG_BEGINS) :])

@@ -7,7 +7,7 @@ import inspect
 import typing
 from typing import Any, Callable, Dict, Iterator, NamedTuple
 
-from ._actors import FREE_NAMES, Actor
+from .base import FREE_NAMES, Actor
 
 _STREAMS = (abc.Iterator, abc.Iterable, abc.Generator, abc.AsyncIterator, abc.AsyncIterable, abc.AsyncGenerator)
 

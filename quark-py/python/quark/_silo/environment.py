@@ -2,9 +2,10 @@
 
 from typing import Any, Dict, Iterable
 
-from . import _quark
-from ._errors import InvalidArgumentError
-from ._types import Tls
+from .. import _quark
+from .._runtime.errors import InvalidArgumentError
+from .._runtime.types import Tls
+from . import local_cluster
 
 
 def silo_options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:
@@ -29,8 +30,6 @@ def client_options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any
 
 def _local_run() -> str:
     """Returns how to reach a ``quark run`` in this folder, if there is one. A library must not pick a cluster by itself."""
-    from ._command import local_cluster
-
     for run in local_cluster.runs():
         cluster = "" if run.cluster == "quark" else f" QUARK_CLUSTER='{run.cluster}'"
         return f"; QUARK_MEMBERSHIP='{local_cluster.membership([run])}'{cluster} finds the `quark run` in this folder"

@@ -6,15 +6,15 @@ import sys
 import weakref
 from typing import Any, Callable, Dict, Iterable, List, Optional, Tuple, Type
 
-from . import _handlers, _logging
-from ._actor_encoding import Method, State, methods_of, own_method
-from ._actor_functions import functions_of, member_of
-from ._actor_lifecycle import Hook, Runner, run_on_loop
-from ._actors import OPERATION_SETTINGS, Actor, hidden_by_actor
-from ._collections import check_collections
-from ._errors import InvalidArgumentError
-from ._proxies import is_async
-from ._values.converter import warn
+from .._actors.base import OPERATION_SETTINGS, Actor, hidden_by_actor
+from .._actors.collections import check_collections
+from .._actors.encoding import Method, State, methods_of, own_method
+from .._actors.functions import functions_of, member_of
+from .._runtime import logging, requests
+from .._runtime.errors import InvalidArgumentError
+from .._runtime.process import is_async
+from .._values.converter import warn
+from .lifecycle import Hook, Runner, run_on_loop
 
 #: Type name, function that runs jobs, whether it also takes the bridge of its event loop, and options.
 NativeActor = Tuple[str, Callable[..., None], bool, Dict[str, Any]]
@@ -26,7 +26,7 @@ _SETTINGS = (
 
 
 def native_actors(
-    actors: Optional[Iterable[Any]], handler_context: _handlers.HandlerContext, silo: Any
+    actors: Optional[Iterable[Any]], handler_context: requests.HandlerContext, silo: Any
 ) -> List[NativeActor]:
     """Returns a silo's actor classes in the form that the native module expects. Each is given as a class or a
     ``functools.partial`` of it.
@@ -53,7 +53,7 @@ def native_actors(
 
 def _native_actor(
     create: "functools.partial[Any]",
-    handler_context: _handlers.HandlerContext,
+    handler_context: requests.HandlerContext,
     silo: Callable[[], Any],
 ) -> NativeActor:
     """Returns an actor class in the form that the native module expects."""
@@ -114,7 +114,7 @@ def _operation_settings(kind: Any, has_jobs: bool) -> Dict[str, Any]:
             problem = f"{kind.__name__}.{name}={value!r}: must be {expected}"
             if has_jobs:
                 raise InvalidArgumentError(problem)
-            _logging.logger("quark.handler").warning("%s to be a setting; Quark uses %s", problem, getattr(Actor, name))
+            logging.logger("quark.handler").warning("%s to be a setting; Quark uses %s", problem, getattr(Actor, name))
     return settings
 
 

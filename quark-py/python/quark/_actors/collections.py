@@ -6,17 +6,17 @@ import typing
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, Coroutine, Dict, Generic, Iterator, List, NoReturn
 from typing import Optional, Tuple, TypeVar, Union, overload
 
-from ._actor_encoding import Values, cached
-from ._actor_errors import own
-from ._actor_interleaving import View, running
-from ._errors import ConflictError, InvalidArgumentError, StorageUnavailableError
-from ._following import Entries, count
-from ._process import has_running_loop
-from ._values.annotations import resolved, substituted, type_arguments
-from ._values.messages import name_of, shortened
+from .._runtime.errors import ConflictError, InvalidArgumentError, StorageUnavailableError
+from .._runtime.process import has_running_loop
+from .._values.annotations import resolved, substituted, type_arguments
+from .._values.messages import name_of, shortened
+from .encoding import Values, cached
+from .following import Entries, count
+from .interleaving import View, running
+from .refusals import own
 
 if TYPE_CHECKING:
-    from ._quark import Collections
+    from .._quark import Collections
 
 T = TypeVar("T")
 K = TypeVar("K")
@@ -233,12 +233,11 @@ class _Reading(Coroutine[Any, Any, Any]):
 
 
 async def _read_on_loop(prepare: Callable[[], _Read]) -> Any:
-    from ._asyncio_api import _wait_for
-    from ._event_loop import bridge
+    from .._runtime.event_loop import bridge, wait_for
 
     begin, convert = prepare()
     try:
-        return convert(await _wait_for(begin(bridge())))
+        return convert(await wait_for(begin(bridge())))
     except (ConflictError, StorageUnavailableError) as error:
         raise own(error)
 

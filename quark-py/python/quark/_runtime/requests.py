@@ -1,23 +1,19 @@
-"""Wrappers that run the program's handlers in the right context and answer their requests."""
+"""The request that the running code handles: its context, and its answer."""
 
 import contextvars
 import inspect
 import os
-import sys
-import threading
 import traceback
-from typing import Any, Callable, List, Mapping, NoReturn, Optional, Tuple, Union
+from typing import Any, NoReturn, Optional, Union
 
-from . import _clock, _logging, _parts, _quark
-from ._errors import HandlerFailedError
-from ._quark import Request, Scope
+from .. import _quark
+from .._quark import Request, Scope
+from . import clock, logging
+from .errors import HandlerFailedError
 
 #: The request handled by the running code, or the scope of an actor's step that is not a method. Calls inherit its
 #: correlation id and trace and, until it is answered, its deadline and the chain of waiting actors.
 current: "contextvars.ContextVar[Union[Request, Scope, None]]" = contextvars.ContextVar("quark_request", default=None)
-
-#: Actor type, function that starts the handler, and whether it also takes the bridge of its event loop.
-NativeHandler = Tuple[Optional[str], Callable[..., None], bool]
 
 
 def current_request() -> Optional[Request]:
@@ -57,21 +53,21 @@ def answer(request: Request, reply: Any, bridge: Optional[_quark.Bridge] = None)
             reply.close()
             raise TypeError("the handler returned a coroutine and is no coroutine function: make it an `async def`")
         request._reply(b"" if reply is None else reply, bridge)
-        _logging.handler_succeeded()
+        logging.handler_succeeded()
     except Exception as error:
         fail(request, error)
 
 
 def fail(request: Request, error: BaseException, log: bool = True) -> None:
     try:
-        request._fail(_describe(error))
+        request._fail(describe(error))
     except Exception:
         pass  # Already answered, because its reply was too large.
     if log:
-        _logging.log_failure("quark.handler", request.actor_type, error, "%r failed", request)
+        logging.log_failure("quark.handler", request.actor_type, error, "%r failed", request)
 
 
-def _describe(error: BaseException) -> str:
+def describe(error: BaseException) -> str:
     message = getattr(error, "message", None) if isinstance(error, HandlerFailedError) else None
     if isinstance(message, str):
         return encodable(message)  # From a call made by the handler: pass the original error on.
@@ -99,60 +95,14 @@ class HandlerContext:
         """Captures the current context."""
         self.context = contextvars.copy_context()
         self.context.run(_running_context.set, self)
-        self.context.run(_clock.cluster.set, self.network)
+        self.context.run(clock.cluster.set, self.network)
 
 
 #: The context of the silo or transport to which the running code belongs.
 _running_context: "contextvars.ContextVar[Optional[HandlerContext]]" = contextvars.ContextVar("quark_context", default=None)
 
 
-def wrap(
-    handler: Callable[[Request], Any], handler_context: HandlerContext, name: str = "handler"
-) -> "Tuple[Callable[..., None], bool]":
-    """Returns the function with which the native module starts a handler, and whether the handler is async."""
-    if not callable(handler):
-        raise TypeError(f"{name}={handler!r}: must be callable, not {type(handler).__name__}")
-    handler = _parts.sending_parts(handler)
-    call = getattr(handler, "__call__", None)
-    if inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(call):
-        from ._async_handlers import wrap as wrap_async  # Imports asyncio, so only if needed.
-
-        return wrap_async(handler, handler_context), True
-    return _wrap_sync(handler, handler_context), False
-
-
-def begin_thread() -> None:
-    """Installs trace and profile functions as ``threading`` does in its threads, for debuggers, profilers and
-    coverage tools.
-    """
-    trace, profile = getattr(threading, "_trace_hook", None), getattr(threading, "_profile_hook", None)
-    if trace is not None:
-        sys.settrace(trace)
-    if profile is not None:
-        sys.setprofile(profile)
-
-
-def _wrap_sync(handler: Callable[[Request], Any], handler_context: HandlerContext) -> Callable[[Request], None]:
-    def run(request: Request) -> None:
-        current.set(request)
-        try:
-            reply = handler(request)
-        except BaseException as error:  # SystemExit ends the request, not the program.
-            if _quark.is_forked():
-                _exit_child(error)
-            fail(request, error)
-        else:
-            if _quark.is_forked():
-                _exit_child(None)
-            answer(request, reply)
-
-    def start(request: Request) -> None:
-        handler_context.context.copy().run(run, request)
-
-    return start
-
-
-def _exit_child(error: Optional[BaseException]) -> "NoReturn":
+def exit_child(error: Optional[BaseException]) -> "NoReturn":
     """Exits a forked child when the handler that forked returns. The handler's thread is the only one in the child,
     and the request belongs to the parent.
     """
@@ -161,21 +111,3 @@ def _exit_child(error: Optional[BaseException]) -> "NoReturn":
     if error is not None:
         traceback.print_exception(type(error), error, error.__traceback__)
     os._exit(0 if error is None else 1)
-
-
-def native_handlers(
-    handler: Optional[Callable[[Request], Any]],
-    handlers: Optional[Mapping[str, Callable[[Request], Any]]],
-    handler_context: HandlerContext,
-) -> List[NativeHandler]:
-    """Returns all handlers of a silo in the form that the native module expects."""
-    given: List[NativeHandler] = []
-    if handlers is not None and not isinstance(handlers, Mapping):
-        raise TypeError(f"handlers={handlers!r}: must be a mapping of actor types to functions, as in {{'Counter': count}}")
-    for actor_type, function in (handlers or {}).items():
-        if not isinstance(actor_type, str):
-            raise TypeError(f"handlers: the actor type {actor_type!r} must be str, not {type(actor_type).__name__}")
-        given.append((actor_type, *wrap(function, handler_context, f"handlers[{actor_type!r}]")))
-    if handler is not None:
-        given.append((None, *wrap(handler, handler_context)))
-    return given

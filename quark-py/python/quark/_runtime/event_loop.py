@@ -6,9 +6,9 @@ import selectors
 import weakref
 from typing import Any, Callable, List, Optional, Tuple
 
-from . import _quark
-from ._handlers import fail
-from ._process import bridges, close_dead_bridges, lock
+from .. import _quark
+from .process import bridges, close_dead_bridges, lock
+from .requests import fail
 
 #: The loop and bridge used last. Most programs have only one.
 _latest: "Tuple[Callable[[], Optional[asyncio.AbstractEventLoop]], Callable[[], Optional[_quark.Bridge]]]" = (
@@ -48,6 +48,16 @@ def bridge() -> _quark.Bridge:
         _install_selector(loop, found)
     _latest = (weakref.ref(loop), weakref.ref(found))
     return found
+
+
+async def wait_for(operation: "Tuple[asyncio.Future[Any], _quark.CancelHandle]") -> Any:
+    """Waits for an operation, and cancels it if the task is cancelled."""
+    future, handle = operation
+    try:
+        return await future
+    except asyncio.CancelledError:
+        handle.cancel()
+        raise
 
 
 if hasattr(selectors, "EpollSelector"):

@@ -2,14 +2,17 @@
 
 from typing import TYPE_CHECKING, Any, Callable, Generic, List, Optional, Tuple, TypeVar
 
-from ._errors import InvalidArgumentError, ProtocolError
-from ._types import Seconds
-from ._values.messages import shortened
+from .._runtime.errors import InvalidArgumentError, ProtocolError
+from .._runtime.process import is_async
+from .._runtime.types import Seconds
+from .._values.messages import shortened
+from .base import Actor
+from .encoding import CODECS, State, checked, untyped
 
 if TYPE_CHECKING:
     import asyncio
 
-    from ._quark import Pages
+    from .._quark import Pages
 
 T = TypeVar("T")
 Key = TypeVar("Key")
@@ -52,7 +55,7 @@ class _Rows(Generic[Key, T]):
     async def __anext__(self) -> Tuple[Key, T]:
         import asyncio
 
-        from ._event_loop import bridge
+        from .._runtime.event_loop import bridge
 
         while not self._ready and self._pages is not None:
             pending = self._pending = self._pending or self._pages.next(bridge())
@@ -109,11 +112,10 @@ class Entries(_Rows[int, T]):
     """
 
     async def __aenter__(self) -> "Entries[T]":
-        from ._asyncio_api import _wait_for
-        from ._event_loop import bridge
+        from .._runtime.event_loop import bridge, wait_for
 
         if self.__aiter__()._pages is not None and self._pending is None:
-            await _wait_for(self._native().begin(bridge()))
+            await wait_for(self._native().begin(bridge()))
         return self
 
     async def __aexit__(self, kind: object, error: object, trace: object) -> None:
@@ -136,8 +138,6 @@ def follow(
     caller: Any, actor: Tuple[str, str], log: str, start: Any, last: Any, timeout: Optional[Seconds], decode: Decode
 ) -> Entries[Any]:
     """Returns a follower."""
-    from ._proxies import is_async
-
     if start is not None and last is not None:
         raise InvalidArgumentError(f"start={shortened(start)}, last={shortened(last)}: give only one of them")
     position = None if start is None else count("start", start)
@@ -147,10 +147,6 @@ def follow(
 
 def states(caller: Any, actor: Any, timeout: Optional[Seconds]) -> States[Any]:
     """Returns the list of a type's states."""
-    from ._actor_encoding import State
-    from ._actors import Actor
-    from ._proxies import is_async
-
     if isinstance(actor, str):
         return States(caller._native.states(actor, timeout), as_plain, is_async(caller))
     if not isinstance(actor, type) or not issubclass(actor, Actor):
@@ -182,7 +178,5 @@ def typed(name: str, expected: str, load: Callable[[Any, Tuple[int, bytes]], Any
 
 def as_plain(key: Any, encoding: str, item: Tuple[int, bytes]) -> Any:
     """Decodes a row of an actor whose class is unknown."""
-    from ._actor_encoding import CODECS, checked, untyped
-
     codec = CODECS.get(encoding)
     return item[1] if codec is None else checked(repr(key), untyped(codec))(item[1])

@@ -2,8 +2,8 @@
 
 from typing import Callable, Optional, Tuple, Union
 
-from . import _logging
-from ._types import SiloInfo
+from .._runtime import logging
+from .._runtime.types import SiloInfo
 
 #: Takes the actor type, the actor id, the silos that serve the type, and the id of the calling silo or client.
 #: Returns the id of one of the silos, or None.
@@ -14,4 +14,4 @@ Placement = Union[str, Choose]
 
 def log_failure(actor_type: str, error: BaseException) -> None:
     """Logs the traceback of a placement function. The call fails with the message of the exception."""
-    _logging.log_failure("quark.placement", actor_type, error, "the placement of %r failed", actor_type)
+    logging.log_failure("quark.placement", actor_type, error, "the placement of %r failed", actor_type)

@@ -10,18 +10,18 @@ from typing import Any, Callable, Dict, List, Mapping, NamedTuple, Optional, Seq
 
 import msgspec
 
-from ._actor_errors import ArgumentsError
-from ._actor_functions import Member, functions_of
-from ._actor_interleaving import Function
-from ._actors import Actor, StateT
-from ._errors import InvalidArgumentError, ProtocolError
-from ._values.annotations import resolved, substituted, type_arguments
-from ._values.codecs import CODECS as CODECS
-from ._values.codecs import Codec, RawCodec
-from ._values.converter import Converter, Role
-from ._values.forms import NOTE, NOTE_BYTES
-from ._values.messages import cut, name_of, problem
-from ._values.messages import shortened as shortened
+from .._runtime.errors import InvalidArgumentError, ProtocolError
+from .._values.annotations import resolved, substituted, type_arguments
+from .._values.codecs import CODECS as CODECS
+from .._values.codecs import Codec, RawCodec
+from .._values.converter import Converter, Role
+from .._values.forms import NOTE, NOTE_BYTES
+from .._values.messages import cut, name_of, problem
+from .._values.messages import shortened as shortened
+from .base import Actor, StateT
+from .functions import Member, functions_of
+from .interleaving import Function
+from .refusals import ArgumentsError
 
 #: Positional and keyword arguments.
 Arguments = Tuple[Sequence[Any], Mapping[str, Any]]

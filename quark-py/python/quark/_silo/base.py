@@ -1,5 +1,5 @@
 """Base classes for asyncio and blocking programs: constructors and everything that does not wait. The waiting
-methods are in ``_asyncio_api`` and ``blocking``, based on the same native functions.
+methods are in ``asyncio_api`` and ``quark.blocking``, based on the same native functions.
 """
 
 import functools
@@ -7,20 +7,22 @@ import inspect
 import warnings
 from typing import TYPE_CHECKING, Any, Callable, Iterable, List, Mapping, Optional, Type, TypeVar, Union, overload
 
-from . import _handlers, _process, _quark
-from ._errors import InvalidArgumentError, QuarkError
-from ._placement import Placement
-from ._quark import Request
-from ._types import _health, Credentials, Explanation, Health, Seconds, SiloInfo, Tls
+from .. import _quark
+from .._host import handlers as _handlers
+from .._host.placement import Placement
+from .._quark import Request
+from .._runtime import process, requests
+from .._runtime.errors import InvalidArgumentError, QuarkError
+from .._runtime.types import _health, Credentials, Explanation, Health, Seconds, SiloInfo, Tls
+from .metrics import Metric, of_native
 
 if TYPE_CHECKING:
     from functools import partial
 
-    from ._actors import Actor, StateT, _Encoding
-    from ._following import States
-    from ._metrics import Metric
-    from ._proxies import ActorT
-    from .storage import Store
+    from .._actors.base import Actor, StateT, _Encoding
+    from .._actors.following import States
+    from .._actors.proxies import ActorT
+    from ..storage import Store
 
 #: Takes a request. Returns its reply as an object with the buffer protocol, or None for an empty one. May be ``async def``.
 Handler = Callable[[Request], Any]
@@ -33,7 +35,7 @@ _GENERATED: Any = ...
 
 def _import_proxy() -> Callable[..., Any]:
     """Imports the proxies on first use, because programs without actors do not need msgspec."""
-    from ._proxies import proxy
+    from .._actors.proxies import proxy
 
     return proxy
 
@@ -46,7 +48,7 @@ class Base:
     """Methods common to silos and clients."""
 
     _native: _quark.SiloOrClient
-    _context: _handlers.HandlerContext
+    _context: requests.HandlerContext
 
     def _begin_parts(
         self, actor_type: str, actor_id: str, method: str, payload: bytes, *, timeout: Optional[Seconds], encoding: str
@@ -56,7 +58,7 @@ class Base:
         return self._call_parts(message, timeout)
 
     def _call_parts(self, message: Any, timeout: Optional[Seconds]) -> _quark.Parts:
-        return self._native.call_parts(message, timeout, _handlers.current.get())
+        return self._native.call_parts(message, timeout, requests.current.get())
 
     @overload
     def actor(
@@ -119,7 +121,7 @@ class Base:
         The states are read in pages, each within ``timeout``, so the list is no snapshot. A silo must run the type, with
         ``storage=``.
         """
-        from ._following import states
+        from .._actors.following import states
 
         return states(self, actor, timeout)
 
@@ -169,8 +171,6 @@ class Base:
 
     def metrics(self) -> "List[Metric]":
         """Returns the metrics since the start, for example for the program's own OpenTelemetry."""
-        from ._metrics import of_native
-
         return of_native(self._native.metrics())
 
     def metrics_text(self) -> str:
@@ -349,33 +349,33 @@ class SiloBase(Base):
             "storage": storage,
             "max_state": max_state,
         }
-        self._context = _handlers.HandlerContext()
+        self._context = requests.HandlerContext()
         native_handlers = _handlers.native_handlers(handler, handlers, self._context)
         native_actors: List[Any] = []
         if actors is not None:
-            from ._actor_registration import native_actors as of_classes
+            from .._host.registration import native_actors as of_classes
 
             native_actors = of_classes(actors, self._context, self)
         if storage is not None and not isinstance(storage, str):
-            from .storage import _dispatcher
+            from ..storage import _dispatcher
 
             options["storage"] = _dispatcher(storage)
         if storage is not None and not native_actors:
             raise InvalidArgumentError("storage keeps the states of actors, but actors=[…] is missing")
         self._native = _quark.SiloOrClient(silo_id, options, native_handlers, native_actors)
         self._context.network = self._native.network
-        _process.silos_and_clients.add(self._native)
+        process.silos_and_clients.add(self._native)
 
     @classmethod
     def from_env(cls: "Type[SiloT]", silo_id: Optional[str] = None, **options: Any) -> "SiloT":
         """Creates a silo from environment variables such as ``QUARK_SILO_ID`` and ``QUARK_MEMBERSHIP``. Arguments take
         precedence over them.
         """
-        from . import _environment
+        from . import environment
 
         if silo_id is not None:
             options["silo_id"] = silo_id
-        return cls(**_environment.silo_options(options, inspect.signature(SiloBase.__init__).parameters))
+        return cls(**environment.silo_options(options, inspect.signature(SiloBase.__init__).parameters))
 
     def owns(self, actor_type: str, actor_id: str) -> bool:
         """Returns whether this silo owns an actor in its current view and serves it.
@@ -444,16 +444,16 @@ class ClientBase(Base):
             "allow_plaintext": allow_plaintext,
             "http": http,
         }
-        self._context = _handlers.HandlerContext()
+        self._context = requests.HandlerContext()
         self._native = _quark.SiloOrClient(None, options, [], [])
-        _process.silos_and_clients.add(self._native)
+        process.silos_and_clients.add(self._native)
 
     @classmethod
     def from_env(cls: "Type[ClientT]", **options: Any) -> "ClientT":
         """Creates a client from environment variables such as ``QUARK_MEMBERSHIP``. Arguments take precedence over them."""
-        from . import _environment
+        from . import environment
 
-        return cls(**_environment.client_options(options, inspect.signature(ClientBase.__init__).parameters))
+        return cls(**environment.client_options(options, inspect.signature(ClientBase.__init__).parameters))
 
     @property
     def client_id(self) -> str:
@@ -548,7 +548,7 @@ class TransportBase:
             "anonymous_clients": anonymous_clients,
             "allow_plaintext": allow_plaintext,
         }
-        self._context = _handlers.HandlerContext()
+        self._context = requests.HandlerContext()
         self._native = _quark.Transport(silo_id, options, *_handlers.wrap(handler, self._context))
 
     def disconnect(self, silo_id: str) -> None:

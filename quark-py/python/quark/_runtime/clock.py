@@ -4,7 +4,7 @@ import contextvars
 from datetime import datetime, timezone
 from typing import Optional
 
-from . import _quark
+from .. import _quark
 
 #: The name of the :class:`quark.testing.Cluster` to which the running code belongs. Each has a clock of its own.
 cluster: "contextvars.ContextVar[Optional[str]]" = contextvars.ContextVar("quark_cluster", default=None)

@@ -4,11 +4,11 @@ import contextlib
 import weakref
 from typing import TYPE_CHECKING, Any, Dict, List, MutableMapping, Optional, Tuple, Type, get_type_hints
 
-from . import _handlers, _logging
-from ._errors import HandlerFailedError, InvalidArgumentError, QuarkError, error_from_code
+from .._runtime import logging, requests
+from .._runtime.errors import HandlerFailedError, InvalidArgumentError, QuarkError, error_from_code
 
 if TYPE_CHECKING:
-    from ._values.converter import Converter
+    from .._values.converter import Converter
 
 
 class ArgumentsError(InvalidArgumentError):
@@ -123,13 +123,13 @@ def is_own(error: QuarkError) -> bool:
 def failure(error: BaseException) -> Tuple[str, Optional[bytes], bool]:
     """Returns the message and data of an exception for callers, and whether it is a refusal."""
     if not isinstance(error, ActorError):
-        return _handlers._describe(error), _cause_data(error), False
+        return requests.describe(error), _cause_data(error), False
     sent: Optional[Tuple[str, bytes]] = vars(error).get("_quark_sent")
     if sent is not None:  # Passed on unchanged, even if this program does not have its class.
         return sent[0], sent[1], True
     import msgspec
 
-    message = _handlers._describe(error)
+    message = requests.describe(error)
     kind = vars(type(error)).get("_quark_raised", type(error))
     content = {"type": kind.__name__, "class": _full_name(kind), "text": message.partition(": ")[2]}
     fields = {name: _encoded(kind, name, value) for name, value in vars(error).items() if not name.startswith("_")}
@@ -152,8 +152,8 @@ def _converter(kind: Type[ActorError], name: str) -> "Converter":
         setattr(kind, "_quark_converters", {})
     converters: "Dict[str, Converter]" = vars(kind)["_quark_converters"]
     if name not in converters:
-        from ._values.codecs import CODECS
-        from ._values.converter import Converter, Role
+        from .._values.codecs import CODECS
+        from .._values.converter import Converter, Role
 
         try:
             hint = {**get_type_hints(kind.__init__), **get_type_hints(kind)}.get(name, Any)
@@ -171,18 +171,27 @@ def _encoded(kind: Type[ActorError], name: str, value: Any) -> Any:
     """Encodes a field. One that cannot be encoded becomes text, because the refusal matters more than its fields."""
     import msgspec
 
-    from ._values.messages import problem
+    from .._values.messages import problem
 
     try:
         return msgspec.Raw(_converter(kind, name).write(value))
     except Exception as error:
         if f"_quark_warned_{name}" not in vars(kind):
             setattr(kind, f"_quark_warned_{name}", True)
-            _logging.logger("quark.handler").warning("%s.%s arrives as text: %s", kind.__name__, name, problem(error))
+            logging.logger("quark.handler").warning("%s.%s arrives as text: %s", kind.__name__, name, problem(error))
     try:
-        return _handlers.encodable(str(value))
+        return requests.encodable(str(value))
     except Exception:
         return type(value).__name__
+
+
+def error_from_core(
+    code: int, message: str, delivered: str, retryable: bool, view_version: Optional[int] = None, data: Optional[bytes] = None
+) -> QuarkError:
+    """Creates the exception for an error that the native module reports, which may be a refusal."""
+    if data is not None and code == HandlerFailedError.code:
+        return received(message, data, delivered=delivered, retryable=retryable)
+    return error_from_code(code, message, delivered, retryable, view_version, data)
 
 
 def received(message: str, data: bytes, *, delivered: str = "yes", retryable: bool = False) -> HandlerFailedError:

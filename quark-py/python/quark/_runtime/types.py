@@ -7,7 +7,7 @@ from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Literal, Mapping, NamedTuple, Optional, Protocol
 from typing import Tuple, Union, cast
 
-from ._quark import HashRanges
+from .._quark import HashRanges
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer

@@ -4,23 +4,14 @@ import asyncio
 from types import TracebackType
 from typing import Any, AsyncIterator, Iterable, List, Literal, Optional, Tuple, Type, Union, overload
 
-from . import _event_loop, _handlers, _logging, _process, _signals
-from ._shared_api import Base, ClientBase, MembershipBase, Self, SiloBase, TransportBase, results_or_raise
-from ._errors import NotRunningError, QuarkError
-from ._handlers import current
-from ._parts import AsyncParts
-from ._quark import CancelHandle, Envelope, OwnershipWatch
-from ._types import Call, events_between, MembershipEvent, OwnershipChange, Payload, Seconds, SiloInfo
-
-
-async def _wait_for(operation: "Tuple[asyncio.Future[Any], CancelHandle]") -> Any:
-    """Waits for an operation, and cancels it if the task is cancelled."""
-    future, handle = operation
-    try:
-        return await future
-    except asyncio.CancelledError:
-        handle.cancel()
-        raise
+from .._quark import Envelope, OwnershipWatch
+from .._runtime import logging, process, requests, signals
+from .._runtime.errors import NotRunningError, QuarkError
+from .._runtime.event_loop import bridge, wait_for
+from .._runtime.parts import AsyncParts
+from .._runtime.requests import current
+from .._runtime.types import Call, events_between, MembershipEvent, OwnershipChange, Payload, Seconds, SiloInfo
+from .base import Base, ClientBase, MembershipBase, Self, SiloBase, TransportBase, results_or_raise
 
 
 class _AsyncMethods(Base):
@@ -28,9 +19,9 @@ class _AsyncMethods(Base):
 
     async def start(self) -> None:
         """Starts, and returns when the first view is available. Coroutine handlers run on the current event loop."""
-        _logging.install()
+        logging.install()
         self._context.capture()
-        await _wait_for(self._native.start(_event_loop.bridge()))
+        await wait_for(self._native.start(bridge()))
 
     async def stop(self, drain: Seconds = 10.0) -> None:
         """Leaves the cluster: notifies its peers, answers received requests and waits for running handlers.
@@ -39,12 +30,12 @@ class _AsyncMethods(Base):
         returns immediately, and the stop happens after the handler has returned. Cancelling the task that waits for
         the stop ends everything immediately.
         """
-        if _handlers.is_in_handler_of(self._context):
+        if requests.is_in_handler_of(self._context):
             self._native.stop_soon(drain)
         else:
-            _process.close_dead_bridges()
-            await _wait_for(self._native.stop(_event_loop.bridge(), drain))
-            _logging.log_suppressed()
+            process.close_dead_bridges()
+            await wait_for(self._native.stop(bridge(), drain))
+            logging.log_suppressed()
 
     async def __aenter__(self: Self) -> Self:
         await self.start()  # type: ignore[attr-defined]
@@ -125,7 +116,7 @@ class _AsyncMethods(Base):
         Raises a :class:`quark.QuarkError` if the call fails.
         """
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
-        future, handle = self._native.call(_event_loop.bridge(), message, timeout, view, current.get(), idempotency_key, retry)
+        future, handle = self._native.call(bridge(), message, timeout, view, current.get(), idempotency_key, retry)
         try:
             reply: Union[bytes, memoryview] = await future
             return reply
@@ -177,8 +168,8 @@ class _AsyncMethods(Base):
         Raises the first error in the order of the calls. With ``return_exceptions``, errors are returned in place
         of replies.
         """
-        begun = self._native.call_many(_event_loop.bridge(), calls, timeout, current.get())
-        return results_or_raise(await _wait_for(begun), return_exceptions)
+        begun = self._native.call_many(bridge(), calls, timeout, current.get())
+        return results_or_raise(await wait_for(begun), return_exceptions)
 
     async def notify(
         self,
@@ -196,13 +187,13 @@ class _AsyncMethods(Base):
         """Sends a one-way request, which is delivered at most once. Returns as soon as it is queued on a live link.
         """
         message = (actor_type, actor_id, method, payload, correlation_id, traceparent, tracestate, encoding)
-        begun = self._native.notify(_event_loop.bridge(), message, timeout, current.get())
+        begun = self._native.notify(bridge(), message, timeout, current.get())
         if begun is not None:
-            await _wait_for(begun)
+            await wait_for(begun)
 
     async def send(self, envelope: Envelope, *, timeout: Optional[Seconds] = None) -> Envelope:
         """Sends an envelope to the owner of its actor and returns the response envelope."""
-        response: Envelope = await _wait_for(self._native.send(_event_loop.bridge(), envelope, timeout, current.get()))
+        response: Envelope = await wait_for(self._native.send(bridge(), envelope, timeout, current.get()))
         return response
 
     def events(self, *, since: Optional[Iterable[SiloInfo]] = None) -> AsyncIterator[MembershipEvent]:
@@ -224,7 +215,7 @@ async def _events(
             yield event
     while True:
         try:
-            version, after = await _wait_for(source.next_view(_event_loop.bridge(), version))
+            version, after = await wait_for(source.next_view(bridge(), version))
         except NotRunningError:
             return
         for event in events_between(before, after):
@@ -249,10 +240,10 @@ class Silo(SiloBase, _AsyncMethods):
         After two seconds, a warning in the log says what it waits for. Raises ``NotRunningError`` if the silo stops, or if the
         process gets SIGTERM or SIGINT, whose handlers run first; ``QuarkTimeoutError`` after ``timeout`` seconds.
         """
-        future, handle = self._native.ready(_event_loop.bridge(), timeout)
+        future, handle = self._native.ready(bridge(), timeout)
         loop = asyncio.get_running_loop()
         try:
-            with _signals.interrupting(lambda error: loop.call_soon_threadsafe(lambda: future.done() or future.set_exception(error))):
+            with signals.interrupting(lambda error: loop.call_soon_threadsafe(lambda: future.done() or future.set_exception(error))):
                 await future
         finally:
             handle.cancel()
@@ -285,11 +276,11 @@ class Silo(SiloBase, _AsyncMethods):
         Raises ``InvalidArgumentError`` if there are more ranges than gossip can carry, and
         ``MembershipUnavailableError`` if Redis is unreachable (the change then still applies).
         """
-        await _wait_for(self._native.drain(_event_loop.bridge()))
+        await wait_for(self._native.drain(bridge()))
 
     async def resume(self) -> None:
         """Ends :meth:`drain`: the silo gets its full part of the ring again. No effect if it is not draining."""
-        await _wait_for(self._native.resume(_event_loop.bridge()))
+        await wait_for(self._native.resume(bridge()))
 
     async def set_virtual_nodes(self, virtual_nodes: int) -> None:
         """Changes the weight of the running silo: 1 to 100,000 points on the ring.
@@ -299,12 +290,12 @@ class Silo(SiloBase, _AsyncMethods):
         Raises ``IncompatibleError`` for a number other than 150 if there are silos of the original Quark or of a
         ``static://`` list, and ``MembershipUnavailableError`` if Redis is unreachable (the change then still applies).
         """
-        await _wait_for(self._native.set_virtual_nodes(_event_loop.bridge(), virtual_nodes))
+        await wait_for(self._native.set_virtual_nodes(bridge(), virtual_nodes))
 
 
 async def _ownership(watch: OwnershipWatch) -> AsyncIterator[OwnershipChange]:
     while True:
-        await _wait_for(watch.ready(_event_loop.bridge()))
+        await wait_for(watch.ready(bridge()))
         is_over, change = watch.is_over(), watch.take()
         if change is not None:
             yield OwnershipChange(*change)
@@ -321,13 +312,13 @@ class Membership(MembershipBase):
 
     async def start(self, silo_id: str, endpoint: Optional[str] = None) -> int:
         """Joins as a silo at ``endpoint`` or, without one, only observes. Returns the incarnation."""
-        _logging.install()
-        incarnation: int = await _wait_for(self._native.start(_event_loop.bridge(), silo_id, endpoint))
+        logging.install()
+        incarnation: int = await wait_for(self._native.start(bridge(), silo_id, endpoint))
         return incarnation
 
     async def stop(self) -> None:
         """Leaves the cluster. Stopping twice has no effect."""
-        await _wait_for(self._native.stop(_event_loop.bridge()))
+        await wait_for(self._native.stop(bridge()))
 
     def events(self, *, since: Optional[Iterable[SiloInfo]] = None) -> AsyncIterator[MembershipEvent]:
         """Yields changes to the view; see :meth:`Silo.events`."""
@@ -339,22 +330,22 @@ class Transport(TransportBase):
 
     async def start(self) -> None:
         """Starts the transport, which listens if ``listen`` was given."""
-        _logging.install()
+        logging.install()
         self._context.capture()
-        await _wait_for(self._native.start(_event_loop.bridge()))
+        await wait_for(self._native.start(bridge()))
 
     async def stop(self, drain: Seconds = 10.0) -> None:
         """Answers received requests, for at most ``drain`` seconds, and closes all links."""
-        await _wait_for(self._native.stop(_event_loop.bridge(), drain))
+        await wait_for(self._native.stop(bridge(), drain))
 
     async def connect(self, info: SiloInfo) -> None:
         """Registers a silo's endpoint and links to it."""
-        await _wait_for(self._native.connect(_event_loop.bridge(), info.silo_id, info.endpoint))
+        await wait_for(self._native.connect(bridge(), info.silo_id, info.endpoint))
 
     async def send(self, target: str, envelope: Envelope, *, timeout: Optional[Seconds] = None) -> Envelope:
         """Sends a request envelope and returns the response envelope."""
-        begun = self._native.send(_event_loop.bridge(), target, envelope, timeout, current.get())
-        response: Envelope = await _wait_for(begun)
+        begun = self._native.send(bridge(), target, envelope, timeout, current.get())
+        response: Envelope = await wait_for(begun)
         return response
 
 

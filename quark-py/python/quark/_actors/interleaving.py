@@ -3,17 +3,17 @@
 import contextvars
 from typing import TYPE_CHECKING, Any, Callable, Dict, Optional, Tuple, TypeVar
 
-from . import _handlers
-from ._actor_errors import own
-from ._errors import ActivationFailedError, InvalidArgumentError, NotRunningError, QuarkError
-from ._process import has_running_loop
+from .._runtime import requests
+from .._runtime.errors import ActivationFailedError, InvalidArgumentError, NotRunningError, QuarkError
+from .._runtime.process import has_running_loop
+from .refusals import own
 
 if TYPE_CHECKING:
     import asyncio
 
-    from ._actor_encoding import Values
-    from ._actor_lifecycle import Job
-    from ._quark import Bridge
+    from .._host.lifecycle import Job
+    from .._quark import Bridge
+    from .encoding import Values
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
@@ -201,7 +201,7 @@ class Turn:
 
     async def _store(self, finish: "Optional[Callable[[Optional[Bridge]], Any]]") -> None:
         if finish is not None:
-            from ._event_loop import bridge
+            from .._runtime.event_loop import bridge
 
             stored, _ = finish(bridge())
             try:
@@ -219,11 +219,11 @@ class Turn:
             try:
                 actor._quark_runner.load(job, actor)
             except Exception as error:
-                self._proceed(job.fail(_handlers._describe(error), None, False, True))
+                self._proceed(job.fail(requests.describe(error), None, False, True))
                 raise
         actor._quark_turn = job
         running.set(job)
-        _handlers.current.set(job.scope(self._view.job.request))
+        requests.current.set(job.scope(self._view.job.request))
 
     def _end(self, error: Optional[BaseException]) -> "Optional[Callable[[Optional[Bridge]], Any]]":
         """Ends the turn for the method. Returns the function that stores the state and then lets the actor
@@ -232,7 +232,7 @@ class Turn:
         job, actor = self._job, self._actor
         self._job = None
         running.set(self._view)
-        _handlers.current.set(self._view.job.request)
+        requests.current.set(self._view.job.request)
         self._view.forget_stored()
         if error is not None:
             self._undo(job, actor, error)
@@ -249,5 +249,5 @@ class Turn:
     def _undo(self, job: "Job", actor: Any, error: BaseException) -> None:
         """Ends a failed turn as a refusal, because the method may catch the error."""
         has_changed = actor._quark_runner.undo_turn(actor)
-        message = _handlers._describe(error)
+        message = requests.describe(error)
         self._proceed(job.fail(message, None, has_changed, True))

@@ -1,0 +1,1 @@
+"""Silos, clients, membership and transport, with their options. Their blocking forms are in ``quark.blocking``."""
