@@ -10,7 +10,7 @@ import os
 import sys
 import threading
 import weakref
-from typing import TYPE_CHECKING, Any, Generator, Optional
+from typing import TYPE_CHECKING, Any, Callable, Generator, Optional
 
 from .. import _quark
 from . import logging
@@ -50,13 +50,11 @@ def has_running_loop() -> bool:
 
 def is_async(caller: Any) -> bool:
     """Returns whether the calls of a silo or client have to be awaited."""
-    return has_async_calls(caller.__class__)
+    return has_async_calls(type(caller))
 
 
-@functools.lru_cache(maxsize=None)
-def has_async_calls(kind: Any) -> bool:
-    """Like `is_async`, for a class."""
-    return inspect.iscoroutinefunction(kind.call)
+#: Like `is_async`, for a class.
+has_async_calls: Callable[[Any], bool] = functools.lru_cache(maxsize=None)(lambda kind: inspect.iscoroutinefunction(kind.call))
 
 
 class Done:
