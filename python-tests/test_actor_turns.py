@@ -316,27 +316,34 @@ def task_of_a_library() -> Any:
 
 
 class Tasks(Actor[int]):
-    async def plain(self) -> List[Any]:
-        self.state += 1
-        return [self.state, task_of_a_library().done(), quark.current_request().method_name]
+    """Notes the task that a library sees in each of its steps, none of which waits."""
 
-    async def waits(self) -> bool:
-        await asyncio.sleep(0)
-        return task_of_a_library().done()
+    seen: List[Any] = []
 
-    async def asks(self) -> bool:
-        return asyncio.current_task().done()
+    async def on_activate(self) -> None:
+        self._note()
 
-    async def fails(self) -> None:
-        self.state += 1
-        raise asyncio.CancelledError
+    async def turn_method(self) -> None:
+        self._note()
+
+    @interleaved
+    async def interleaved_method(self) -> None:
+        self._note()
+
+    async def send(self) -> None:
+        self.enqueue(self.turn_method)
+
+    def _note(self) -> None:
+        task = task_of_a_library()
+        self.seen.append((task, task.done()))
 
 
-async def test_only_a_method_that_may_wait_or_asks_for_its_task_has_one(quark_cluster):
+async def test_each_method_has_a_running_task_of_its_own_even_without_await(quark_cluster, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(Tasks, "seen", [])
     async with quark_cluster.silo("a", actors=[Tasks]) as silo:
-        actor = silo.actor(Tasks, "1")
-        assert await asyncio.gather(actor.plain(), actor.waits(), actor.asks()) == [[1, True, "plain"], False, False]
-        with pytest.raises(quark.HandlerFailedError, match="CancelledError"):
-            await actor.fails()
-        assert await actor.plain() == [2, True, "plain"]
-        assert not asyncio.current_task().done() and quark.current_request() is None
+        for actor in (silo.actor(Tasks, "ann"), silo.actor(Tasks, "bob")):
+            await asyncio.gather(actor.turn_method(), actor.turn_method(), actor.interleaved_method(), actor.send())
+        await quark_cluster.settle()
+    tasks = {task for task, _ in Tasks.seen}
+    assert len(tasks) == len(Tasks.seen) == 10 and asyncio.current_task() not in tasks
+    assert not any(was_done for _, was_done in Tasks.seen)

@@ -1,7 +1,6 @@
 """Finds the functions of an actor class, and sees through their decorators."""
 
 import collections.abc as abc
-import dis
 import functools
 import inspect
 import typing
@@ -77,14 +76,6 @@ class Member(NamedTuple):
             return await result if inspect.isawaitable(result) else result
 
         return awaited
-
-
-def needs_task(function: Any) -> bool:
-    """Returns False for an ``async def`` that has nothing to wait for, and does not ask for its task."""
-    code = function.__code__ if type(function) is type(_bound) else None
-    if code is None or not code.co_flags & inspect.CO_COROUTINE or "current_task" in code.co_names:
-        return True
-    return any(step.opname.startswith("YIELD") for step in dis.get_instructions(code))
 
 
 def _bound(value: Any, actor: Any) -> Any:

@@ -4,14 +4,12 @@ import asyncio
 import contextvars
 import inspect
 import sys
-from typing import Any, Callable, Coroutine, List, Optional, Set, Tuple, TypeVar
+from typing import Any, Callable, Coroutine, List, Optional, Set, Tuple
 
 from .. import _quark
 from .._quark import Request
 from .._runtime import requests
 from .._runtime.requests import answer, current, fail
-
-_Result = TypeVar("_Result")
 
 
 def wrap(handler: Callable[[Request], Any], handler_context: requests.HandlerContext) -> Callable[[Request, _quark.Bridge, bool], None]:
@@ -125,30 +123,6 @@ else:
                 loop.call_soon(step, context=step_context)
             raise
         return task
-
-
-def run_without_task(loop: asyncio.AbstractEventLoop, coroutine: "Coroutine[Any, Any, _Result]", context: contextvars.Context) -> _Result:
-    """Runs a coroutine that never waits, while no task runs. A task would cost as much as a short turn.
-
-    Libraries ask for the current task to detect asyncio. They get one that has ended, the same each time.
-    """
-    stand_in = vars(loop).get("_quark_task")
-    if stand_in is None:
-        stand_in = vars(loop)["_quark_task"] = start_eagerly(loop, _nothing(), contextvars.Context())
-    asyncio._enter_task(loop, stand_in)
-    try:
-        while True:
-            context.run(coroutine.send, None)
-            context.run(coroutine.throw, RuntimeError("the method had no await when its class was first used"))
-    except StopIteration as end:
-        result: _Result = end.value
-        return result
-    finally:
-        asyncio._leave_task(loop, stand_in)
-
-
-async def _nothing() -> None:
-    pass
 
 
 def schedule(

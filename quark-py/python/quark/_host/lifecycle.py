@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, Awaitable, Callable, Iterator, Mapping, O
 
 from .. import _quark
 from .._actors.encoding import Method, State, own_method, shortened, turn_method
-from .._actors.functions import needs_task
 from .._actors.interleaving import NO_TURN, Turn, View, running
 from .._actors.messages import enqueue_in_turn
 from .._actors.refusals import ArgumentsError, failure, is_own, own
@@ -133,8 +132,6 @@ class Runner:
         self._careless: Set[str] = set()
         self._create, self._methods, self._handler_context = create, methods, handler_context
         self._on_activate, self._on_deactivate = hooks
-        #: The names of the methods that run on the event loop without a task.
-        self.immediate = {name for name, method in methods.items() if not needs_task(method.function)}
 
     def new_context(self) -> contextvars.Context:
         """Returns the context for one step."""
@@ -425,10 +422,10 @@ def call(job: Job, method: Union[Method, Hook], actor: Any, values: Sequence[Any
 
 
 def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
-    """Returns the function that runs the jobs of a class on the event loop of its silo, each in a task of its own if it may wait."""
+    """Returns the function that runs the jobs of a class on the event loop of its silo, each in a task of its own."""
     import asyncio
 
-    from .async_handlers import _mark_exception_retrieved, has_standard_tasks, run_without_task, schedule, start_eagerly
+    from .async_handlers import _mark_exception_retrieved, has_standard_tasks, schedule, start_eagerly
 
     tasks: "Set[asyncio.Task[Any]]" = set()  # Waiting tasks, to which the loop has only weak references.
     cancelled = "its silo stops, or it took too long"
@@ -491,13 +488,8 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
         loop, began = bridge.loop(), time.monotonic()
         is_plain = has_standard_tasks(loop)
         for _ in range(_MAX_STEPS):
-            ticket, request = job.ticket, job.request
-            if is_plain and request is not None and request.method_name in runner.immediate:
-                if not at_once:
-                    loop.call_soon(start, job, bridge, True)
-                    return
-                following = run_without_task(loop, run(job, bridge, loop), runner.new_context())
-            elif ticket is not None:
+            ticket = job.ticket
+            if ticket is not None:
                 if ticket.task is not None and job.reason is None:
                     job.on_cancel(bridge, functools.partial(ticket.cancel, cancelled))
                 following = ticket.give(job, functools.partial(proceed, bridge))
