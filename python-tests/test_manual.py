@@ -128,7 +128,7 @@ def test_the_page_has_the_settings_of_c() -> None:
 
 
 def test_the_page_has_the_settings_of_cpp() -> None:
-    [config] = re.findall(r"^class Config \{(.*?)^private:", text_of("include/quark.hpp"), re.DOTALL | re.MULTILINE)
+    [config] = re.findall(r"^class Config \{(.*?)^private:", text_of("include/quark/config.hpp"), re.DOTALL | re.MULTILINE)
     existing = re.findall(r"^    Config &(\w+)\(", config, re.MULTILINE)
     compare("quark::Config", with_exceptions(names("C++"), "label", "no_label", "listen_nowhere", "from_env"), existing)
 

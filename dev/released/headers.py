@@ -118,7 +118,7 @@ def inherited(detail: str, scope: str) -> Iterator[str]:
 
 def main(header: Path) -> None:
     # The folder with the name of a header has its parts.
-    files = [header, *sorted(header.with_suffix("").glob("*.hpp"))]
+    files = [header, *sorted(header.with_suffix("").glob(f"*{header.suffix}"))]
     # Strips comments but skips literals, which may contain `//`, as URLs do.
     pattern = re.compile(r"""("(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])')|/\*.*?\*/|//[^\n]*""", re.DOTALL)
     source = pattern.sub(lambda found: found[1] or " ", "".join(file.read_text() for file in files))

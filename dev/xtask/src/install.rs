@@ -19,9 +19,21 @@ const TEMPLATES: [(&str, &str); 5] = [
 ];
 
 /// Files that are installed unchanged, except for links in Markdown pages.
-const FILES: [(&str, &str); 41] = [
+const FILES: [(&str, &str); 53] = [
     ("include/quark.h", "include/quark.h"),
     ("include/quark.hpp", "include/quark.hpp"),
+    ("include/quark/bytes.hpp", "include/quark/bytes.hpp"),
+    ("include/quark/config.hpp", "include/quark/config.hpp"),
+    ("include/quark/envelopes.hpp", "include/quark/envelopes.hpp"),
+    ("include/quark/errors.hpp", "include/quark/errors.hpp"),
+    ("include/quark/logging.hpp", "include/quark/logging.hpp"),
+    ("include/quark/requests.hpp", "include/quark/requests.hpp"),
+    ("include/quark/rings.hpp", "include/quark/rings.hpp"),
+    ("include/quark/silos.hpp", "include/quark/silos.hpp"),
+    ("include/quark/spans.hpp", "include/quark/spans.hpp"),
+    ("include/quark/standalone.hpp", "include/quark/standalone.hpp"),
+    ("include/quark/testing.hpp", "include/quark/testing.hpp"),
+    ("include/quark/views.hpp", "include/quark/views.hpp"),
     ("include/quark_actors.hpp", "include/quark_actors.hpp"),
     ("include/quark_actors/actor.hpp", "include/quark_actors/actor.hpp"),
     ("include/quark_actors/actor_ref.hpp", "include/quark_actors/actor_ref.hpp"),

@@ -1,0 +1,309 @@
+/// @file
+/// Errors, results, and the context that calls inherit. A part of quark.hpp.
+#ifndef QUARK_ERRORS_HPP
+#define QUARK_ERRORS_HPP
+
+#include "bytes.hpp"
+
+namespace quark {
+
+/// An error reported by Quark.
+class Error : public std::exception {
+public:
+    /// Takes ownership of a C error.
+    explicit Error(quark_error_t *error)
+        : code_(quark_error_code(error)),
+          delivered_(quark_error_delivered(error)),
+          retryable_(quark_error_retryable(error)),
+          view_version_(quark_error_view_version(error)),
+          message_(error == nullptr ? quark_status_name(code_) : quark_error_message(error)),
+          data_(BytesView(quark_error_data(error)).str()),
+          source_(error, quark_error_free) {}
+
+    /// Creates an error; the message defaults to the name of the code. If a handler returns the error, its caller gets
+    /// QUARK_HANDLER_FAILED with the message.
+    explicit Error(quark_status_t code) : Error(code, std::string(detail::view(quark_status_name(code)))) {}
+    Error(quark_status_t code, std::string message, std::string data = {})
+        : code_(code), message_(std::move(message)), data_(std::move(data)) {}
+
+    /// Creates an error with which an actor declines on purpose. In messages, jobs and calls with a key, only such an error
+    /// is a refusal, and final; all others are failures. quark_json.hpp has refusal(), for reasons with fields.
+    static Error refusal(std::string message, std::string data = {}) {
+        Error error(QUARK_HANDLER_FAILED, std::move(message), std::move(data));
+        error.is_own_refusal_ = true;
+        return error;
+    }
+
+    /// The status code, a QUARK_... constant.
+    quark_status_t code() const noexcept { return code_; }
+    /// The name of the code, for example "TIMEOUT".
+    std::string_view name() const noexcept { return detail::view(quark_status_name(code_)); }
+    /// The delivery state of the request: QUARK_DELIVERED_NO, _YES or _UNKNOWN.
+    std::int32_t delivered() const noexcept { return delivered_; }
+    /// True if the call may be retried without the risk of running it twice.
+    bool retryable() const noexcept { return retryable_; }
+    /// With QUARK_NOT_OWNER, the version of the refusing silo's view; otherwise 0.
+    std::uint64_t view_version() const noexcept { return view_version_; }
+    const std::string &message() const noexcept { return message_; }
+    /// Machine-readable data that an actor attached; usually empty.
+    BytesView data() const noexcept QUARK_HPP_BORROWED { return data_; }
+    const char *what() const noexcept override { return message_.c_str(); }
+    /// The error of the call that made an actor's method fail, also through further actors.
+    std::optional<Error> inner() const;
+    /// True if the program has created this error with refusal(); false for the error of a call.
+    bool is_own_refusal() const noexcept { return is_own_refusal_; }
+    /// The C error; nullptr if the program has created this one.
+    const quark_error_t *get() const noexcept { return source_.get(); }
+
+private:
+    quark_status_t code_;
+    std::int32_t delivered_ = 0;
+    bool retryable_ = false, is_own_refusal_ = false;
+    std::uint64_t view_version_ = 0;
+    std::string message_, data_;
+    std::shared_ptr<quark_error_t> source_;
+};
+
+inline std::optional<Error> Error::inner() const {
+    quark_error_t *const inner = quark_error_inner(get());
+    return inner == nullptr ? std::nullopt : std::optional<Error>(Error(inner));
+}
+
+template <class Traits>
+std::basic_ostream<char, Traits> &operator<<(std::basic_ostream<char, Traits> &out, const Error &error) {
+    return out << error.name() << ": " << error.message();
+}
+
+/// A value or an error.
+template <class T>
+class [[nodiscard]] Result {
+public:
+    Result(T value) : held_(std::in_place_index<0>, std::move(value)) {}
+    /// For types that convert implicitly to T.
+    template <class U, class = std::enable_if_t<std::is_convertible_v<U, T> && !std::is_base_of_v<Error, std::decay_t<U>> &&
+                                                !std::is_same_v<std::decay_t<U>, Result> && !std::is_same_v<std::decay_t<U>, T>>>
+    Result(U &&value) : held_(std::in_place_index<0>, T(std::forward<U>(value))) {}
+    Result(Error error) : held_(std::in_place_index<1>, std::move(error)) {}
+
+    bool has_value() const noexcept { return held_.index() == 0; }
+    explicit operator bool() const noexcept { return has_value(); }
+    /// The value. There must be one.
+    T &operator*() & noexcept { return *std::get_if<0>(&held_); }
+    const T &operator*() const & noexcept { return *std::get_if<0>(&held_); }
+    T &&operator*() && noexcept { return std::move(*std::get_if<0>(&held_)); }
+    T *operator->() noexcept { return std::get_if<0>(&held_); }
+    const T *operator->() const noexcept { return std::get_if<0>(&held_); }
+    T value_or(T otherwise) && { return has_value() ? *std::move(*this) : std::move(otherwise); }
+    /// The error. There must be one.
+    const Error &error() const noexcept { return *std::get_if<1>(&held_); }
+
+#if QUARK_HPP_EXCEPTIONS
+    /// Returns the value or throws the error.
+    T value() && {
+        if (!has_value()) throw error();
+        return *std::move(*this);
+    }
+    T &value() & {
+        if (!has_value()) throw error();
+        return **this;
+    }
+    const T &value() const & {
+        if (!has_value()) throw error();
+        return **this;
+    }
+#endif
+
+private:
+    std::variant<T, Error> held_;
+};
+
+/// Success or an error.
+template <>
+class [[nodiscard]] Result<void> {
+public:
+    Result() = default;
+    Result(Error error) : error_(std::move(error)) {}
+
+    bool has_value() const noexcept { return !error_; }
+    explicit operator bool() const noexcept { return has_value(); }
+    /// The error. There must be one.
+    const Error &error() const noexcept { return *error_; }
+
+#if QUARK_HPP_EXCEPTIONS
+    /// Throws the error, if there is one.
+    void value() const {
+        if (error_) throw *error_;
+    }
+#endif
+
+private:
+    std::optional<Error> error_;
+};
+
+/// A timeout. Without a value, the default is used. Less than a millisecond is invalid.
+using Timeout = std::optional<std::chrono::milliseconds>;
+
+namespace detail {
+
+inline Error invalid(std::string_view name, const std::string &value, std::string_view why) {
+    return Error(QUARK_INVALID_ARGUMENT, std::string(name) + "=" + value + ": " + std::string(why));
+}
+
+/// Converts strings and durations for C, which supports neither embedded NULs nor negative durations. Keeps the first
+/// error of each argument.
+class Arguments {
+public:
+    std::string text(std::string_view name, std::string_view value) {
+        const bool usable = value.find('\0') == value.npos;
+        keep_first_problem(name, usable ? std::nullopt : std::optional(invalid(name, '"' + shown(value) + '"', "has a NUL inside")));
+        return std::string(value);
+    }
+
+    std::uint64_t ms(std::string_view name, std::chrono::milliseconds time) {
+        const std::string given = std::to_string(time.count()) + "ms";
+        keep_first_problem(name, time.count() > 0 ? std::nullopt : std::optional(invalid(name, given, "must be more than 0")));
+        return static_cast<std::uint64_t>(time.count());
+    }
+
+    std::uint64_t ms(std::string_view name, Timeout time) { return time ? ms(name, *time) : 0; }
+
+    const Error *problem() const noexcept { return problems_.empty() ? nullptr : &problems_.begin()->second; }
+
+    void refuse(Error problem) { problems_.emplace(problem.message(), problem); }
+
+    /// Drops the error of an argument that is set again.
+    void forget(std::string_view name) {
+        if (!problems_.empty()) problems_.erase(std::string(name));
+    }
+
+private:
+    static std::string shown(std::string_view value) {
+        std::string shown;
+        for (char c : value) c == '\0' ? shown.append("\\0") : shown.append(1, c);
+        return shown;
+    }
+
+    void keep_first_problem(std::string_view name, std::optional<Error> problem) {
+        if (problem) problems_.emplace(name, *std::move(problem));
+    }
+
+    std::map<std::string, Error> problems_;
+};
+
+/// Converts the status and error object of a C function.
+inline Result<void> said(quark_status_t status, quark_error_t *error = nullptr) {
+    if (status == QUARK_OK) return {};
+    return error == nullptr ? Error(status) : Error(error);
+}
+
+/// Calls a C function that returns a status and an error object.
+template <class F>
+Result<void> checked(F &&function) {
+    quark_error_t *error = nullptr;
+    const quark_status_t status = function(&error);
+    return said(status, error);
+}
+
+/// Calls a C function that also outputs an object, and converts the object with `make`.
+template <class T, class F, class Make>
+auto made(F &&function, Make &&make) -> Result<std::decay_t<decltype(make(std::declval<T *>()))>> {
+    T *object = nullptr;
+    quark_error_t *error = nullptr;
+    const quark_status_t status = function(&object, &error);
+    if (status != QUARK_OK) return error == nullptr ? Error(status) : Error(error);
+    return make(object);
+}
+
+inline std::optional<std::string> taken(char *text) {
+    Handle<char, quark_string_free> owned(text);
+    return text == nullptr ? std::nullopt : std::optional<std::string>(text);
+}
+
+template <class T>
+struct IsResult : std::false_type {};
+template <class T>
+struct IsResult<Result<T>> : std::true_type {};
+
+/// The finalizer of a callable that was passed to C as user_data.
+template <class F>
+void destroy(void *user_data) { delete static_cast<F *>(user_data); }
+
+template <class F>
+F &callable(void *user_data) { return *static_cast<F *>(user_data); }
+
+/// A span in W3C Trace Context format.
+struct Trace {
+    std::string parent, state;
+};
+
+/// The span of the handler or Context that runs on this thread, if any.
+inline thread_local const Trace *current_trace = nullptr;
+
+/// Sets current_trace for the lifetime of this object.
+class TraceScope {
+public:
+    explicit TraceScope(const Trace &trace) noexcept : before_(std::exchange(current_trace, &trace)) {}
+    TraceScope(const TraceScope &) = delete;
+    TraceScope &operator=(const TraceScope &) = delete;
+    ~TraceScope() { current_trace = before_; }
+
+private:
+    const Trace *before_;
+};
+
+}  // namespace detail
+
+/// The library's version, for example "0.1.0".
+inline std::string_view version() noexcept { return quark_version(); }
+
+/// The context that a handler's calls inherit: the deadline, the correlation id, the trace, and the call chain.
+class Context {
+public:
+    /// Captures the context of the handler that runs on this thread. Outside a handler, the context is empty.
+    static Context current() {
+        return Context(quark_context_current(), detail::current_trace != nullptr ? *detail::current_trace : detail::Trace{});
+    }
+
+    /// Returns a copy with another trace. An invalid trace is ignored, as W3C Trace Context demands.
+    Context with_trace(const std::string &traceparent, const std::string &tracestate) const {
+        quark_context_t *traced = nullptr;
+        quark_context_with_trace(context_.get(), traceparent.c_str(), tracestate.c_str(), &traced, nullptr);
+        return traced != nullptr ? Context(traced, {traceparent, tracestate}) : *this;
+    }
+
+    /// Runs a callable at once. Calls that it makes inherit the context.
+    template <class F>
+    void run(F &&function) const {
+        if (context_ == nullptr) return static_cast<void>(function());
+        const detail::TraceScope scope(trace_);
+#if QUARK_HPP_EXCEPTIONS
+        // Exceptions must not pass through the library.
+        std::exception_ptr thrown;
+        enter([&] {
+            try {
+                function();
+            } catch (...) {
+                thrown = std::current_exception();
+            }
+        });
+        if (thrown) std::rethrow_exception(thrown);
+#else
+        enter([&] { function(); });
+#endif
+    }
+
+private:
+    Context(quark_context_t *context, detail::Trace trace) : context_(context, quark_context_free), trace_(std::move(trace)) {}
+
+    template <class F>
+    void enter(F work) const {
+        quark_context_run(context_.get(), [](void *user_data) { detail::callable<F>(user_data)(); }, &work);
+    }
+
+    std::shared_ptr<quark_context_t> context_;
+    detail::Trace trace_;
+};
+
+}  // namespace quark
+
+#endif

@@ -1,0 +1,80 @@
+/// @file
+/// Requests, as handlers get them. A part of quark.hpp.
+#ifndef QUARK_REQUESTS_HPP
+#define QUARK_REQUESTS_HPP
+
+#include "spans.hpp"
+
+namespace quark {
+
+/// A received request. Answer it with reply() or fail(), from any thread; if it is destroyed instead, the call
+/// fails. Everything obtained from a request is valid until it is answered or destroyed.
+class Request {
+public:
+    explicit Request(quark_request_t *request) noexcept : request_(request) {}
+
+    std::string_view actor_type() const { return detail::view(quark_request_actor_type(request_.get())); }
+    std::string_view actor_id() const { return detail::view(quark_request_actor_id(request_.get())); }
+    std::string_view method() const { return detail::view(quark_request_method_name(request_.get())); }
+    std::string_view message_id() const { return detail::view(quark_request_message_id(request_.get())); }
+    std::string_view correlation_id() const { return detail::view(quark_request_correlation_id(request_.get())); }
+    std::string_view traceparent() const { return detail::view(quark_request_traceparent(request_.get())); }
+    std::string_view tracestate() const { return detail::view(quark_request_tracestate(request_.get())); }
+    /// The id of the silo or client that sent the request.
+    std::string_view caller() const { return detail::view(quark_request_caller(request_.get())); }
+    BytesView payload() const { return quark_request_payload(request_.get()); }
+    /// The time until the caller's deadline.
+    std::chrono::milliseconds time_left() const {
+        return std::chrono::milliseconds(quark_request_deadline_ms_left(request_.get()));
+    }
+    /// The version of the view that the sender used to choose this silo.
+    std::uint64_t view_version() const { return quark_request_view_version(request_.get()); }
+    /// True if the caller no longer waits: it cancelled the call, the deadline passed, or the link broke.
+    bool is_abandoned() const { return quark_request_is_abandoned(request_.get()); }
+    bool is_one_way() const { return quark_request_is_one_way(request_.get()); }
+
+    /// Sends a reply. Consumes the request, whatever the result.
+    Result<void> try_reply(BytesView payload) {
+        Result<void> replied = detail::said(quark_request_reply(request_.release(), payload.get()));
+        span_.end_with(replied);
+        return replied;
+    }
+    /// Fails the request with a message, which ends at its first NUL. Consumes the request, whatever the result.
+    Result<void> try_fail(std::string_view message) {
+        const Error error(QUARK_HANDLER_FAILED, std::string(message));
+        span_.end(&error);
+        return detail::said(quark_request_fail(request_.release(), error.message().c_str()));
+    }
+    /// Sends a part of the answer, before the reply. Blocks if the caller falls behind. See quark_request_send_part.
+    Result<void> try_send_part(BytesView part) {
+        return detail::checked([&](auto **error) { return quark_request_send_part(request_.get(), part.get(), error); });
+    }
+    /// True until the request has been answered.
+    explicit operator bool() const noexcept { return request_ != nullptr; }
+
+#if QUARK_HPP_EXCEPTIONS
+    void reply(BytesView payload) { try_reply(payload).value(); }
+    void send_part(BytesView part) { try_send_part(part).value(); }
+    void fail(std::string_view message) { try_fail(message).value(); }
+#endif
+
+private:
+    friend class Config;
+
+    /// Runs a handler in the span of the request.
+    template <class F>
+    void handle(F &&handler) {
+        if (detail::tracer() == nullptr) return handler();
+        detail::OpenSpan span({true, actor_type(), method(), traceparent(), tracestate()});
+        detail::OpenSpan *const kept = &(span_ = std::move(span));
+        // The handler may move the request away, with the span.
+        kept->run(handler);
+    }
+
+    detail::Handle<quark_request_t, quark_request_free> request_;
+    detail::OpenSpan span_;
+};
+
+}  // namespace quark
+
+#endif
