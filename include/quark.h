@@ -9,17 +9,37 @@
 
 /**
  * @file
- * Quark: location-transparent messaging to actors.
+ * Quark: actors for C, C++, Python and Rust.
  *
- * A program embeds a silo, and silos find each other. A call to an actor reaches the silo that owns it and returns
- * the reply. The silos may be written in different languages.
+ * An actor is an object with an id and a state that takes one call at a time, such as an account, a chat or a device.
+ * Messages and jobs between actors take effect once, even if a process is killed in the middle of them. Actors run in
+ * your own processes, each of which embeds a silo, and call each other across languages. Their states, logs and maps
+ * are in your database: a SQLite file at first, PostgreSQL or Redis for a cluster. There is no other server.
  *
- *     quark_config_t *config = quark_config_new("silo-1");
- *     quark_config_set_membership(config, "redis://localhost");
- *     quark_config_set_handler(config, on_request, my_state, free_my_state);
+ *     const quark_actor_functions_t functions = {activate, on_request, NULL, free};
+ *     quark_config_t *config = quark_config_new("bank-1");
+ *     quark_config_set_membership(config, "postgresql://quark@localhost/bank");
+ *     quark_config_set_storage(config, "postgresql://quark@localhost/bank");
+ *     quark_config_set_actor(config, "Account", &functions, NULL, NULL);
  *     quark_error_t *error = NULL;
  *     quark_silo_t *silo = NULL;
  *     if (quark_silo_start(config, &silo, &error) != QUARK_OK) { ... quark_error_message(error) ... }
+ *     quark_bytes_t *reply = NULL;
+ *     quark_silo_call(silo, "Account", "ann", "deposit", QUARK_BYTES("20"), 0, &reply, &error);
+ *
+ * docs/C.md has a whole program. After the rules below, this header has these sections:
+ *
+ * - Actor types
+ * - Turns: state, timers, reminders and endings
+ * - Messages, jobs and calls with a key
+ * - Logs and maps
+ * - Starting silos and clients, and calling actors
+ * - Errors, bytes and strings
+ * - Settings of a silo or client
+ * - Logging, health, versions and tests
+ * - Handlers, callbacks and event loops
+ * - The cluster: silos, placement and ownership
+ * - Envelopes, and membership and transport without a silo
  *
  * ## Ownership
  *
@@ -89,25 +109,75 @@
 #define QUARK_INTEGER_KEY(number) ((quark_key_t){&(const quark_key_part_t){.is_integer = true, .integer = (number)}, 1})
 #endif
 
-/**
- * The ABI version described by this header. Also the number in the library's SONAME.
- */
-#define QUARK_ABI_VERSION 0
+#ifdef __cplusplus
+extern "C" {
+#endif // __cplusplus
+
+/* ==== Actor types ================================================================================================== */
 
 /**
- * `quark_error_delivered`: the handler did not get the request; it is safe to send it again.
+ * A turn of an actor, or its start or end. Its owner must end it exactly once, with `quark_turn_reply`,
+ * `quark_turn_activated`, `quark_turn_refuse`, `quark_turn_refuse_explicitly`, `quark_turn_pass_on`,
+ * `quark_turn_reject`, `quark_turn_fail`, `quark_turn_fail_unchanged` or `quark_turn_free`, and must not use it
+ * afterwards. It may be passed to another thread, but only one thread may use it at a time. Everything obtained from
+ * it is valid until it has ended. Once it was abandoned after its timeout, whatever it reads from a log or a map, or
+ * changes besides its state, fails with `QUARK_HANDLER_FAILED`.
  */
-#define QUARK_DELIVERED_NO 1
+typedef struct quark_turn_t quark_turn_t;
 
 /**
- * `quark_error_delivered`: the handler got the request, once.
+ * Starts an actor whose first request has arrived: creates its data, from `quark_turn_state` if a state was
+ * stored, and ends the turn with `quark_turn_activated`. `user_data` is the pointer given to
+ * `quark_config_set_actor`.
  */
-#define QUARK_DELIVERED_YES 2
+typedef void (*quark_activate_fn)(void *user_data, quark_turn_t *turn);
 
 /**
- * `quark_error_delivered`: unknown; the handler got the request at most once.
+ * Handles a request, a timer or a reminder of an actor. The function owns the turn and must end it with
+ * `quark_turn_reply`, `quark_turn_refuse` or `quark_turn_fail`, now or later, from any thread. `actor` is the
+ * data given to `quark_turn_activated`.
  */
-#define QUARK_DELIVERED_UNKNOWN 3
+typedef void (*quark_turn_fn)(void *actor, quark_turn_t *turn);
+
+/**
+ * Deactivates an actor after its last turn; `reason` is a `QUARK_END_...` constant. May set a final state.
+ * Ends the turn with `quark_turn_reply`. The next request of the actor is handled afterwards, here or on
+ * another silo.
+ */
+typedef void (*quark_deactivate_fn)(void *actor, quark_turn_t *turn, int32_t reason);
+
+/**
+ * Releases the `user_data` of a callback. Runs exactly once for each call to which it was passed, even a
+ * failed one, and never before the last callback with this `user_data` has returned. May be NULL.
+ */
+typedef void (*quark_finalizer_fn)(void *user_data);
+
+/**
+ * The functions of an actor type. All but `request` may be NULL.
+ *
+ * An actor has one turn at a time: each begins when the previous turn has ended and its state is stored.
+ * Turns of different actors run at the same time, on different threads, unless the config has a loop. An
+ * actor's own data therefore needs no lock; data shared between actors does.
+ */
+typedef struct {
+    /**
+     * Activates an actor. Without it, the data of all actors is NULL.
+     */
+    quark_activate_fn activate;
+    /**
+     * Handles requests, timers and reminders.
+     */
+    quark_turn_fn request;
+    /**
+     * Deactivates an actor.
+     */
+    quark_deactivate_fn deactivate;
+    /**
+     * Frees the data of an actor. Called once, when no open turn uses the data any more. The next activation of the
+     * actor may have begun by then, so use `deactivate` to release resources that the next activation needs.
+     */
+    quark_finalizer_fn free;
+} quark_actor_functions_t;
 
 /**
  * The actor reached its idle timeout, or deactivated itself.
@@ -135,57 +205,6 @@
 #define QUARK_END_DELETED 5
 
 /**
- * Maximum number of requests or outcomes passed to one batch callback.
- */
-#define QUARK_MAX_BATCH 256
-
-/**
- * A silo was added to the view.
- */
-#define QUARK_SILO_JOINED 1
-
-/**
- * A silo was removed from the view.
- */
-#define QUARK_SILO_LEFT 2
-
-/**
- * A silo in the view changed: its incarnation, endpoint, status, weight, set of actor types, or draining
- * state.
- */
-#define QUARK_SILO_UPDATED 3
-
-/**
- * Log level: errors.
- */
-#define QUARK_LOG_ERROR 1
-
-/**
- * Log level: problems after which Quark continues.
- */
-#define QUARK_LOG_WARN 2
-
-/**
- * Log level: events for operators, such as starts, stops and membership changes.
- */
-#define QUARK_LOG_INFO 3
-
-/**
- * Log level: details for debugging.
- */
-#define QUARK_LOG_DEBUG 4
-
-/**
- * Log level: everything.
- */
-#define QUARK_LOG_TRACE 5
-
-/**
- * Size of each of the two buffers filled by a `quark_credentials_fn`, in bytes.
- */
-#define QUARK_CREDENTIAL_BYTES 4096
-
-/**
  * After a failed turn, the next request starts the actor again from its stored state. After
  * `quark_turn_fail_unchanged`, the actor goes on.
  */
@@ -204,168 +223,9 @@
 #define QUARK_ON_FAILURE_STOP 2
 
 /**
- * Size of the buffer filled by a `quark_placement_fn`, in bytes.
+ * The result of a function: `QUARK_OK` or one of the codes below. The numbers never change.
  */
-#define QUARK_PLACEMENT_BYTES 1024
-
-/**
- * The silo is starting and not in the ring yet.
- */
-#define QUARK_SILO_STATUS_JOINING 0
-
-/**
- * The silo serves requests and is in the ring.
- */
-#define QUARK_SILO_STATUS_ACTIVE 1
-
-/**
- * The silo finishes running requests and is no longer in the ring.
- */
-#define QUARK_SILO_STATUS_SHUTTING_DOWN 2
-
-/**
- * The silo is gone.
- */
-#define QUARK_SILO_STATUS_DEAD 3
-
-/**
- * Everything works.
- */
-#define QUARK_HEALTH_HEALTHY 1
-
-/**
- * The silo or client works with its last known state, because something that it depends on has failed.
- */
-#define QUARK_HEALTH_DEGRADED 2
-
-/**
- * The silo is cut off or evicted, and owns nothing until that ends; requests for its actors fail with
- * `QUARK_ISOLATED`.
- */
-#define QUARK_HEALTH_ISOLATED 3
-
-/**
- * Text: the message id. Opaque, at most 64 bytes, unique per sender. If empty, it is generated when the message is
- * sent.
- */
-#define QUARK_ENVELOPE_MESSAGE_ID 1
-
-/**
- * Text: the actor's id.
- */
-#define QUARK_ENVELOPE_ACTOR_ID 2
-
-/**
- * Text: the actor's type.
- */
-#define QUARK_ENVELOPE_ACTOR_TYPE 3
-
-/**
- * Text: the method.
- */
-#define QUARK_ENVELOPE_METHOD_NAME 4
-
-/**
- * Bytes: the arguments of a request.
- */
-#define QUARK_ENVELOPE_PAYLOAD 5
-
-/**
- * Text: the correlation id, which links related messages; a response has the same id as its request.
- */
-#define QUARK_ENVELOPE_CORRELATION_ID 6
-
-/**
- * Number: the creation time in Unix milliseconds, UTC.
- */
-#define QUARK_ENVELOPE_TIMESTAMP 7
-
-/**
- * Bytes: the reply.
- */
-#define QUARK_ENVELOPE_RESPONSE_PAYLOAD 8
-
-/**
- * Number: 1 for an error response.
- */
-#define QUARK_ENVELOPE_IS_ERROR 9
-
-/**
- * Text: the error's message.
- */
-#define QUARK_ENVELOPE_ERROR_MESSAGE 10
-
-/**
- * Number: 1 request, 2 response, 3 control; 0 unspecified.
- */
-#define QUARK_ENVELOPE_KIND 12
-
-/**
- * Number: the milliseconds left until the deadline when the message was sent.
- */
-#define QUARK_ENVELOPE_TIMEOUT_MS 13
-
-/**
- * Number: 1 if the sender expects no response.
- */
-#define QUARK_ENVELOPE_ONE_WAY 14
-
-/**
- * Number: the error's code, a `quark_status_t`.
- */
-#define QUARK_ENVELOPE_ERROR_CODE 15
-
-/**
- * Number: the delivery status of the request, a `QUARK_DELIVERED_...` constant; 0 unspecified.
- */
-#define QUARK_ENVELOPE_DELIVERED 16
-
-/**
- * Number: how many times the request was forwarded.
- */
-#define QUARK_ENVELOPE_HOP_COUNT 17
-
-/**
- * Text: the silo or client that made the request.
- */
-#define QUARK_ENVELOPE_ORIGIN 18
-
-/**
- * Text: the W3C traceparent.
- */
-#define QUARK_ENVELOPE_TRACEPARENT 19
-
-/**
- * Number: the version of the view that the sender used to choose the target.
- */
-#define QUARK_ENVELOPE_VIEW_VERSION 20
-
-/**
- * Text: the W3C tracestate, which belongs to the traceparent.
- */
-#define QUARK_ENVELOPE_TRACESTATE 26
-
-/**
- * The default number of virtual nodes of a silo.
- */
-#define QUARK_DEFAULT_VIRTUAL_NODES 150
-
-/**
- * Owned bytes, for example a reply. Immutable; free them with `quark_bytes_free`.
- */
-typedef struct quark_bytes_t quark_bytes_t;
-
-/**
- * Handle of an asynchronous call, which can be cancelled. It may be freed at any time without affecting the
- * call.
- */
-typedef struct quark_call_t quark_call_t;
-
-/**
- * Calls actors without being a member of the cluster: it runs no handlers, does not listen and is not on the
- * ring. Thread-safe until `quark_client_free`.
- */
-typedef struct quark_client_t quark_client_t;
+typedef int32_t quark_status_t;
 
 /**
  * Settings for starting a silo, client, membership or transport. Owned by the program until
@@ -378,127 +238,81 @@ typedef struct quark_client_t quark_client_t;
 typedef struct quark_config_t quark_config_t;
 
 /**
- * The context of a request or turn, for calls that are made later: the deadline, the correlation id, the trace, and
- * the call chain. Immutable; any thread may use it.
+ * Adds an actor type. Once per type. The silo owns its part of the type's actors, and other silos that have the
+ * type, in any language, own the rest. `functions` is copied. `finalizer` is called with `user_data` after the
+ * last function of the type has returned.
  */
-typedef struct quark_context_t quark_context_t;
+quark_status_t quark_config_set_actor(quark_config_t *config,
+                                      const char *actor_type,
+                                      const quark_actor_functions_t *functions,
+                                      void *user_data,
+                                      quark_finalizer_fn finalizer);
 
 /**
- * A message. Fields are identified by their numbers on the wire (`QUARK_ENVELOPE_...`); an empty string or 0
- * means absent. Not thread-safe. Free it with `quark_envelope_free`.
+ * Sets the idle timeout of actors, in milliseconds. Timer ticks do not reset it. Default 15 minutes.
  */
-typedef struct quark_envelope_t quark_envelope_t;
+quark_status_t quark_config_set_actor_idle_ms(quark_config_t *config,
+                                              const char *actor_type,
+                                              uint64_t idle_ms);
 
 /**
- * An error: a code, a message, and the delivery status of the request. Immutable; any thread may read it.
+ * Sets how long a turn may take, in milliseconds. Default 5 minutes. The turn then fails and is abandoned, as
+ * when the time for its silo's stop is over. The next request starts the actor again; later changes and the
+ * reply of the abandoned turn are discarded.
  */
-typedef struct quark_error_t quark_error_t;
+quark_status_t quark_config_set_actor_turn_timeout_ms(quark_config_t *config,
+                                                      const char *actor_type,
+                                                      uint64_t timeout_ms);
 
 /**
- * The owner of an actor according to one view, and the silos that would take over. Immutable; free it with
- * `quark_explanation_free`.
+ * Sets how long an answer in parts may be silent after its activation has ended, in milliseconds. It then fails
+ * with `QUARK_CONNECTION_LOST`, because it may be waiting for that activation. Default 10 s.
  */
-typedef struct quark_explanation_t quark_explanation_t;
+quark_status_t quark_config_set_actor_silence_timeout_ms(quark_config_t *config,
+                                                         const char *actor_type,
+                                                         uint64_t timeout_ms);
 
 /**
- * A set of ring positions: sorted ranges that neither overlap nor touch. Immutable; any thread may read it.
+ * Defers saves: replies are sent at once, and the state is stored after `interval_ms` milliseconds or on
+ * deactivation. A crash loses unsaved changes. 0, the default, stores before each reply.
  */
-typedef struct quark_hash_ranges_t quark_hash_ranges_t;
+quark_status_t quark_config_set_actor_save_every_ms(quark_config_t *config,
+                                                    const char *actor_type,
+                                                    uint64_t interval_ms);
 
 /**
- * The items that a read has found. Immutable; free them with `quark_items_free`.
+ * Lets the next turn begin while the last one is saved, so that many calls of one actor share a save. Such a turn may
+ * see changes that are never stored. Replies still wait for their save, and a save that fails takes all turns that
+ * have built on it along. Default false. A silo does not start with both this and `save_every`.
  */
-typedef struct quark_items_t quark_items_t;
+quark_status_t quark_config_set_actor_overlap_saves(quark_config_t *config,
+                                                    const char *actor_type,
+                                                    bool overlaps);
 
 /**
- * Queue of callbacks that the program runs in its own event loop; see `quark_config_set_loop`. Several
- * silos, clients, memberships and transports may share one.
+ * Sets how many requests may wait for one actor. Further ones get `QUARK_OVERLOADED`. Default 1,024.
  */
-typedef struct quark_loop_t quark_loop_t;
+quark_status_t quark_config_set_actor_mailbox(quark_config_t *config,
+                                              const char *actor_type,
+                                              size_t requests);
 
 /**
- * Membership of a cluster without a silo. Lets a program with its own transport join or observe the cluster.
- * Thread-safe until `quark_membership_free`.
+ * Sets the policy for failed turns, a `QUARK_ON_FAILURE_...` constant. Default `QUARK_ON_FAILURE_RESUME`.
  */
-typedef struct quark_membership_t quark_membership_t;
+quark_status_t quark_config_set_actor_on_failure(quark_config_t *config,
+                                                 const char *actor_type,
+                                                 int32_t on_failure);
 
 /**
- * The entries of a log that is followed, or the states of a type, in pages. They are fetched only while the program
- * asks for them. Only one thread may use this object at a time.
+ * Sets the name of the encoding of arguments, results and states, and the schema version of the state. Both
+ * are stored with each state. Requests that name another encoding are refused. Defaults `raw` and 1. Use
+ * `json` for actors that other languages also call or host: the arguments are then an array such as
+ * `["apple", 3]`.
  */
-typedef struct quark_pages_t quark_pages_t;
-
-/**
- * The parts of a streamed reply, in order, each once. A slow reader applies backpressure to the handler. Only one
- * thread may use this object at a time.
- */
-typedef struct quark_parts_t quark_parts_t;
-
-/**
- * A received request. Its owner must consume it exactly once, with `quark_request_reply`,
- * `quark_request_fail` or `quark_request_free`, and must not use it afterwards. It may be passed to another
- * thread, but only one thread may use it at a time. Everything obtained from it is valid until it is
- * consumed.
- */
-typedef struct quark_request_t quark_request_t;
-
-/**
- * The parts of the ring that move between silos when one ring is replaced by another. Immutable; free it
- * with `quark_ring_moves_free`.
- */
-typedef struct quark_ring_moves_t quark_ring_moves_t;
-
-/**
- * A consistent hash ring, which maps keys to silos. Needs no silo or cluster. Thread-safe. Silo ids obtained
- * from it are valid until their silo is removed or the ring is freed.
- */
-typedef struct quark_ring_t quark_ring_t;
-
-/**
- * Description of a silo in a view. Immutable. Borrowed from a list or an explanation, or for the duration of
- * a callback.
- */
-typedef struct quark_silo_info_t quark_silo_info_t;
-
-/**
- * Silos of one view, sorted by id unless documented otherwise. Immutable; free it with
- * `quark_silo_list_free`.
- */
-typedef struct quark_silo_list_t quark_silo_list_t;
-
-/**
- * A member of a cluster: runs handlers, owns a part of the ring and calls actors. Thread-safe until
- * `quark_silo_free`.
- */
-typedef struct quark_silo_t quark_silo_t;
-
-/**
- * A network between silos and clients of this process, for tests. Silos and clients use it if they start after it was
- * created and have the membership `memory://NAME`, where NAME is the network's name. Tests can partition it, delay
- * messages and advance its clock. `quark_silo_free` without a stop kills a silo. Thread-safe until
- * `quark_test_network_free`.
- */
-typedef struct quark_test_network_t quark_test_network_t;
-
-/**
- * Sends envelopes to silos with known endpoints and passes received requests to a handler. Does not use
- * rings or views. Thread-safe until `quark_transport_free`.
- */
-typedef struct quark_transport_t quark_transport_t;
-
-/**
- * A turn of an actor, or its start or end. Its owner must end it exactly once, with `quark_turn_reply`,
- * `quark_turn_activated`, `quark_turn_refuse`, `quark_turn_pass_on`, `quark_turn_reject`, `quark_turn_fail`,
- * `quark_turn_fail_unchanged` or `quark_turn_free`, and must not use it afterwards. It may be passed to another
- * thread, but only one thread may use it at a time.
- * Everything obtained from it is valid until it has ended.
- */
-typedef struct quark_turn_t quark_turn_t;
-
-/**
- * The result of a function: `QUARK_OK` or one of the codes below. The numbers never change.
- */
-typedef int32_t quark_status_t;
+quark_status_t quark_config_set_actor_encoding(quark_config_t *config,
+                                               const char *actor_type,
+                                               const char *encoding,
+                                               uint32_t schema);
 
 /**
  * Borrowed bytes. As an argument, they are copied before the function returns. As a result, they are valid
@@ -514,6 +328,695 @@ typedef struct {
      */
     size_t len;
 } quark_bytes_view_t;
+
+/**
+ * Sets the encoded state that is stored if an actor without a state sets a reminder or calls `quark_turn_save`. Until
+ * then, `quark_turn_state` reports no state. Default empty. The bytes are copied.
+ */
+quark_status_t quark_config_set_actor_default_state(quark_config_t *config,
+                                                    const char *actor_type,
+                                                    quark_bytes_view_t state);
+
+/**
+ * Describes a method, for `quark actors` and other tools. `signature` is free text such as `(item, quantity)`.
+ *
+ * With `interleaved`, requests for the method neither take nor wait for a turn: the request function runs
+ * concurrently with other functions of the same actor, so shared data needs a lock. The method sees the last
+ * stored state, and changes it with `quark_turn_ask`.
+ */
+quark_status_t quark_config_set_actor_method(quark_config_t *config,
+                                             const char *actor_type,
+                                             const char *method_name,
+                                             const char *signature,
+                                             bool interleaved);
+
+/**
+ * Sets the supervisor: the actor that is notified of failed turns, by one-way calls of its method
+ * `on_child_failure` with the arguments `["Type/id", "message"]`. If `supervisor_id` is NULL, the supervisor has the
+ * id of the actor that failed.
+ */
+quark_status_t quark_config_set_actor_supervisor(quark_config_t *config,
+                                                 const char *actor_type,
+                                                 const char *supervisor_type,
+                                                 const char *supervisor_id);
+
+/**
+ * Sets how many functions of the type may run at once: 1 to 1,024, default 32. An open turn whose function
+ * has returned does not count. No effect with a loop.
+ */
+quark_status_t quark_config_set_actor_threads(quark_config_t *config,
+                                              const char *actor_type,
+                                              uint32_t threads);
+
+/**
+ * Sets the store for the states, reminders, messages and keys of actors:
+ * `postgresql://USER@HOST/DATABASE` or `redis://HOST` (in any form that `quark_config_set_membership` accepts),
+ * `sqlite:PATH`, or `memory://NAME` for tests. Without a store, states live in memory and move with their actors. All silos of a
+ * cluster need the same store. See docs/STATE.md.
+ */
+quark_status_t quark_config_set_storage(quark_config_t *config,
+                                        const char *url);
+
+/**
+ * Sets the maximum size of an actor's state, in bytes. Default 1 MiB.
+ */
+quark_status_t quark_config_set_max_state(quark_config_t *config, size_t bytes);
+
+/**
+ * Describes a method like `quark_config_set_actor_method`, and makes it a job: long work that is started with
+ * `quark_turn_enqueue` and begins again after a crash, a move or a failure. The request function gets it like an
+ * interleaved method, on a thread that turns do not need. It ends with `quark_turn_reply`, or with
+ * `quark_turn_finish_job` in its last turn. A silo with jobs does not start without a store.
+ */
+quark_status_t quark_config_set_actor_job(quark_config_t *config,
+                                          const char *actor_type,
+                                          const char *method_name,
+                                          const char *signature);
+
+/**
+ * Sets how many jobs of the type a silo runs at once: 1 to 1,024, default 100.
+ */
+quark_status_t quark_config_set_actor_max_jobs(quark_config_t *config,
+                                               const char *actor_type,
+                                               uint32_t max_jobs);
+
+/**
+ * Sets how long the answer to a call with a key is remembered, in milliseconds. Default 72 hours.
+ */
+quark_status_t quark_config_set_actor_keep_keys_ms(quark_config_t *config,
+                                                   const char *actor_type,
+                                                   uint64_t time_ms);
+
+/**
+ * Sets how long after its first failure a message or job that still fails is set aside, in milliseconds. Default 24
+ * hours.
+ */
+quark_status_t quark_config_set_actor_give_up_after_ms(quark_config_t *config,
+                                                       const char *actor_type,
+                                                       uint64_t time_ms);
+
+/**
+ * Describes the next parameter of a method whose arguments are JSON. A repeated call with a key may then spell the
+ * same arguments in another way: by `name`, without those that equal their `default_value` (JSON), and with all lists
+ * within it in another order if the parameter `has_sets`; see `quark_config_set_actor_unordered` for a parameter that
+ * also has other lists. `name` and `default_value` may be NULL.
+ */
+quark_status_t quark_config_set_actor_parameter(quark_config_t *config,
+                                                const char *actor_type,
+                                                const char *method_name,
+                                                const char *name,
+                                                const char *default_value,
+                                                bool has_sets);
+
+/**
+ * Says that a list in the JSON arguments of a method is a set, whose order means nothing to a key. `place` is a JSON
+ * Pointer that begins with the position of the parameter, such as `/0/tags`. A step that is only an asterisk stands for
+ * all members or items. Within a parameter that has such places, the order of all other lists counts.
+ */
+quark_status_t quark_config_set_actor_unordered(quark_config_t *config,
+                                                const char *actor_type,
+                                                const char *method_name,
+                                                const char *place);
+
+/**
+ * Says that the actors of a type have this log. This is optional. Then a silo without a store for logs does not
+ * start, and followers of other names than those that were given are refused.
+ */
+quark_status_t quark_config_set_actor_log(quark_config_t *config,
+                                          const char *actor_type,
+                                          const char *name);
+
+/**
+ * The same as `quark_config_set_actor_log`, for a map.
+ */
+quark_status_t quark_config_set_actor_map(quark_config_t *config, const char *actor_type, const char *name);
+
+/* ==== Turns: state, timers, reminders and endings ================================================================== */
+
+/**
+ * Returns the actor's id; NULL for NULL.
+ */
+const char *quark_turn_actor_id(const quark_turn_t *turn);
+
+/**
+ * A member of a cluster: runs handlers, owns a part of the ring and calls actors. Thread-safe until
+ * `quark_silo_free`.
+ */
+typedef struct quark_silo_t quark_silo_t;
+
+/**
+ * Returns the silo that runs the actor, for calls and queries; NULL for NULL. It is valid as long as the turn, and as
+ * long as the actor's data. It is not the pointer from `quark_silo_start`: it cannot be stopped, drained or freed.
+ */
+const quark_silo_t *quark_turn_silo(const quark_turn_t *turn);
+
+/**
+ * Returns the method that a request, message, timer or reminder calls; an empty string for other turns;
+ * NULL for NULL. Only the actor's own timers, reminders and messages call methods whose names begin with `_`.
+ */
+const char *quark_turn_method_name(const quark_turn_t *turn);
+
+/**
+ * Returns the arguments; empty for timers, starts, ends and NULL.
+ */
+quark_bytes_view_t quark_turn_arguments(const quark_turn_t *turn);
+
+/**
+ * A received request. Its owner must consume it exactly once, with `quark_request_reply`,
+ * `quark_request_fail` or `quark_request_free`, and must not use it afterwards. It may be passed to another
+ * thread, but only one thread may use it at a time. Everything obtained from it is valid until it is
+ * consumed.
+ */
+typedef struct quark_request_t quark_request_t;
+
+/**
+ * Returns the request, to read its caller, deadline or trace, for example. It belongs to the turn: do not answer or
+ * free it. NULL for timers, starts, ends and NULL.
+ */
+const quark_request_t *quark_turn_request(const quark_turn_t *turn);
+
+/**
+ * Returns the name of the reminder that calls the method; NULL if none does. `due_ms` gets the time at which it was
+ * due, in Unix milliseconds, and `missed` the number of later occurrences that were missed. Both may be NULL.
+ */
+const char *quark_turn_reminder(const quark_turn_t *turn,
+                                int64_t *due_ms,
+                                uint64_t *missed);
+
+/**
+ * Returns whether the actor has a state. `state` receives the state set by this turn, or else the last
+ * stored state; `schema` receives its schema version. Both may be NULL. The view is valid until the turn
+ * sets another state.
+ */
+bool quark_turn_state(const quark_turn_t *turn, quark_bytes_view_t *state, uint32_t *schema);
+
+/**
+ * An error: a code, a message, and the delivery status of the request. Immutable; any thread may read it.
+ */
+typedef struct quark_error_t quark_error_t;
+
+/**
+ * Sets the state, which is stored before the reply is sent; that of an activation before the first method
+ * runs. It is copied. If the turn fails, the previous state is kept.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`, for example in an interleaved method.
+ */
+quark_status_t quark_turn_set_state(quark_turn_t *turn, quark_bytes_view_t state, quark_error_t **error);
+
+/**
+ * Immediately stores the state, reminders and messages that the turn has set. The turn continues; if it fails
+ * later, the actor returns to this state. If the state cannot be stored, the turn continues with the
+ * previous state. Blocks.
+ *
+ * Errors: `QUARK_CONFLICT`, `QUARK_STORAGE_UNAVAILABLE`, `QUARK_PAYLOAD_TOO_LARGE`, `QUARK_HANDLER_FAILED`
+ * (the turn was abandoned), and `QUARK_INVALID_ARGUMENT` in an activation, a deactivation, an interleaved
+ * method, a message, a call with a key or the last turn of a job. The last three then fail, unless they set their
+ * state again.
+ */
+quark_status_t quark_turn_save(quark_turn_t *turn,
+                               quark_error_t **error);
+
+/**
+ * Owned bytes, for example a reply. Immutable; free them with `quark_bytes_free`.
+ */
+typedef struct quark_bytes_t quark_bytes_t;
+
+/**
+ * Receives the outcome of an asynchronous call: either `reply` or `error`; the other is NULL. The callback
+ * must free whichever it gets.
+ */
+typedef void (*quark_reply_fn)(void *user_data, quark_bytes_t *reply, quark_error_t *error);
+
+/**
+ * The same as `quark_turn_save`, without waiting. `callback` gets an empty reply or the error. Do not use or end the
+ * turn until `callback` is called.
+ */
+quark_status_t quark_turn_save_async(quark_turn_t *turn,
+                                     quark_reply_fn callback,
+                                     void *user_data);
+
+/**
+ * Calls a method of the actor every `every_us` microseconds, as a turn, from the end of this turn until the
+ * actor ends. Replaces the method's timer. Ticks are skipped while an earlier tick is queued. A timer
+ * prevents the idle timeout only with `keep_alive`.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`, for example for an interleaved method or a job.
+ */
+quark_status_t quark_turn_set_timer(quark_turn_t *turn,
+                                    const char *method_name,
+                                    uint64_t every_us,
+                                    bool keep_alive,
+                                    quark_error_t **error);
+
+/**
+ * Cancels the timer of a method, if there is one.
+ */
+quark_status_t quark_turn_cancel_timer(quark_turn_t *turn, const char *method_name, quark_error_t **error);
+
+/**
+ * Calls a method of the actor after `after_ms`, and then every `every_ms` if that is not 0. The reminder is
+ * stored with the turn and fires even if the actor was deactivated or moved, or its silo was killed. It
+ * replaces any reminder with the same `name`; NULL stands for the method's name. `arguments` are copied.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`, for example if no store was set with `quark_config_set_storage`, and for an
+ * interleaved method or a job.
+ */
+quark_status_t quark_turn_remind(quark_turn_t *turn,
+                                 const char *method_name,
+                                 quark_bytes_view_t arguments,
+                                 uint64_t after_ms,
+                                 uint64_t every_ms,
+                                 const char *name,
+                                 quark_error_t **error);
+
+/**
+ * Cancels the reminder with this name, if there is one.
+ */
+quark_status_t quark_turn_cancel_reminder(quark_turn_t *turn, const char *name, quark_error_t **error);
+
+/**
+ * Deactivates the actor after this turn, if it succeeds. The state is kept.
+ */
+quark_status_t quark_turn_deactivate(quark_turn_t *turn);
+
+/**
+ * Deactivates the actor after this turn, if it succeeds, and deletes its state and reminders.
+ */
+quark_status_t quark_turn_delete(quark_turn_t *turn);
+
+/**
+ * Completes an activation. `actor` is passed to the type's functions, and may be NULL. Any thread; never blocks.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT` if the turn is not an activation; it then fails, and `actor` stays yours.
+ */
+quark_status_t quark_turn_activated(quark_turn_t *turn,
+                                    void *actor);
+
+/**
+ * Ends a turn: stores what it changed, then sends the reply, which is copied. Timers and deactivations have no
+ * caller; their payload is ignored. Any thread; never blocks.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`, in which case the turn fails.
+ */
+quark_status_t quark_turn_reply(quark_turn_t *turn,
+                                quark_bytes_view_t payload);
+
+/**
+ * Ends a turn with a refusal, not a failure: nothing that it set is stored, and the actor keeps its data,
+ * which the turn must have left unchanged. The caller gets `QUARK_HANDLER_FAILED` with this message and the
+ * machine-readable `data`. Both are copied. A call with a key remembers the refusal; a message or a job is set
+ * aside, or its `on_error` is sent. Any thread; never blocks.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`, in which case the turn fails.
+ */
+quark_status_t quark_turn_refuse(quark_turn_t *turn,
+                                 const char *message,
+                                 quark_bytes_view_t data);
+
+/**
+ * The same as `quark_turn_refuse`, for a refusal that no later attempt would change. A message or a job that passes it
+ * on is then given up at once, also if it has made its call without a key.
+ */
+quark_status_t quark_turn_refuse_explicitly(quark_turn_t *turn,
+                                            const char *message,
+                                            quark_bytes_view_t data);
+
+/**
+ * Ends a turn with a refusal, because a call that it made has failed with `cause`, which stays yours. The caller
+ * gets `QUARK_HANDLER_FAILED` with the same message. It can read the code with `quark_error_inner`; the data of a
+ * refusal reaches it unchanged. In a message, a job or a call with a key, this is a failure like
+ * `quark_turn_fail_unchanged`, because the next attempt may succeed, unless `cause` is an explicit refusal: one that a
+ * key has remembered, one from `quark_turn_refuse_explicitly`, or one with fields, as quark_json.hpp, Python and Rust
+ * make them. `QUARK_CONFLICT` and `QUARK_STORAGE_UNAVAILABLE` from the turn's own read of a log or a map reach the
+ * caller unchanged. Any thread; never blocks.
+ *
+ * Errors: as `quark_turn_refuse`.
+ */
+quark_status_t quark_turn_pass_on(quark_turn_t *turn,
+                                  const quark_error_t *cause);
+
+/**
+ * Ends a turn because the method does not exist or its arguments are wrong. The turn must not have changed
+ * the actor's data. The caller gets `QUARK_INVALID_ARGUMENT` with this message, which is copied. Any thread;
+ * never blocks.
+ *
+ * Errors: as `quark_turn_refuse`.
+ */
+quark_status_t quark_turn_reject(quark_turn_t *turn, const char *message);
+
+/**
+ * Ends a turn that failed. Nothing that it set is stored, and the actor ends; its next activation begins with the
+ * stored state. The caller gets `QUARK_HANDLER_FAILED` with this message, which is copied. Any thread; never blocks.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`; the turn has failed even then.
+ */
+quark_status_t quark_turn_fail(quark_turn_t *turn,
+                               const char *message);
+
+/**
+ * The same as `quark_turn_fail`, for a turn that has left the actor's data unchanged. With
+ * `QUARK_ON_FAILURE_RESUME`, the actor goes on.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`; the turn has failed even then.
+ */
+quark_status_t quark_turn_fail_unchanged(quark_turn_t *turn, const char *message);
+
+/**
+ * Frees a turn without ending it, which counts as a failure. NULL is allowed.
+ */
+void quark_turn_free(quark_turn_t *turn);
+
+/* ==== Messages, jobs and calls with a key ========================================================================== */
+
+/**
+ * A message that is yet to be enqueued. Everything it points to is copied before the function returns.
+ */
+typedef struct {
+    /**
+     * The receiver's type.
+     */
+    const char *actor_type;
+    /**
+     * The receiver's id. It need not exist yet.
+     */
+    const char *actor_id;
+    /**
+     * A method that takes a turn, or a job. Only the receiver itself may name one that begins with `_`.
+     */
+    const char *method_name;
+    /**
+     * The arguments.
+     */
+    quark_bytes_view_t arguments;
+} quark_letter_t;
+
+/**
+ * Sends a message or starts a job, as a part of this turn, activation or deactivation: it is stored with it, or not
+ * at all, and then takes effect once. Messages to one actor are handled in the order of their sending. Never blocks.
+ * See docs/MESSAGES.md.
+ *
+ * `on_error` may be NULL. It is sent if the message is refused or given up, instead of setting that aside. Its method
+ * gets the error from `quark_turn_cause`.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT` in an interleaved method or a job (see `quark_turn_ask`), without a store that
+ * keeps messages, and for a letter that could never be handled; `QUARK_PAYLOAD_TOO_LARGE` beyond 10,000 messages or
+ * 8 MiB in one turn. The turn goes on without the message, so end it with `quark_turn_fail`.
+ */
+quark_status_t quark_turn_enqueue(quark_turn_t *turn,
+                                  const quark_letter_t *letter,
+                                  const quark_letter_t *on_error,
+                                  quark_error_t **error);
+
+/**
+ * Sends a message or starts a job from outside of actors. Blocks until it is stored, once, for at most `timeout_ms`
+ * (0: the default timeout). `idempotency_key` may be NULL. Otherwise nothing is stored if a message for this actor
+ * and method has had that key. `quark_turn_enqueue` describes `on_error`.
+ *
+ * Errors: any status code. `QUARK_INVALID_ARGUMENT` within a turn (see `quark_turn_enqueue`), without a store that
+ * keeps messages, and for a letter that could never be handled.
+ */
+quark_status_t quark_silo_enqueue(const quark_silo_t *silo,
+                                  const quark_letter_t *letter,
+                                  const quark_letter_t *on_error,
+                                  const char *idempotency_key,
+                                  uint64_t timeout_ms,
+                                  quark_error_t **error);
+
+/**
+ * The same as `quark_silo_enqueue`, without waiting. `callback` is called exactly once, with an empty reply or the
+ * error. `quark_silo_call_async` describes it, and the errors of this function.
+ */
+quark_status_t quark_silo_enqueue_async(const quark_silo_t *silo,
+                                        const quark_letter_t *letter,
+                                        const quark_letter_t *on_error,
+                                        const char *idempotency_key,
+                                        uint64_t timeout_ms,
+                                        quark_reply_fn callback,
+                                        void *user_data);
+
+/**
+ * Calls actors without being a member of the cluster: it runs no handlers, does not listen and is not on the
+ * ring. Thread-safe until `quark_client_free`.
+ */
+typedef struct quark_client_t quark_client_t;
+
+/**
+ * The same as `quark_silo_enqueue`, for clients.
+ */
+quark_status_t quark_client_enqueue(const quark_client_t *client,
+                                    const quark_letter_t *letter,
+                                    const quark_letter_t *on_error,
+                                    const char *idempotency_key,
+                                    uint64_t timeout_ms,
+                                    quark_error_t **error);
+
+/**
+ * The same as `quark_silo_enqueue_async`, for clients.
+ */
+quark_status_t quark_client_enqueue_async(const quark_client_t *client,
+                                          const quark_letter_t *letter,
+                                          const quark_letter_t *on_error,
+                                          const char *idempotency_key,
+                                          uint64_t timeout_ms,
+                                          quark_reply_fn callback,
+                                          void *user_data);
+
+/**
+ * Returns an id that is unique in the cluster, and the same in each run of one message, job, call with a key or due
+ * reminder. Make the keys of nested calls from it. Every other turn has a new one. NULL for NULL.
+ */
+const char *quark_turn_operation_id(const quark_turn_t *turn);
+
+/**
+ * Returns 1, plus the earlier failures and counted crashes of a message or a job; 0 for NULL.
+ */
+uint32_t quark_turn_attempt(const quark_turn_t *turn);
+
+/**
+ * In a message that was the `on_error` of another, returns the error of that one, which you own. NULL otherwise.
+ */
+quark_error_t *quark_turn_cause(const quark_turn_t *turn);
+
+/**
+ * Returns true in a message, a job and a call with a key. There a refusal is final: it is remembered, or the message
+ * is set aside. So use `quark_turn_refuse` only if another attempt would not help. False for NULL.
+ */
+bool quark_turn_needs_explicit_refusal(const quark_turn_t *turn);
+
+/**
+ * Returns whether this run of a job was cancelled, by `quark_turn_cancel_jobs`, a move or a stop. It gets no more
+ * turns, its further calls fail with `QUARK_CANCELLED`, and it should end soon, in any way. False for other turns and for NULL.
+ */
+bool quark_turn_is_cancelled(const quark_turn_t *turn);
+
+/**
+ * Makes a turn from `quark_turn_ask` the last one of its job. If it is stored, the job never begins again.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT` in any other turn, and after `quark_turn_save`.
+ */
+quark_status_t quark_turn_finish_job(quark_turn_t *turn, quark_error_t **error);
+
+/**
+ * Cancels the actor's running job and drops those that wait, if this turn succeeds.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT` in an interleaved method or a job.
+ */
+quark_status_t quark_turn_cancel_jobs(quark_turn_t *turn, quark_error_t **error);
+
+/**
+ * Lets an interleaved method change its actor: waits for a turn, wherever the actor is now. `function` gets
+ * `user_data` and that turn, on a thread of the type, and ends it like any other. Blocks until the changes are
+ * stored. See `quark_turn_is_loan`.
+ *
+ * Errors: `QUARK_HANDLER_FAILED` if the turn was refused, failed or took too long; `QUARK_ACTIVATION_FAILED` if the
+ * actor gives no turn, as after its deletion; `QUARK_REENTRANT`, also within the method's own turn; `QUARK_CONFLICT`,
+ * `QUARK_STORAGE_UNAVAILABLE`,
+ * `QUARK_PAYLOAD_TOO_LARGE`; those of a call if the actor has moved; and `QUARK_INVALID_ARGUMENT` if `turn` is not
+ * that of an interleaved method.
+ */
+quark_status_t quark_turn_ask(quark_turn_t *turn,
+                              quark_turn_fn function,
+                              void *user_data,
+                              quark_error_t **error);
+
+/**
+ * The same as `quark_turn_ask`, without waiting. `callback` gets `user_data` too, with the payload that `function`
+ * gave to `quark_turn_reply`, or the error. Do not use or end `turn` until `callback` is called.
+ */
+quark_status_t quark_turn_ask_async(quark_turn_t *turn,
+                                    quark_turn_fn function,
+                                    quark_reply_fn callback,
+                                    void *user_data);
+
+/**
+ * Returns whether this is a turn from `quark_turn_ask` for a method whose activation has ended. The actor's data is
+ * then out of date: the turn must begin with `quark_turn_state`. False for NULL.
+ */
+bool quark_turn_is_loan(const quark_turn_t *turn);
+
+/**
+ * Calls an actor like `quark_silo_call`, so that the call takes effect once. Quark repeats it after crashes and
+ * outages of the store, until `timeout_ms` has passed. The actor remembers its reply or refusal, and gives it to
+ * later calls of the method with the same `idempotency_key`: 1 to 1,024 bytes without control characters. With
+ * NULL, Quark makes a key that lasts for this call. See docs/MESSAGES.md.
+ *
+ * Errors: any status code. `QUARK_INVALID_ARGUMENT` for a handler, for an actor without a store, and for a key that
+ * was used with other arguments.
+ */
+quark_status_t quark_silo_call_with_key(const quark_silo_t *silo,
+                                        const char *idempotency_key,
+                                        const char *actor_type,
+                                        const char *actor_id,
+                                        const char *method_name,
+                                        quark_bytes_view_t payload,
+                                        uint64_t timeout_ms,
+                                        quark_bytes_t **reply,
+                                        quark_error_t **error);
+
+/**
+ * Handle of an asynchronous call, which can be cancelled. It may be freed at any time without affecting the
+ * call.
+ */
+typedef struct quark_call_t quark_call_t;
+
+/**
+ * The same as `quark_silo_call_with_key`, without waiting. `quark_silo_call_async` describes `callback`, `call` and
+ * the errors.
+ */
+quark_status_t quark_silo_call_with_key_async(const quark_silo_t *silo,
+                                              const char *idempotency_key,
+                                              const char *actor_type,
+                                              const char *actor_id,
+                                              const char *method_name,
+                                              quark_bytes_view_t payload,
+                                              uint64_t timeout_ms,
+                                              quark_reply_fn callback,
+                                              void *user_data,
+                                              quark_call_t **call);
+
+/**
+ * The same as `quark_silo_call_with_key`, for clients.
+ */
+quark_status_t quark_client_call_with_key(const quark_client_t *client,
+                                          const char *idempotency_key,
+                                          const char *actor_type,
+                                          const char *actor_id,
+                                          const char *method_name,
+                                          quark_bytes_view_t payload,
+                                          uint64_t timeout_ms,
+                                          quark_bytes_t **reply,
+                                          quark_error_t **error);
+
+/**
+ * The same as `quark_silo_call_with_key_async`, for clients.
+ */
+quark_status_t quark_client_call_with_key_async(const quark_client_t *client,
+                                                const char *idempotency_key,
+                                                const char *actor_type,
+                                                const char *actor_id,
+                                                const char *method_name,
+                                                quark_bytes_view_t payload,
+                                                uint64_t timeout_ms,
+                                                quark_reply_fn callback,
+                                                void *user_data,
+                                                quark_call_t **call);
+
+/* ==== Logs and maps ================================================================================================ */
+
+/**
+ * Adds an entry to the actor's log `name`, as a part of this turn, activation or deactivation: it is stored with it,
+ * or not at all. `value` is copied, and `schema`, the version of its structure, is stored with it; use 1 at first.
+ * `position` gets the entry's position, from 0, and may be NULL. Never blocks. See docs/COLLECTIONS.md.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT` in an interleaved method or a job (see `quark_turn_ask`), without a store that
+ * keeps logs and maps, and for the name of a map; `QUARK_PAYLOAD_TOO_LARGE` for a value beyond `max_state`, and after
+ * 10,000 items or 8 MiB in one turn. The turn goes on without the entry, so end it with `quark_turn_pass_on`.
+ */
+quark_status_t quark_turn_log_append(quark_turn_t *turn,
+                                     const char *name,
+                                     quark_bytes_view_t value,
+                                     uint32_t schema,
+                                     uint64_t *position,
+                                     quark_error_t **error);
+
+/**
+ * Drops the entries before a position, as a part of this turn. The others keep their positions. Never blocks.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT` as for `quark_turn_log_append`, and if `before` is beyond the end.
+ */
+quark_status_t quark_turn_log_trim(quark_turn_t *turn,
+                                   const char *name,
+                                   uint64_t before,
+                                   quark_error_t **error);
+
+/**
+ * Gives the position of a log's first entry in `start`, and that of the next one in `end`. Both may be NULL. Never
+ * blocks.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT` without a store that keeps logs and maps, and for the name of a map.
+ */
+quark_status_t quark_turn_log_positions(const quark_turn_t *turn,
+                                        const char *name,
+                                        uint64_t *start,
+                                        uint64_t *end,
+                                        quark_error_t **error);
+
+/**
+ * The items that a read has found. Immutable; free them with `quark_items_free`.
+ */
+typedef struct quark_items_t quark_items_t;
+
+/**
+ * Reads up to `limit` entries, at most 10,000, from the position `start` on. You own `items`. A turn reads its own
+ * writes; an interleaved method or a job reads what is stored. Blocks.
+ *
+ * Errors: `QUARK_REENTRANT` in a callback of an event loop; `QUARK_INVALID_ARGUMENT` as for
+ * `quark_turn_log_positions`, and if `start` is trimmed or beyond the end (see `quark_error_log_begins`);
+ * `QUARK_PAYLOAD_TOO_LARGE` beyond 64 MiB; `QUARK_STORAGE_UNAVAILABLE`; `QUARK_CONFLICT` if another activation has
+ * written. End the turn with `quark_turn_pass_on`, so that a call with a key is repeated after the last two.
+ */
+quark_status_t quark_turn_log_read(const quark_turn_t *turn,
+                                   const char *name,
+                                   uint64_t start,
+                                   size_t limit,
+                                   quark_items_t **items,
+                                   quark_error_t **error);
+
+/**
+ * Receives the outcome of a read: either `items` or `error`; the other is NULL. The callback must free whichever it
+ * gets.
+ */
+typedef void (*quark_items_fn)(void *user_data, quark_items_t *items, quark_error_t *error);
+
+/**
+ * The same as `quark_turn_log_read`, without waiting. The read sees the turn's writes up to now. If this returns
+ * `QUARK_OK`, `callback` is called exactly once, where those of calls are, and may go on with the turn and end it.
+ * It also gets the errors about other arguments than `turn` and `callback`.
+ */
+quark_status_t quark_turn_log_read_async(const quark_turn_t *turn,
+                                         const char *name,
+                                         uint64_t start,
+                                         size_t limit,
+                                         quark_items_fn callback,
+                                         void *user_data);
+
+/**
+ * Reads the last `limit` entries, the oldest first. `quark_turn_log_read` describes the rest.
+ */
+quark_status_t quark_turn_log_last(const quark_turn_t *turn,
+                                   const char *name,
+                                   size_t limit,
+                                   quark_items_t **items,
+                                   quark_error_t **error);
+
+/**
+ * The same as `quark_turn_log_last`, without waiting. `quark_turn_log_read_async` describes `callback`.
+ */
+quark_status_t quark_turn_log_last_async(const quark_turn_t *turn,
+                                         const char *name,
+                                         size_t limit,
+                                         quark_items_fn callback,
+                                         void *user_data);
 
 /**
  * A text or an integer: the key of a map, or a member of a tuple that is one.
@@ -553,213 +1056,6 @@ typedef struct {
 } quark_key_t;
 
 /**
- * An entry of a log, a pair of a map, or the state of an actor. It belongs to its `quark_items_t`.
- */
-typedef struct {
-    /**
-     * The value, in the encoding of the actor's type.
-     */
-    quark_bytes_view_t value;
-    /**
-     * The schema with which it was written.
-     */
-    uint32_t schema;
-    /**
-     * For `quark_turn_log_read` and followers, the entry's position. Otherwise 0.
-     */
-    uint64_t position;
-    /**
-     * For `quark_turn_map_items`, the key. Otherwise it has no parts.
-     */
-    quark_key_t key;
-    /**
-     * For states, the actor's id. Otherwise NULL.
-     */
-    const char *actor_id;
-} quark_item_t;
-
-/**
- * Receives a log message. `target` is `quark::silo`, `quark::membership`, `quark::link` or `quark::handler`.
- * `message` ends with the fields of the event as ` key=value`. Both are valid until the callback returns.
- */
-typedef void (*quark_log_fn)(void *user_data, int32_t level, const char *target, const char *message);
-
-/**
- * Releases the `user_data` of a callback. Runs exactly once for each call to which it was passed, even a
- * failed one, and never before the last callback with this `user_data` has returned. May be NULL.
- */
-typedef void (*quark_finalizer_fn)(void *user_data);
-
-/**
- * Provides credentials for a server. Writes a user name and a password, each NUL-terminated, into buffers of
- * `QUARK_CREDENTIAL_BYTES` bytes. Both are empty initially; an empty user means the default user. Returns
- * false if there are no credentials; the connection is then retried later.
- */
-typedef bool (*quark_credentials_fn)(void *user_data, char *user, char *password);
-
-/**
- * Starts an actor whose first request has arrived: creates its data, from `quark_turn_state` if a state was
- * stored, and ends the turn with `quark_turn_activated`. `user_data` is the pointer given to
- * `quark_config_set_actor`.
- */
-typedef void (*quark_activate_fn)(void *user_data, quark_turn_t *turn);
-
-/**
- * Handles a request, a timer or a reminder of an actor. The function owns the turn and must end it with
- * `quark_turn_reply`, `quark_turn_refuse` or `quark_turn_fail`, now or later, from any thread. `actor` is the
- * data given to `quark_turn_activated`.
- */
-typedef void (*quark_turn_fn)(void *actor, quark_turn_t *turn);
-
-/**
- * Deactivates an actor after its last turn; `reason` is a `QUARK_END_...` constant. May set a final state.
- * Ends the turn with `quark_turn_reply`. The next request of the actor is handled afterwards, here or on
- * another silo.
- */
-typedef void (*quark_deactivate_fn)(void *actor, quark_turn_t *turn, int32_t reason);
-
-/**
- * The functions of an actor type. All but `request` may be NULL.
- *
- * An actor has one turn at a time: each begins when the previous turn has ended and its state is stored.
- * Turns of different actors run at the same time, on different threads, unless the config has a loop. An
- * actor's own data therefore needs no lock; data shared between actors does.
- */
-typedef struct {
-    /**
-     * Activates an actor. Without it, the data of all actors is NULL.
-     */
-    quark_activate_fn activate;
-    /**
-     * Handles requests, timers and reminders.
-     */
-    quark_turn_fn request;
-    /**
-     * Deactivates an actor.
-     */
-    quark_deactivate_fn deactivate;
-    /**
-     * Frees the data of an actor. Called once, when no open turn uses the data any more. The next activation of the
-     * actor may have begun by then, so use `deactivate` to release resources that the next activation needs.
-     */
-    quark_finalizer_fn free;
-} quark_actor_functions_t;
-
-/**
- * Handles a request. The callback owns the request and must end it with `quark_request_reply`,
- * `quark_request_fail` or `quark_request_free`, now or later, from any thread.
- */
-typedef void (*quark_request_fn)(void *user_data, quark_request_t *request);
-
-/**
- * Handles 1 to `QUARK_MAX_BATCH` requests that were waiting, in order of arrival. The callback owns each of
- * them, as in `quark_request_fn`. The array is valid until the callback returns.
- */
-typedef void (*quark_request_batch_fn)(void *user_data, quark_request_t *const *requests, size_t count);
-
-/**
- * The outcome of one asynchronous call.
- */
-typedef struct {
-    /**
-     * The `user_data` passed to the call.
-     */
-    void *user_data;
-    /**
-     * The reply, or NULL. Owned by the callback, which must free it.
-     */
-    quark_bytes_t *reply;
-    /**
-     * The error, or NULL. Owned by the callback, which must free it.
-     */
-    quark_error_t *error;
-} quark_ending_t;
-
-/**
- * Receives the outcomes of 1 to `QUARK_MAX_BATCH` asynchronous calls, in order of completion. `user_data` is
- * the pointer given to `quark_config_set_ending_batch_callback`. The array is valid until the callback
- * returns.
- */
-typedef void (*quark_ending_batch_fn)(void *user_data, const quark_ending_t *endings, size_t count);
-
-/**
- * Called when a silo joined, left or changed; `kind` is a `QUARK_SILO_...` constant such as
- * `QUARK_SILO_JOINED`. `silo` is valid until the callback returns.
- */
-typedef void (*quark_membership_fn)(void *user_data, int32_t kind, const quark_silo_info_t *silo);
-
-/**
- * The ranges of the ring that a silo gained and lost since the last callback. Release what was lost before
- * taking what was gained: positions that were lost and regained, perhaps after another silo had owned them,
- * are in both.
- */
-typedef struct {
-    /**
-     * The version of the view after the change.
-     */
-    uint64_t view_version;
-    /**
-     * Positions owned at the last callback and lost since, even if regained.
-     */
-    const quark_hash_ranges_t *lost;
-    /**
-     * Positions owned now that were gained, or lost and regained, since the last callback.
-     */
-    const quark_hash_ranges_t *gained;
-    /**
-     * All positions owned now.
-     */
-    const quark_hash_ranges_t *owned;
-} quark_ownership_change_t;
-
-/**
- * Called when a silo gains or loses ranges. `change` and its ranges are valid until the callback returns.
- */
-typedef void (*quark_ownership_fn)(void *user_data, const quark_ownership_change_t *change);
-
-/**
- * Chooses the silo for a call to an actor. `silos` has the silos that serve the type, at least one;
- * `local_id` is the id of the calling silo or client.
- *
- * On success, writes the id of the chosen silo to `chosen`, NUL-terminated and within
- * `QUARK_PLACEMENT_BYTES` bytes, and returns true. `chosen` is empty initially, which means that no silo was
- * chosen. On failure, writes an error message to `chosen` and returns false. All pointers are valid until
- * the callback returns.
- */
-typedef bool (*quark_placement_fn)(void *user_data,
-                                   const char *actor_type,
-                                   const char *actor_id,
-                                   const quark_silo_list_t *silos,
-                                   const char *local_id,
-                                   char *chosen);
-
-/**
- * A range of ring positions from `first` to `last`, both inclusive; `first <= last`.
- */
-typedef struct {
-    /**
-     * The first position.
-     */
-    uint32_t first;
-    /**
-     * The last position.
-     */
-    uint32_t last;
-} quark_hash_range_t;
-
-/**
- * Receives the outcome of an asynchronous call: either `reply` or `error`; the other is NULL. The callback
- * must free whichever it gets.
- */
-typedef void (*quark_reply_fn)(void *user_data, quark_bytes_t *reply, quark_error_t *error);
-
-/**
- * Receives the outcome of a read: either `items` or `error`; the other is NULL. The callback must free whichever it
- * gets.
- */
-typedef void (*quark_items_fn)(void *user_data, quark_items_t *items, quark_error_t *error);
-
-/**
  * The pairs of a map to read. With all fields 0, these are all.
  */
 typedef struct {
@@ -786,9 +1082,535 @@ typedef struct {
 } quark_key_range_t;
 
 /**
- * The callback of `quark_context_run`.
+ * Sets a value of the actor's map `name`, as a part of this turn, activation or deactivation. Never blocks.
+ * `quark_turn_log_append` describes `value`, `schema` and the errors.
  */
-typedef void (*quark_work_fn)(void *user_data);
+quark_status_t quark_turn_map_set(quark_turn_t *turn,
+                                  const char *name,
+                                  quark_key_t key,
+                                  quark_bytes_view_t value,
+                                  uint32_t schema,
+                                  quark_error_t **error);
+
+/**
+ * Removes a key, if it is there, like `quark_turn_map_set`.
+ */
+quark_status_t quark_turn_map_remove(quark_turn_t *turn,
+                                     const char *name,
+                                     quark_key_t key,
+                                     quark_error_t **error);
+
+/**
+ * Removes all keys, like `quark_turn_map_set`. The cost does not depend on their number.
+ */
+quark_status_t quark_turn_map_clear(quark_turn_t *turn, const char *name, quark_error_t **error);
+
+/**
+ * Reads the value of a key: `items` has one item, or none. `quark_turn_log_read` describes the rest.
+ */
+quark_status_t quark_turn_map_get(const quark_turn_t *turn,
+                                  const char *name,
+                                  quark_key_t key,
+                                  quark_items_t **items,
+                                  quark_error_t **error);
+
+/**
+ * The same as `quark_turn_map_get`, without waiting. `quark_turn_log_read_async` describes `callback`.
+ */
+quark_status_t quark_turn_map_get_async(const quark_turn_t *turn,
+                                        const char *name,
+                                        quark_key_t key,
+                                        quark_items_fn callback,
+                                        void *user_data);
+
+/**
+ * Reads pairs in the order of their keys. `quark_turn_log_read` describes the rest.
+ */
+quark_status_t quark_turn_map_items(const quark_turn_t *turn,
+                                    const char *name,
+                                    quark_key_range_t range,
+                                    quark_items_t **items,
+                                    quark_error_t **error);
+
+/**
+ * The same as `quark_turn_map_items`, without waiting. `quark_turn_log_read_async` describes `callback`.
+ */
+quark_status_t quark_turn_map_items_async(const quark_turn_t *turn,
+                                          const char *name,
+                                          quark_key_range_t range,
+                                          quark_items_fn callback,
+                                          void *user_data);
+
+/**
+ * An entry of a log, a pair of a map, or the state of an actor. It belongs to its `quark_items_t`.
+ */
+typedef struct {
+    /**
+     * The value, in the encoding of the actor's type.
+     */
+    quark_bytes_view_t value;
+    /**
+     * The schema with which it was written.
+     */
+    uint32_t schema;
+    /**
+     * For `quark_turn_log_read` and followers, the entry's position. Otherwise 0.
+     */
+    uint64_t position;
+    /**
+     * For `quark_turn_map_items`, the key. Otherwise it has no parts.
+     */
+    quark_key_t key;
+    /**
+     * For states, the actor's id. Otherwise NULL.
+     */
+    const char *actor_id;
+} quark_item_t;
+
+/**
+ * Returns the number of items; 0 for NULL.
+ */
+size_t quark_items_count(const quark_items_t *items);
+
+/**
+ * Returns an item, valid until `quark_items_free`; NULL beyond the last one, and for NULL.
+ */
+const quark_item_t *quark_items_at(const quark_items_t *items, size_t index);
+
+/**
+ * Returns the encoding of a page from `quark_pages_next`, for example `"json"`; an empty string for other items;
+ * NULL for NULL.
+ */
+const char *quark_items_encoding(const quark_items_t *items);
+
+/**
+ * Frees items. NULL is allowed.
+ */
+void quark_items_free(quark_items_t *items);
+
+/**
+ * Returns whether an error is about entries that a log does not have: they were trimmed, belong to an earlier life of
+ * the actor, were lost by the store, or lie beyond the end. Then `position`, which may be NULL, gets the position at
+ * which the log now begins. False for NULL.
+ */
+bool quark_error_log_begins(const quark_error_t *error,
+                            uint64_t *position);
+
+/**
+ * The entries of a log that is followed, or the states of a type, in pages. They are fetched only while the program
+ * asks for them. Only one thread may use this object at a time.
+ */
+typedef struct quark_pages_t quark_pages_t;
+
+/**
+ * Follows the log `name` of an actor: `pages` gives each entry once and in order, after it is stored, through moves,
+ * restarts and crashes. It begins at the position `start`; with `is_from_end`, with the last `start` entries that
+ * exist, so 0 gives only new ones. A name that begins with `_` cannot be followed. Never blocks: most errors come with
+ * the first page. `timeout_ms` limits the wait for the first answer (0: the default timeout).
+ */
+quark_status_t quark_silo_follow(const quark_silo_t *silo,
+                                 const char *actor_type,
+                                 const char *actor_id,
+                                 const char *name,
+                                 uint64_t start,
+                                 bool is_from_end,
+                                 uint64_t timeout_ms,
+                                 quark_pages_t **pages,
+                                 quark_error_t **error);
+
+/**
+ * The same as `quark_silo_follow`, for clients.
+ */
+quark_status_t quark_client_follow(const quark_client_t *client,
+                                   const char *actor_type,
+                                   const char *actor_id,
+                                   const char *name,
+                                   uint64_t start,
+                                   bool is_from_end,
+                                   uint64_t timeout_ms,
+                                   quark_pages_t **pages,
+                                   quark_error_t **error);
+
+/**
+ * Lists the stored states of a type, without starting the actors. It is no snapshot. Never blocks: most errors come
+ * with the first page. `timeout_ms` limits the wait for each page (0: the default timeout).
+ */
+quark_status_t quark_silo_states(const quark_silo_t *silo,
+                                 const char *actor_type,
+                                 uint64_t timeout_ms,
+                                 quark_pages_t **pages,
+                                 quark_error_t **error);
+
+/**
+ * The same as `quark_silo_states`, for clients.
+ */
+quark_status_t quark_client_states(const quark_client_t *client,
+                                   const char *actor_type,
+                                   uint64_t timeout_ms,
+                                   quark_pages_t **pages,
+                                   quark_error_t **error);
+
+/**
+ * Finds the place of a follower now, not with its first page, so that it misses no entry that is added from now on.
+ * `position` gets that of its next entry, or 0 for states, and may be NULL. Blocks.
+ *
+ * Errors: as `quark_pages_next`.
+ */
+quark_status_t quark_pages_begin(const quark_pages_t *pages,
+                                 uint64_t *position,
+                                 quark_error_t **error);
+
+/**
+ * Waits for the next page, which you own. One without items marks the end: of the states, or of a log whose actor was
+ * deleted. Blocks, for at most `timeout_ms` unless that is 0.
+ *
+ * Errors: `QUARK_TIMEOUT`, after which you can ask again and miss nothing; `QUARK_REENTRANT` in a callback of an event
+ * loop; `QUARK_INVALID_ARGUMENT` without a store, for a log that cannot be followed, and if it does not go on at this
+ * position (see `quark_error_log_begins`); those of a call, until a follower has had its first answer.
+ */
+quark_status_t quark_pages_next(const quark_pages_t *pages,
+                                uint64_t timeout_ms,
+                                quark_items_t **items,
+                                quark_error_t **error);
+
+/**
+ * Asks for the next page without waiting. If this returns `QUARK_OK`, `callback` is called exactly once, where those of
+ * calls are. Wait for it before asking for another page.
+ */
+quark_status_t quark_pages_next_async(const quark_pages_t *pages,
+                                      quark_items_fn callback,
+                                      void *user_data);
+
+/**
+ * Frees pages. A callback that waits for the next one gets `QUARK_CANCELLED`. NULL is allowed.
+ */
+void quark_pages_free(quark_pages_t *pages);
+
+/* ==== Starting silos and clients, and calling actors =============================================================== */
+
+/**
+ * Creates a config with default settings. `silo_id` is 1 to 255 bytes of UTF-8 without control characters,
+ * checked at the start. With NULL, a silo generates its id, as clients do, and a membership only observes.
+ */
+quark_config_t *quark_config_new(const char *silo_id);
+
+/**
+ * Frees a config. Objects started from it keep running. NULL is allowed.
+ */
+void quark_config_free(quark_config_t *config);
+
+/**
+ * Changes the settings whose environment variables are set, such as `QUARK_MEMBERSHIP`;
+ * docs/CONFIGURATION.md lists them. `QUARK_SILO_ID` applies only if the config has no id. Setters that are
+ * called later take precedence.
+ */
+quark_status_t quark_config_from_env(quark_config_t *config);
+
+/**
+ * Starts a silo. When this returns, the silo listens, has joined the cluster and is in its own view. Blocks,
+ * at most for the start timeout of the config. You keep the config; later changes to it do not affect the
+ * silo.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_ADDRESS_IN_USE`, `QUARK_MEMBERSHIP_UNAVAILABLE`,
+ * `QUARK_ID_IN_USE`, `QUARK_INCOMPATIBLE`, `QUARK_OVERLOADED` (no thread can be created),
+ * `QUARK_NOT_RUNNING` (in a child that was forked while Quark ran).
+ */
+quark_status_t quark_silo_start(const quark_config_t *config, quark_silo_t **silo, quark_error_t **error);
+
+/**
+ * Leaves the cluster: notifies the others, answers received requests, and waits for running callbacks,
+ * including those for ownership, for at most `drain_ms` (0: not at all). Calls still in progress then fail
+ * with `QUARK_CONNECTION_LOST` if their request had been sent, else with `QUARK_NOT_RUNNING`, as do all
+ * later calls.
+ *
+ * Stopping twice has no effect. Blocks; inside a callback of this silo it returns at once, and the silo
+ * stops after the callback has returned.
+ */
+quark_status_t quark_silo_stop(quark_silo_t *silo, uint64_t drain_ms, quark_error_t **error);
+
+/**
+ * Frees a silo. Without a previous stop it disappears as in a crash, which the other silos have to detect.
+ * Blocks until running callbacks have returned and the finalizers have run; inside a callback of this silo
+ * it returns at once, and all of this happens after the callback has returned. NULL is allowed.
+ */
+void quark_silo_free(quark_silo_t *silo);
+
+/**
+ * Calls an actor, wherever it lives, and waits for the reply, which you own. Blocks for at most `timeout_ms`
+ * (0: the default timeout). May be called from any thread and from callbacks, even to call the silo itself
+ * or the actor whose request is being handled.
+ *
+ * Errors: any status code. If the handler failed, `QUARK_HANDLER_FAILED` with its message.
+ */
+quark_status_t quark_silo_call(const quark_silo_t *silo,
+                               const char *actor_type,
+                               const char *actor_id,
+                               const char *method_name,
+                               quark_bytes_view_t payload,
+                               uint64_t timeout_ms,
+                               quark_bytes_t **reply,
+                               quark_error_t **error);
+
+/**
+ * Calls an actor without waiting. Never blocks. `callback` is called exactly once with the outcome, on a
+ * callback thread of the silo, even if an argument is invalid. If it is NULL, the outcome goes to the
+ * callback set with `quark_config_set_ending_batch_callback`, together with `user_data`.
+ *
+ * `call` may be NULL. Otherwise it receives a handle that can cancel the call and must be freed, or NULL if
+ * an argument is invalid. The callback may run before `call` is written.
+ *
+ * Errors, after which no callback is called: `QUARK_INVALID_ARGUMENT` if `silo` is NULL or there is no
+ * callback; `QUARK_NOT_RUNNING` in a forked child.
+ */
+quark_status_t quark_silo_call_async(const quark_silo_t *silo,
+                                     const char *actor_type,
+                                     const char *actor_id,
+                                     const char *method_name,
+                                     quark_bytes_view_t payload,
+                                     uint64_t timeout_ms,
+                                     quark_reply_fn callback,
+                                     void *user_data,
+                                     quark_call_t **call);
+
+/**
+ * Sends a one-way request. Returns once it is queued on a live link to the owner or in the silo's own inbox.
+ * The handler gets it at most once; later failures are not reported. Blocks for at most `timeout_ms` (0: the
+ * default timeout).
+ */
+quark_status_t quark_silo_notify(const quark_silo_t *silo,
+                                 const char *actor_type,
+                                 const char *actor_id,
+                                 const char *method_name,
+                                 quark_bytes_view_t payload,
+                                 uint64_t timeout_ms,
+                                 quark_error_t **error);
+
+/**
+ * A message. Fields are identified by their numbers on the wire (`QUARK_ENVELOPE_...`); an empty string or 0
+ * means absent. Not thread-safe. Free it with `quark_envelope_free`.
+ */
+typedef struct quark_envelope_t quark_envelope_t;
+
+/**
+ * Sends a request envelope and waits for the response envelope, which you own. Use it to set a correlation
+ * id, message id or trace yourself. The request is copied. An error from the handler is returned as a
+ * response (`QUARK_ENVELOPE_IS_ERROR`). A one-way envelope is sent as with `quark_silo_notify`, and
+ * `response` is set to NULL. Blocks for at most `timeout_ms` (0: the default timeout).
+ */
+quark_status_t quark_silo_send(const quark_silo_t *silo,
+                               const quark_envelope_t *envelope,
+                               uint64_t timeout_ms,
+                               quark_envelope_t **response,
+                               quark_error_t **error);
+
+/**
+ * Gets the id of the silo that owns an actor on the ring of the current view, to be freed with
+ * `quark_string_free`; NULL if no silo serves the type. Never blocks.
+ */
+quark_status_t quark_silo_owner(const quark_silo_t *silo,
+                                const char *actor_type,
+                                const char *actor_id,
+                                char **owner,
+                                quark_error_t **error);
+
+/**
+ * Silos of one view, sorted by id unless documented otherwise. Immutable; free it with
+ * `quark_silo_list_free`.
+ */
+typedef struct quark_silo_list_t quark_silo_list_t;
+
+/**
+ * Gets the silos of the current view, including this one. Free the list with `quark_silo_list_free`. Never
+ * blocks.
+ */
+quark_status_t quark_silo_silos(const quark_silo_t *silo, quark_silo_list_t **silos, quark_error_t **error);
+
+/**
+ * Returns the version of the current view, which grows by one with each change. 0 for NULL and in a forked
+ * child.
+ */
+uint64_t quark_silo_view_version(const quark_silo_t *silo);
+
+/**
+ * Gets the metrics of the silo in the Prometheus text format, to be freed with `quark_bytes_free`. Never
+ * blocks. See docs/MONITORING.md.
+ */
+quark_status_t quark_silo_metrics(const quark_silo_t *silo, quark_bytes_t **text, quark_error_t **error);
+
+/**
+ * Returns the endpoint of the HTTP server, with the real port. Valid as long as the silo; NULL without
+ * `quark_config_set_http`.
+ */
+const char *quark_silo_http_endpoint(const quark_silo_t *silo);
+
+/**
+ * Waits until the silo `silo_id` is active in this silo's view, for at most `timeout_ms` (0: 30 s). Use it
+ * to make sure that calls are routed to a new silo.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_TIMEOUT`, `QUARK_NOT_RUNNING`.
+ */
+quark_status_t quark_silo_wait_for(const quark_silo_t *silo,
+                                   const char *silo_id,
+                                   uint64_t timeout_ms,
+                                   quark_error_t **error);
+
+/**
+ * For tests: waits until no message or job in the silo's store is due or running, for at most `timeout_ms` (0: 30 s).
+ * Those that have failed wait for the clock; see `quark_test_network_advance`. Call it on a thread that does not run
+ * `quark_loop_run`.
+ *
+ * Errors: `QUARK_HANDLER_FAILED` if one was set aside; `QUARK_NO_SILO` if no silo runs the type of one;
+ * `QUARK_TIMEOUT`, `QUARK_STORAGE_UNAVAILABLE`, `QUARK_NOT_RUNNING`; `QUARK_INVALID_ARGUMENT` if the silo has no
+ * actors with a store.
+ */
+quark_status_t quark_silo_settle(const quark_silo_t *silo,
+                                 uint64_t timeout_ms,
+                                 quark_error_t **error);
+
+/**
+ * Returns whether the silo was started and not stopped. False for NULL.
+ */
+bool quark_silo_is_running(const quark_silo_t *silo);
+
+/**
+ * Returns the silo's id, valid as long as the silo; NULL for NULL.
+ */
+const char *quark_silo_id(const quark_silo_t *silo);
+
+/**
+ * Returns the endpoint that others dial, with the real port. Valid as long as the silo; NULL for NULL.
+ */
+const char *quark_silo_endpoint(const quark_silo_t *silo);
+
+/**
+ * Starts a client. Its id is `client:` followed by a UUID; the config needs none. Blocks, at most for the
+ * start timeout of the config. You keep the config.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_MEMBERSHIP_UNAVAILABLE`, `QUARK_OVERLOADED` (no thread can be
+ * created), `QUARK_NOT_RUNNING` (in a child that was forked while Quark ran).
+ */
+quark_status_t quark_client_start(const quark_config_t *config,
+                                  quark_client_t **client,
+                                  quark_error_t **error);
+
+/**
+ * Waits at most `drain_ms` (0: not at all) for calls in progress, then stops as described for
+ * `quark_silo_stop`.
+ */
+quark_status_t quark_client_stop(quark_client_t *client, uint64_t drain_ms, quark_error_t **error);
+
+/**
+ * Frees a client like `quark_silo_free`. NULL is allowed.
+ */
+void quark_client_free(quark_client_t *client);
+
+/**
+ * As `quark_silo_call`.
+ */
+quark_status_t quark_client_call(const quark_client_t *client,
+                                 const char *actor_type,
+                                 const char *actor_id,
+                                 const char *method_name,
+                                 quark_bytes_view_t payload,
+                                 uint64_t timeout_ms,
+                                 quark_bytes_t **reply,
+                                 quark_error_t **error);
+
+/**
+ * As `quark_silo_call_async`; the callback runs on one of the client's callback threads.
+ */
+quark_status_t quark_client_call_async(const quark_client_t *client,
+                                       const char *actor_type,
+                                       const char *actor_id,
+                                       const char *method_name,
+                                       quark_bytes_view_t payload,
+                                       uint64_t timeout_ms,
+                                       quark_reply_fn callback,
+                                       void *user_data,
+                                       quark_call_t **call);
+
+/**
+ * As `quark_silo_notify`.
+ */
+quark_status_t quark_client_notify(const quark_client_t *client,
+                                   const char *actor_type,
+                                   const char *actor_id,
+                                   const char *method_name,
+                                   quark_bytes_view_t payload,
+                                   uint64_t timeout_ms,
+                                   quark_error_t **error);
+
+/**
+ * As `quark_silo_send`.
+ */
+quark_status_t quark_client_send(const quark_client_t *client,
+                                 const quark_envelope_t *envelope,
+                                 uint64_t timeout_ms,
+                                 quark_envelope_t **response,
+                                 quark_error_t **error);
+
+/**
+ * As `quark_silo_owner`.
+ */
+quark_status_t quark_client_owner(const quark_client_t *client,
+                                  const char *actor_type,
+                                  const char *actor_id,
+                                  char **owner,
+                                  quark_error_t **error);
+
+/**
+ * As `quark_silo_silos`; the client itself is in no view.
+ */
+quark_status_t quark_client_silos(const quark_client_t *client,
+                                  quark_silo_list_t **silos,
+                                  quark_error_t **error);
+
+/**
+ * Returns the version of the current view, which grows by one with each change. 0 for NULL and in a forked
+ * child.
+ */
+uint64_t quark_client_view_version(const quark_client_t *client);
+
+/**
+ * As `quark_silo_metrics`.
+ */
+quark_status_t quark_client_metrics(const quark_client_t *client,
+                                    quark_bytes_t **text,
+                                    quark_error_t **error);
+
+/**
+ * As `quark_silo_http_endpoint`.
+ */
+const char *quark_client_http_endpoint(const quark_client_t *client);
+
+/**
+ * Waits until the client sees a silo, as `quark_silo_wait_for`.
+ */
+quark_status_t quark_client_wait_for(const quark_client_t *client,
+                                     const char *silo_id,
+                                     uint64_t timeout_ms,
+                                     quark_error_t **error);
+
+/**
+ * Returns whether the client was started and not stopped. False for NULL.
+ */
+bool quark_client_is_running(const quark_client_t *client);
+
+/**
+ * Returns the client's id, valid as long as the client; NULL for NULL.
+ */
+const char *quark_client_id(const quark_client_t *client);
+
+/**
+ * Cancels a call. Its callback gets `QUARK_CANCELLED`, unless the outcome is already known. Returns whether
+ * the call was still in progress; false for NULL. Any thread; never blocks.
+ */
+bool quark_call_cancel(quark_call_t *call);
+
+/**
+ * Frees the handle of a call, which continues if it is still in progress. NULL is allowed.
+ */
+void quark_call_free(quark_call_t *call);
 
 /**
  * One of several calls made at once. Everything it points to is copied before the function returns.
@@ -817,26 +1639,142 @@ typedef struct {
 } quark_message_t;
 
 /**
- * A message that is yet to be enqueued. Everything it points to is copied before the function returns.
+ * Makes `count` calls at once, which costs less than separate calls. Each behaves like
+ * `quark_silo_call_async` with this timeout and callback, but cannot be cancelled. Calls to one actor keep
+ * their order. Never blocks.
+ *
+ * The outcome of each call is reported separately, even if its message is invalid.
+ *
+ * Errors, after which no call was made: `QUARK_INVALID_ARGUMENT` if `silo` is NULL, `messages` is NULL and
+ * `count` is not 0, `count` is impossibly large, or there is no callback; `QUARK_NOT_RUNNING` in a forked
+ * child.
  */
-typedef struct {
-    /**
-     * The receiver's type.
-     */
-    const char *actor_type;
-    /**
-     * The receiver's id. It need not exist yet.
-     */
-    const char *actor_id;
-    /**
-     * A method that takes a turn, or a job. Only the receiver itself may name one that begins with `_`.
-     */
-    const char *method_name;
-    /**
-     * The arguments.
-     */
-    quark_bytes_view_t arguments;
-} quark_letter_t;
+quark_status_t quark_silo_call_many(const quark_silo_t *silo,
+                                    const quark_message_t *messages,
+                                    size_t count,
+                                    uint64_t timeout_ms,
+                                    quark_reply_fn callback);
+
+/**
+ * As `quark_silo_call_many`; the callback runs on one of the client's callback threads.
+ */
+quark_status_t quark_client_call_many(const quark_client_t *client,
+                                      const quark_message_t *messages,
+                                      size_t count,
+                                      uint64_t timeout_ms,
+                                      quark_reply_fn callback);
+
+/**
+ * The parts of a streamed reply, in order, each once. A slow reader applies backpressure to the handler. Only one
+ * thread may use this object at a time.
+ */
+typedef struct quark_parts_t quark_parts_t;
+
+/**
+ * Calls an actor whose handler answers in parts, with `quark_request_send_part`. Never blocks. `timeout_ms`
+ * limits the wait for the first part (0: the default timeout). Errors that occur later are reported when the
+ * first part is read.
+ */
+quark_status_t quark_silo_call_parts(const quark_silo_t *silo,
+                                     const char *actor_type,
+                                     const char *actor_id,
+                                     const char *method_name,
+                                     quark_bytes_view_t payload,
+                                     uint64_t timeout_ms,
+                                     quark_parts_t **parts,
+                                     quark_error_t **error);
+
+/**
+ * The same as `quark_silo_call_parts`, for clients.
+ */
+quark_status_t quark_client_call_parts(const quark_client_t *client,
+                                       const char *actor_type,
+                                       const char *actor_id,
+                                       const char *method_name,
+                                       quark_bytes_view_t payload,
+                                       uint64_t timeout_ms,
+                                       quark_parts_t **parts,
+                                       quark_error_t **error);
+
+/**
+ * Waits for the next part, which you own; NULL after the last one. Blocks.
+ *
+ * Errors: any status code. After the first part, the error's message includes the number of parts received.
+ */
+quark_status_t quark_parts_next(const quark_parts_t *parts, quark_bytes_t **part, quark_error_t **error);
+
+/**
+ * Asks for the next part without waiting. `callback` gets the part or an error, on a callback thread; after
+ * the last part, both are NULL. Wait for the callback before asking for another part.
+ */
+quark_status_t quark_parts_next_async(const quark_parts_t *parts, quark_reply_fn callback, void *user_data);
+
+/**
+ * Frees parts. If the answer has not ended, the stream is cancelled, and a callback that waits for the next part
+ * gets `QUARK_CANCELLED`. NULL is allowed.
+ */
+void quark_parts_free(quark_parts_t *parts);
+
+/**
+ * Sends one part of a streamed answer; a reply to the request ends the stream. The part is copied. Blocks if the
+ * caller falls behind. Works for the request of a turn, too.
+ *
+ * Errors: `QUARK_CANCELLED` if the caller has stopped reading; `QUARK_INVALID_ARGUMENT`, for example if the
+ * caller expects a single reply; `QUARK_PAYLOAD_TOO_LARGE`.
+ */
+quark_status_t quark_request_send_part(const quark_request_t *request,
+                                       quark_bytes_view_t payload,
+                                       quark_error_t **error);
+
+/**
+ * The same as `quark_request_send_part`, without blocking. `callback` gets an empty reply when there is room
+ * for the next part, or the error. `silo` must be the silo that received the request; it runs the callback.
+ */
+quark_status_t quark_request_send_part_async(const quark_request_t *request,
+                                             quark_bytes_view_t payload,
+                                             const quark_silo_t *silo,
+                                             quark_reply_fn callback,
+                                             void *user_data);
+
+/**
+ * The context of a request or turn, for calls that are made later: the deadline, the correlation id, the trace, and
+ * the call chain. Immutable; any thread may use it.
+ */
+typedef struct quark_context_t quark_context_t;
+
+/**
+ * The callback of `quark_context_run`.
+ */
+typedef void (*quark_work_fn)(void *user_data);
+
+/**
+ * Captures the context of the callback that runs on this thread; NULL outside of callbacks and in a batch
+ * handler. Free it with `quark_context_free`.
+ */
+quark_context_t *quark_context_current(void);
+
+/**
+ * Copies a context and replaces its trace, so that calls made in the copy are children of the given span.
+ * `context` may be NULL. `traceparent` and `tracestate` are the W3C Trace Context headers; the latter may be
+ * empty.
+ */
+quark_status_t quark_context_with_trace(const quark_context_t *context,
+                                        const char *traceparent,
+                                        const char *tracestate,
+                                        quark_context_t **traced,
+                                        quark_error_t **error);
+
+/**
+ * Runs `work` at once, on this thread. Its calls inherit the context, as if the original callback made them.
+ */
+quark_status_t quark_context_run(const quark_context_t *context, quark_work_fn work, void *user_data);
+
+/**
+ * Frees a context. NULL is allowed.
+ */
+void quark_context_free(quark_context_t *context);
+
+/* ==== Errors, bytes and strings ==================================================================================== */
 
 /**
  * Success.
@@ -964,19 +1902,20 @@ typedef struct {
  */
 #define QUARK_STORAGE_UNAVAILABLE 24
 
-#ifdef __cplusplus
-extern "C" {
-#endif // __cplusplus
+/**
+ * `quark_error_delivered`: the handler did not get the request; it is safe to send it again.
+ */
+#define QUARK_DELIVERED_NO 1
 
 /**
- * Returns the ABI version of the loaded library. Compare it with `QUARK_ABI_VERSION`.
+ * `quark_error_delivered`: the handler got the request, once.
  */
-int32_t quark_abi_version(void);
+#define QUARK_DELIVERED_YES 2
 
 /**
- * Returns the library's version, for example `"0.1.0"`. The string is static.
+ * `quark_error_delivered`: unknown; the handler got the request at most once.
  */
-const char *quark_version(void);
+#define QUARK_DELIVERED_UNKNOWN 3
 
 /**
  * Returns the error's code, for example `QUARK_TIMEOUT`; `QUARK_OK` for NULL.
@@ -1030,11 +1969,6 @@ void quark_error_free(quark_error_t *error);
 const char *quark_status_name(quark_status_t status);
 
 /**
- * Frees a string returned through a `char **` argument. NULL is allowed.
- */
-void quark_string_free(char *string);
-
-/**
  * Returns a pointer to the first byte, valid until `quark_bytes_free`. Never NULL unless `bytes` is.
  */
 const uint8_t *quark_bytes_data(const quark_bytes_t *bytes);
@@ -1055,94 +1989,11 @@ quark_bytes_view_t quark_bytes_view(const quark_bytes_t *bytes);
 void quark_bytes_free(quark_bytes_t *bytes);
 
 /**
- * Returns the number of items; 0 for NULL.
+ * Frees a string returned through a `char **` argument. NULL is allowed.
  */
-size_t quark_items_count(const quark_items_t *items);
+void quark_string_free(char *string);
 
-/**
- * Returns an item, valid until `quark_items_free`; NULL beyond the last one, and for NULL.
- */
-const quark_item_t *quark_items_at(const quark_items_t *items, size_t index);
-
-/**
- * Returns the encoding of a page from `quark_pages_next`, for example `"json"`; an empty string for other items;
- * NULL for NULL.
- */
-const char *quark_items_encoding(const quark_items_t *items);
-
-/**
- * Frees items. NULL is allowed.
- */
-void quark_items_free(quark_items_t *items);
-
-/**
- * Returns whether an error is about entries that a log does not have: they were trimmed, belong to an earlier life of
- * the actor, were lost by the store, or lie beyond the end. Then `position`, which may be NULL, gets the position at
- * which the log now begins. False for NULL.
- */
-bool quark_error_log_begins(const quark_error_t *error,
-                            uint64_t *position);
-
-/**
- * Creates an empty loop. `QUARK_INTERNAL` if no file descriptors are left.
- */
-quark_status_t quark_loop_new(quark_loop_t **event_loop, quark_error_t **error);
-
-/**
- * Frees a loop. Objects that still use it keep working; their remaining callbacks run while they are stopped
- * or freed. NULL is allowed.
- */
-void quark_loop_free(quark_loop_t *event_loop);
-
-/**
- * Returns the file descriptor to poll for reading (with `poll`, `epoll`, libuv, asio ...). It is readable
- * while callbacks are due. It belongs to the loop: neither read nor close it. -1 for NULL.
- */
-int32_t quark_loop_descriptor(const quark_loop_t *event_loop);
-
-/**
- * Runs callbacks that are due, at most `at_most` (0: all that are due now), on this thread and returns their
- * number. Each request or outcome in a batch counts as one. Never blocks. Only one thread may call it at a time. Does
- * nothing if called from a callback of a loop or in a forked child. Returns 0 for NULL.
- */
-size_t quark_loop_run(quark_loop_t *event_loop,
-                      size_t at_most);
-
-/**
- * Sets the callback for log messages of `max_level` (`QUARK_LOG_...`) and more severe ones; NULL removes it.
- * The callback gets one message at a time, on a thread of its own.
- *
- * The previous callback first gets the messages logged before this call, then its finalizer runs, then this
- * function returns. Inside the log callback, this function returns without waiting. At most 4,096 messages are queued;
- * further ones are dropped and their number is logged. Without a callback logging costs nothing. A child that is
- * forked while Quark is not running keeps the callback and calls it with its copy of `user_data`.
- *
- * Errors: `QUARK_INVALID_ARGUMENT`; `QUARK_NOT_RUNNING` in a child that was forked while Quark ran;
- * `QUARK_OVERLOADED` if no thread can be created; `QUARK_INTERNAL` in a Rust program with its own `tracing`
- * subscriber, which gets the messages.
- */
-quark_status_t quark_set_log_callback(quark_log_fn callback,
-                                      void *user_data,
-                                      quark_finalizer_fn finalizer,
-                                      int32_t max_level);
-
-/**
- * Creates a config with default settings. `silo_id` is 1 to 255 bytes of UTF-8 without control characters,
- * checked at the start. With NULL, a silo generates its id, as clients do, and a membership only observes.
- */
-quark_config_t *quark_config_new(const char *silo_id);
-
-/**
- * Frees a config. Objects started from it keep running. NULL is allowed.
- */
-void quark_config_free(quark_config_t *config);
-
-/**
- * Changes the settings whose environment variables are set, such as `QUARK_MEMBERSHIP`;
- * docs/CONFIGURATION.md lists them. `QUARK_SILO_ID` applies only if the config has no id. Setters that are
- * called later take precedence.
- */
-quark_status_t quark_config_from_env(quark_config_t *config);
+/* ==== Settings of a silo or client ================================================================================= */
 
 /**
  * Sets how silos find each other. Required for everything but a transport. One of:
@@ -1204,47 +2055,6 @@ quark_status_t quark_config_set_zone(quark_config_t *config, const char *zone);
  * Sets a label that is visible to other silos and clients. A NULL `value` removes it.
  */
 quark_status_t quark_config_set_label(quark_config_t *config, const char *key, const char *value);
-
-/**
- * Sets the timeout of calls that specify none, in milliseconds. Default 30,000.
- */
-quark_status_t quark_config_set_default_timeout_ms(quark_config_t *config, uint64_t timeout_ms);
-
-/**
- * Sets the maximum payload of requests and replies, in bytes, up to 1 GiB. Default 4 MiB.
- */
-quark_status_t quark_config_set_max_payload(quark_config_t *config, size_t bytes);
-
-/**
- * Sets the maximum number of requests per handler, queued and running. Further requests get
- * `QUARK_OVERLOADED`. Default 65,536.
- */
-quark_status_t quark_config_set_inbox_capacity(quark_config_t *config, size_t requests);
-
-/**
- * Sets the maximum total payload size of the requests of one handler, in bytes. Further requests get
- * `QUARK_OVERLOADED`; a handler without requests accepts one of any size. Default 256 MiB.
- */
-quark_status_t quark_config_set_inbox_bytes(quark_config_t *config, size_t bytes);
-
-/**
- * Sets how many requests may be queued for one silo; each KiB of payload counts as another request. Beyond
- * that, callers wait until their deadline. Default 16,384; large requests have a separate queue of the same
- * size.
- */
-quark_status_t quark_config_set_outbox_capacity(quark_config_t *config, uint32_t requests);
-
-/**
- * Sets how many calls of this silo or client may be in progress. Beyond that, callers wait until their
- * deadline. Default 262,144.
- */
-quark_status_t quark_config_set_max_pending(quark_config_t *config, size_t calls);
-
-/**
- * Sets how many bytes of answers may be queued for one peer. While the limit is exceeded, that peer's
- * requests get `QUARK_OVERLOADED`. Default 64 MiB.
- */
-quark_status_t quark_config_set_answer_capacity(quark_config_t *config, size_t bytes);
 
 /**
  * Sets the endpoint to listen on, `host:port`, with IPv6 hosts in brackets. Port 0 lets the system choose.
@@ -1340,6 +2150,59 @@ quark_status_t quark_config_set_max_connections_per_address(quark_config_t *conf
 quark_status_t quark_config_set_handshake_timeout_ms(quark_config_t *config, uint64_t timeout_ms);
 
 /**
+ * Sets the timeout of calls that specify none, in milliseconds. Default 30,000.
+ */
+quark_status_t quark_config_set_default_timeout_ms(quark_config_t *config, uint64_t timeout_ms);
+
+/**
+ * Sets the maximum payload of requests and replies, in bytes, up to 1 GiB. Default 4 MiB.
+ */
+quark_status_t quark_config_set_max_payload(quark_config_t *config, size_t bytes);
+
+/**
+ * Sets the maximum number of requests per handler, queued and running. Further requests get
+ * `QUARK_OVERLOADED`. Default 65,536.
+ */
+quark_status_t quark_config_set_inbox_capacity(quark_config_t *config, size_t requests);
+
+/**
+ * Sets the maximum total payload size of the requests of one handler, in bytes. Further requests get
+ * `QUARK_OVERLOADED`; a handler without requests accepts one of any size. Default 256 MiB.
+ */
+quark_status_t quark_config_set_inbox_bytes(quark_config_t *config, size_t bytes);
+
+/**
+ * Sets how many requests may be queued for one silo; each KiB of payload counts as another request. Beyond
+ * that, callers wait until their deadline. Default 16,384; large requests have a separate queue of the same
+ * size.
+ */
+quark_status_t quark_config_set_outbox_capacity(quark_config_t *config, uint32_t requests);
+
+/**
+ * Sets how many calls of this silo or client may be in progress. Beyond that, callers wait until their
+ * deadline. Default 262,144.
+ */
+quark_status_t quark_config_set_max_pending(quark_config_t *config, size_t calls);
+
+/**
+ * Sets how many bytes of answers may be queued for one peer. While the limit is exceeded, that peer's
+ * requests get `QUARK_OVERLOADED`. Default 64 MiB.
+ */
+quark_status_t quark_config_set_answer_capacity(quark_config_t *config, size_t bytes);
+
+/**
+ * Size of each of the two buffers filled by a `quark_credentials_fn`, in bytes.
+ */
+#define QUARK_CREDENTIAL_BYTES 4096
+
+/**
+ * Provides credentials for a server. Writes a user name and a password, each NUL-terminated, into buffers of
+ * `QUARK_CREDENTIAL_BYTES` bytes. Both are empty initially; an empty user means the default user. Returns
+ * false if there are no credentials; the connection is then retried later.
+ */
+typedef bool (*quark_credentials_fn)(void *user_data, char *user, char *password);
+
+/**
  * Sets the callback that provides the user and password before each connection to Redis, if the URL has no
  * credentials. The callback never runs concurrently with itself. It may block, because its thread runs
  * neither handlers nor the runtime; after 3 s without an answer the connection attempt fails.
@@ -1357,135 +2220,233 @@ quark_status_t quark_config_set_postgres_credentials(quark_config_t *config,
                                                      void *user_data,
                                                      quark_finalizer_fn finalizer);
 
-/**
- * Adds an actor type. Once per type. The silo owns its part of the type's actors, and other silos that have the
- * type, in any language, own the rest. `functions` is copied. `finalizer` is called with `user_data` after the
- * last function of the type has returned.
- */
-quark_status_t quark_config_set_actor(quark_config_t *config,
-                                      const char *actor_type,
-                                      const quark_actor_functions_t *functions,
-                                      void *user_data,
-                                      quark_finalizer_fn finalizer);
+/* ==== Logging, health, versions and tests ========================================================================== */
 
 /**
- * Sets the idle timeout of actors, in milliseconds. Timer ticks do not reset it. Default 15 minutes.
+ * Log level: errors.
  */
-quark_status_t quark_config_set_actor_idle_ms(quark_config_t *config,
-                                              const char *actor_type,
-                                              uint64_t idle_ms);
+#define QUARK_LOG_ERROR 1
 
 /**
- * Sets how long a turn may take, in milliseconds. Default 5 minutes. The turn then fails and is abandoned, as
- * when the time for its silo's stop is over. The next request starts the actor again; later changes and the
- * reply of the abandoned turn are discarded.
+ * Log level: problems after which Quark continues.
  */
-quark_status_t quark_config_set_actor_turn_timeout_ms(quark_config_t *config,
-                                                      const char *actor_type,
-                                                      uint64_t timeout_ms);
+#define QUARK_LOG_WARN 2
 
 /**
- * Sets how long an answer in parts may be silent after its activation has ended, in milliseconds. It then fails
- * with `QUARK_CONNECTION_LOST`, because it may be waiting for that activation. Default 10 s.
+ * Log level: events for operators, such as starts, stops and membership changes.
  */
-quark_status_t quark_config_set_actor_silence_timeout_ms(quark_config_t *config,
-                                                         const char *actor_type,
-                                                         uint64_t timeout_ms);
+#define QUARK_LOG_INFO 3
 
 /**
- * Defers saves: replies are sent at once, and the state is stored after `interval_ms` milliseconds or on
- * deactivation. A crash loses unsaved changes. 0, the default, stores before each reply.
+ * Log level: details for debugging.
  */
-quark_status_t quark_config_set_actor_save_every_ms(quark_config_t *config,
-                                                    const char *actor_type,
-                                                    uint64_t interval_ms);
+#define QUARK_LOG_DEBUG 4
 
 /**
- * Lets the next turn begin while the last one is saved, so that many calls of one actor share a save. Such a turn may
- * see changes that are never stored. Replies still wait for their save, and a save that fails takes all turns that
- * have built on it along. Default false. A silo does not start with both this and `save_every`.
+ * Log level: everything.
  */
-quark_status_t quark_config_set_actor_overlap_saves(quark_config_t *config,
-                                                    const char *actor_type,
-                                                    bool overlaps);
+#define QUARK_LOG_TRACE 5
 
 /**
- * Sets how many requests may wait for one actor. Further ones get `QUARK_OVERLOADED`. Default 1,024.
+ * Receives a log message. `target` is `quark::silo`, `quark::membership`, `quark::link` or `quark::handler`.
+ * `message` ends with the fields of the event as ` key=value`. Both are valid until the callback returns.
  */
-quark_status_t quark_config_set_actor_mailbox(quark_config_t *config,
-                                              const char *actor_type,
-                                              size_t requests);
+typedef void (*quark_log_fn)(void *user_data, int32_t level, const char *target, const char *message);
 
 /**
- * Sets the policy for failed turns, a `QUARK_ON_FAILURE_...` constant. Default `QUARK_ON_FAILURE_RESUME`.
- */
-quark_status_t quark_config_set_actor_on_failure(quark_config_t *config,
-                                                 const char *actor_type,
-                                                 int32_t on_failure);
-
-/**
- * Sets the name of the encoding of arguments, results and states, and the schema version of the state. Both
- * are stored with each state. Requests that name another encoding are refused. Defaults `raw` and 1. Use
- * `json` for actors that other languages also call or host: the arguments are then an array such as
- * `["apple", 3]`.
- */
-quark_status_t quark_config_set_actor_encoding(quark_config_t *config,
-                                               const char *actor_type,
-                                               const char *encoding,
-                                               uint32_t schema);
-
-/**
- * Sets the encoded state that is stored if an actor without a state sets a reminder or calls `quark_turn_save`. Until
- * then, `quark_turn_state` reports no state. Default empty. The bytes are copied.
- */
-quark_status_t quark_config_set_actor_default_state(quark_config_t *config,
-                                                    const char *actor_type,
-                                                    quark_bytes_view_t state);
-
-/**
- * Describes a method, for `quark actors` and other tools. `signature` is free text such as `(item, quantity)`.
+ * Sets the callback for log messages of `max_level` (`QUARK_LOG_...`) and more severe ones; NULL removes it.
+ * The callback gets one message at a time, on a thread of its own.
  *
- * With `interleaved`, requests for the method neither take nor wait for a turn: the request function runs
- * concurrently with other functions of the same actor, so shared data needs a lock. The method sees the last
- * stored state, and changes it with `quark_turn_ask`.
+ * The previous callback first gets the messages logged before this call, then its finalizer runs, then this
+ * function returns. Inside the log callback, this function returns without waiting. At most 4,096 messages are queued;
+ * further ones are dropped and their number is logged. Without a callback logging costs nothing. A child that is
+ * forked while Quark is not running keeps the callback and calls it with its copy of `user_data`.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`; `QUARK_NOT_RUNNING` in a child that was forked while Quark ran;
+ * `QUARK_OVERLOADED` if no thread can be created; `QUARK_INTERNAL` in a Rust program with its own `tracing`
+ * subscriber, which gets the messages.
  */
-quark_status_t quark_config_set_actor_method(quark_config_t *config,
-                                             const char *actor_type,
-                                             const char *method_name,
-                                             const char *signature,
-                                             bool interleaved);
+quark_status_t quark_set_log_callback(quark_log_fn callback,
+                                      void *user_data,
+                                      quark_finalizer_fn finalizer,
+                                      int32_t max_level);
 
 /**
- * Sets the supervisor: the actor that is notified of failed turns, by one-way calls of its method
- * `on_child_failure` with the arguments `["Type/id", "message"]`. If `supervisor_id` is NULL, the supervisor has the
- * id of the actor that failed.
+ * Everything works.
  */
-quark_status_t quark_config_set_actor_supervisor(quark_config_t *config,
-                                                 const char *actor_type,
-                                                 const char *supervisor_type,
-                                                 const char *supervisor_id);
+#define QUARK_HEALTH_HEALTHY 1
 
 /**
- * Sets how many functions of the type may run at once: 1 to 1,024, default 32. An open turn whose function
- * has returned does not count. No effect with a loop.
+ * The silo or client works with its last known state, because something that it depends on has failed.
  */
-quark_status_t quark_config_set_actor_threads(quark_config_t *config,
-                                              const char *actor_type,
-                                              uint32_t threads);
+#define QUARK_HEALTH_DEGRADED 2
 
 /**
- * Sets the store for the states, reminders, messages and keys of actors:
- * `postgresql://USER@HOST/DATABASE` or `redis://HOST` (in any form that `quark_config_set_membership` accepts),
- * `sqlite:PATH`, or `memory://NAME` for tests. Without a store, states live in memory and move with their actors. All silos of a
- * cluster need the same store. See docs/STATE.md.
+ * The silo is cut off or evicted, and owns nothing until that ends; requests for its actors fail with
+ * `QUARK_ISOLATED`.
  */
-quark_status_t quark_config_set_storage(quark_config_t *config,
-                                        const char *url);
+#define QUARK_HEALTH_ISOLATED 3
 
 /**
- * Sets the maximum size of an actor's state, in bytes. Default 1 MiB.
+ * Gets the health of the silo. `health` is set to `QUARK_HEALTH_HEALTHY`, `QUARK_HEALTH_DEGRADED` or
+ * `QUARK_HEALTH_ISOLATED`; `since_ms` to the start of that state in Unix milliseconds, 0 if healthy;
+ * `reason` to a description, to be freed with `quark_string_free`. The last two may be NULL. Never blocks.
  */
-quark_status_t quark_config_set_max_state(quark_config_t *config, size_t bytes);
+quark_status_t quark_silo_health(const quark_silo_t *silo, int32_t *health, int64_t *since_ms, char **reason);
+
+/**
+ * As `quark_silo_health`.
+ */
+quark_status_t quark_client_health(const quark_client_t *client,
+                                   int32_t *health,
+                                   int64_t *since_ms,
+                                   char **reason);
+
+/**
+ * The ABI version described by this header. Also the number in the library's SONAME.
+ */
+#define QUARK_ABI_VERSION 0
+
+/**
+ * Returns the ABI version of the loaded library. Compare it with `QUARK_ABI_VERSION`.
+ */
+int32_t quark_abi_version(void);
+
+/**
+ * Returns the library's version, for example `"0.1.0"`. The string is static.
+ */
+const char *quark_version(void);
+
+/**
+ * A network between silos and clients of this process, for tests. Silos and clients use it if they start after it was
+ * created and have the membership `memory://NAME`, where NAME is the network's name. Tests can partition it, delay
+ * messages and advance its clock. `quark_silo_free` without a stop kills a silo. Thread-safe until
+ * `quark_test_network_free`.
+ */
+typedef struct quark_test_network_t quark_test_network_t;
+
+/**
+ * Creates a network. `patience_ms` is how long a silo waits for an unresponsive peer before giving up (0:
+ * 1,000).
+ */
+quark_status_t quark_test_network_new(const char *name,
+                                      uint64_t patience_ms,
+                                      quark_test_network_t **network,
+                                      quark_error_t **error);
+
+/**
+ * Frees a network. Silos that use it keep running. NULL is allowed.
+ */
+void quark_test_network_free(quark_test_network_t *network);
+
+/**
+ * Drops all messages from one silo or client to another. Both stay in the cluster. Cut both ways to separate
+ * them. Get a client's id with `quark_client_id`.
+ */
+quark_status_t quark_test_network_cut(const quark_test_network_t *network,
+                                      const char *silo_id,
+                                      const char *target);
+
+/**
+ * Removes all cuts.
+ */
+quark_status_t quark_test_network_heal(const quark_test_network_t *network);
+
+/**
+ * Breaks the links between two silos or clients. Calls in progress between them fail with `QUARK_CONNECTION_LOST`.
+ */
+quark_status_t quark_test_network_reset(const quark_test_network_t *network,
+                                        const char *silo_id,
+                                        const char *target);
+
+/**
+ * Delays each message by `delay_ms` plus a random duration of up to `jitter_ms`. Messages of one link keep
+ * their order.
+ */
+quark_status_t quark_test_network_delay(const quark_test_network_t *network,
+                                        uint64_t delay_ms,
+                                        uint64_t jitter_ms);
+
+/**
+ * Advances the clock of the network's actors by `time_ms`: timers, reminders, idle timeouts and deferred
+ * saves that become due run at their scheduled times, one after the other. Returns when the last has ended.
+ * Timeouts of calls are not affected. Call it on a thread that does not run `quark_loop_run`.
+ */
+quark_status_t quark_test_network_advance(const quark_test_network_t *network,
+                                          uint64_t time_ms,
+                                          quark_error_t **error);
+
+/**
+ * Returns the current time on the network's clock, in Unix milliseconds; 0 for NULL.
+ */
+int64_t quark_test_network_now_ms(const quark_test_network_t *network);
+
+/* ==== Handlers, callbacks and event loops ========================================================================== */
+
+/**
+ * Handles a request. The callback owns the request and must end it with `quark_request_reply`,
+ * `quark_request_fail` or `quark_request_free`, now or later, from any thread.
+ */
+typedef void (*quark_request_fn)(void *user_data, quark_request_t *request);
+
+/**
+ * Handles 1 to `QUARK_MAX_BATCH` requests that were waiting, in order of arrival. The callback owns each of
+ * them, as in `quark_request_fn`. The array is valid until the callback returns.
+ */
+typedef void (*quark_request_batch_fn)(void *user_data, quark_request_t *const *requests, size_t count);
+
+/**
+ * The outcome of one asynchronous call.
+ */
+typedef struct {
+    /**
+     * The `user_data` passed to the call.
+     */
+    void *user_data;
+    /**
+     * The reply, or NULL. Owned by the callback, which must free it.
+     */
+    quark_bytes_t *reply;
+    /**
+     * The error, or NULL. Owned by the callback, which must free it.
+     */
+    quark_error_t *error;
+} quark_ending_t;
+
+/**
+ * Receives the outcomes of 1 to `QUARK_MAX_BATCH` asynchronous calls, in order of completion. `user_data` is
+ * the pointer given to `quark_config_set_ending_batch_callback`. The array is valid until the callback
+ * returns.
+ */
+typedef void (*quark_ending_batch_fn)(void *user_data, const quark_ending_t *endings, size_t count);
+
+/**
+ * Description of a silo in a view. Immutable. Borrowed from a list or an explanation, or for the duration of
+ * a callback.
+ */
+typedef struct quark_silo_info_t quark_silo_info_t;
+
+/**
+ * Called when a silo joined, left or changed; `kind` is a `QUARK_SILO_...` constant such as
+ * `QUARK_SILO_JOINED`. `silo` is valid until the callback returns.
+ */
+typedef void (*quark_membership_fn)(void *user_data, int32_t kind, const quark_silo_info_t *silo);
+
+/**
+ * A silo was added to the view.
+ */
+#define QUARK_SILO_JOINED 1
+
+/**
+ * A silo was removed from the view.
+ */
+#define QUARK_SILO_LEFT 2
+
+/**
+ * A silo in the view changed: its incarnation, endpoint, status, weight, set of actor types, or draining
+ * state.
+ */
+#define QUARK_SILO_UPDATED 3
 
 /**
  * Sets the handler for all actor types without a handler of their own. Once per config.
@@ -1548,6 +2509,12 @@ quark_status_t quark_config_set_membership_callback(quark_config_t *config,
 quark_status_t quark_config_set_callback_threads(quark_config_t *config, uint32_t threads);
 
 /**
+ * Queue of callbacks that the program runs in its own event loop; see `quark_config_set_loop`. Several
+ * silos, clients, memberships and transports may share one.
+ */
+typedef struct quark_loop_t quark_loop_t;
+
+/**
  * Runs all callbacks, and the finalizers of objects started from now on, in `quark_loop_run` of this loop
  * instead of on threads of Quark: one at a time and in order. `quark_config_set_callback_threads` then has
  * no effect. NULL reverts this. The program still owns the loop. Callbacks for log messages and Redis credentials
@@ -1560,161 +2527,6 @@ quark_status_t quark_config_set_callback_threads(quark_config_t *config, uint32_
  */
 quark_status_t quark_config_set_loop(quark_config_t *config,
                                      const quark_loop_t *event_loop);
-
-/**
- * Describes a method like `quark_config_set_actor_method`, and makes it a job: long work that is started with
- * `quark_turn_enqueue` and begins again after a crash, a move or a failure. The request function gets it like an
- * interleaved method, on a thread that turns do not need. It ends with `quark_turn_reply`, or with
- * `quark_turn_finish_job` in its last turn. A silo with jobs does not start without a store.
- */
-quark_status_t quark_config_set_actor_job(quark_config_t *config,
-                                          const char *actor_type,
-                                          const char *method_name,
-                                          const char *signature);
-
-/**
- * Sets how many jobs of the type a silo runs at once: 1 to 1,024, default 100.
- */
-quark_status_t quark_config_set_actor_max_jobs(quark_config_t *config,
-                                               const char *actor_type,
-                                               uint32_t max_jobs);
-
-/**
- * Sets how long the answer to a call with a key is remembered, in milliseconds. Default 72 hours.
- */
-quark_status_t quark_config_set_actor_keep_keys_ms(quark_config_t *config,
-                                                   const char *actor_type,
-                                                   uint64_t time_ms);
-
-/**
- * Sets how long after its first failure a message or job that still fails is set aside, in milliseconds. Default 24
- * hours.
- */
-quark_status_t quark_config_set_actor_give_up_after_ms(quark_config_t *config,
-                                                       const char *actor_type,
-                                                       uint64_t time_ms);
-
-/**
- * Describes the next parameter of a method whose arguments are JSON. A repeated call with a key may then spell the
- * same arguments in another way: by `name`, without those that equal their `default_value` (JSON), and with lists
- * in another order if the parameter `has_sets`. `name` and `default_value` may be NULL.
- */
-quark_status_t quark_config_set_actor_parameter(quark_config_t *config,
-                                                const char *actor_type,
-                                                const char *method_name,
-                                                const char *name,
-                                                const char *default_value,
-                                                bool has_sets);
-
-/**
- * Says that the actors of a type have this log. This is optional. Then a silo without a store for logs does not
- * start, and followers of other names than those that were given are refused.
- */
-quark_status_t quark_config_set_actor_log(quark_config_t *config,
-                                          const char *actor_type,
-                                          const char *name);
-
-/**
- * The same as `quark_config_set_actor_log`, for a map.
- */
-quark_status_t quark_config_set_actor_map(quark_config_t *config, const char *actor_type, const char *name);
-
-/**
- * Sets the callback for the ranges of an actor type's ring that the silo gains and loses. Once per actor
- * type.
- *
- * The callback first gets everything the silo owns, then the changes when silos join or leave. If the silo
- * must stop serving (it is cut off, evicted or leaving), it loses everything; it may serve again later. The
- * callback runs on the same threads as replies, one change at a time; changes that arrive while it runs are
- * merged.
- *
- * The silo stops accepting requests for lost positions before it reports them, and begins to accept requests
- * for gained positions before it reports them, so such requests may arrive before the callback.
- * `quark_silo_stop` waits, for at most `drain_ms`, for the callback that reports the loss of everything.
- *
- * A NULL `actor_type` stands for the only type the silo serves or, if it has a handler for all types, for
- * the types that no silo declares. The start fails if this is ambiguous, or if the silo does not serve the
- * type.
- */
-quark_status_t quark_config_set_ownership_callback(quark_config_t *config,
-                                                   const char *actor_type,
-                                                   quark_ownership_fn callback,
-                                                   void *user_data,
-                                                   quark_finalizer_fn finalizer);
-
-/**
- * Returns whether this silo owns an actor, according to its current view, and serves it. False while the
- * silo is cut off, evicted or unsure of its membership, while it is leaving, and after it has stopped. Never
- * blocks.
- */
-quark_status_t quark_silo_owns(const quark_silo_t *silo,
-                               const char *actor_type,
-                               const char *actor_id,
-                               bool *owns,
-                               quark_error_t **error);
-
-/**
- * Sets the placement policy of an actor type: `consistent-hash` (the default), `random`, `prefer-local` or
- * `stateless-worker` (round-robin, over silos in the same zone if there are any).
- */
-quark_status_t quark_config_set_placement(quark_config_t *config,
-                                          const char *actor_type,
-                                          const char *placement);
-
-/**
- * Sets a callback that chooses the silo for each call to actors of a type. If `quark_config_set_placement`
- * is also called for the type, the later call wins.
- *
- * The callback runs inside the call, on the calling thread, so several threads may run it at once. If the
- * chosen silo leaves before the request was sent, the callback runs once more, on a callback thread. It
- * should be fast. It may query owners and silos; calls to actors fail with `QUARK_REENTRANT`. It must not
- * free the silo or client.
- *
- * The call fails with `QUARK_NO_SILO` if the callback chooses no silo, or one that is not in the view or
- * does not serve the type, and with `QUARK_INVALID_ARGUMENT` if the callback fails.
- */
-quark_status_t quark_config_set_placement_callback(quark_config_t *config,
-                                                   const char *actor_type,
-                                                   quark_placement_fn callback,
-                                                   void *user_data,
-                                                   quark_finalizer_fn finalizer);
-
-/**
- * Returns the ranges in order, `quark_hash_ranges_len` of them. Valid as long as `ranges`; NULL for NULL.
- */
-const quark_hash_range_t *quark_hash_ranges_data(const quark_hash_ranges_t *ranges);
-
-/**
- * Returns the number of ranges; 0 for NULL.
- */
-size_t quark_hash_ranges_len(const quark_hash_ranges_t *ranges);
-
-/**
- * Returns whether a position (see `quark_hash`) is in the set; false for NULL.
- */
-bool quark_hash_ranges_contain(const quark_hash_ranges_t *ranges, uint32_t position);
-
-/**
- * Returns whether an actor's position is in the set; false if an argument is NULL or not UTF-8.
- */
-bool quark_hash_ranges_contain_actor(const quark_hash_ranges_t *ranges,
-                                     const char *actor_type,
-                                     const char *actor_id);
-
-/**
- * Returns the fraction of all keys that is in the set, 0 to 1; 0 for NULL.
- */
-double quark_hash_ranges_share(const quark_hash_ranges_t *ranges);
-
-/**
- * Returns a copy, to be freed with `quark_hash_ranges_free`; NULL for NULL.
- */
-quark_hash_ranges_t *quark_hash_ranges_copy(const quark_hash_ranges_t *ranges);
-
-/**
- * Frees ranges that you own, such as copies. NULL is allowed.
- */
-void quark_hash_ranges_free(quark_hash_ranges_t *ranges);
 
 /**
  * Returns the actor's type. All functions that return a string of a request return NULL for NULL.
@@ -1808,600 +2620,56 @@ quark_status_t quark_request_fail(quark_request_t *request, const char *message)
 void quark_request_free(quark_request_t *request);
 
 /**
- * Returns the actor's id; NULL for NULL.
+ * Maximum number of requests or outcomes passed to one batch callback.
  */
-const char *quark_turn_actor_id(const quark_turn_t *turn);
+#define QUARK_MAX_BATCH 256
 
 /**
- * Returns the silo that runs the actor, for calls and queries; NULL for NULL. It is valid as long as the turn, and as
- * long as the actor's data. It is not the pointer from `quark_silo_start`: it cannot be stopped, drained or freed.
+ * Creates an empty loop. `QUARK_INTERNAL` if no file descriptors are left.
  */
-const quark_silo_t *quark_turn_silo(const quark_turn_t *turn);
+quark_status_t quark_loop_new(quark_loop_t **event_loop, quark_error_t **error);
 
 /**
- * Returns the method that a request, message, timer or reminder calls; an empty string for other turns;
- * NULL for NULL. Only the actor's own timers, reminders and messages call methods whose names begin with `_`.
+ * Frees a loop. Objects that still use it keep working; their remaining callbacks run while they are stopped
+ * or freed. NULL is allowed.
  */
-const char *quark_turn_method_name(const quark_turn_t *turn);
+void quark_loop_free(quark_loop_t *event_loop);
 
 /**
- * Returns the arguments; empty for timers, starts, ends and NULL.
+ * Returns the file descriptor to poll for reading (with `poll`, `epoll`, libuv, asio ...). It is readable
+ * while callbacks are due. It belongs to the loop: neither read nor close it. -1 for NULL.
  */
-quark_bytes_view_t quark_turn_arguments(const quark_turn_t *turn);
+int32_t quark_loop_descriptor(const quark_loop_t *event_loop);
 
 /**
- * Returns the request, to read its caller, deadline or trace, for example. It belongs to the turn: do not answer or
- * free it. NULL for timers, starts, ends and NULL.
+ * Runs callbacks that are due, at most `at_most` (0: all that are due now), on this thread and returns their
+ * number. Each request or outcome in a batch counts as one. Never blocks. Only one thread may call it at a time. Does
+ * nothing if called from a callback of a loop or in a forked child. Returns 0 for NULL.
  */
-const quark_request_t *quark_turn_request(const quark_turn_t *turn);
+size_t quark_loop_run(quark_loop_t *event_loop,
+                      size_t at_most);
 
-/**
- * Returns the name of the reminder that calls the method; NULL if none does. `due_ms` gets the time at which it was
- * due, in Unix milliseconds, and `missed` the number of later occurrences that were missed. Both may be NULL.
- */
-const char *quark_turn_reminder(const quark_turn_t *turn,
-                                int64_t *due_ms,
-                                uint64_t *missed);
-
-/**
- * Returns whether the actor has a state. `state` receives the state set by this turn, or else the last
- * stored state; `schema` receives its schema version. Both may be NULL. The view is valid until the turn
- * sets another state.
- */
-bool quark_turn_state(const quark_turn_t *turn, quark_bytes_view_t *state, uint32_t *schema);
-
-/**
- * Lets an interleaved method change its actor: waits for a turn, wherever the actor is now. `function` gets
- * `user_data` and that turn, on a thread of the type, and ends it like any other. Blocks until the changes are
- * stored. See `quark_turn_is_loan`.
- *
- * Errors: `QUARK_HANDLER_FAILED` if the turn was refused, failed or took too long; `QUARK_ACTIVATION_FAILED` if the
- * actor gives no turn, as after its deletion; `QUARK_REENTRANT`, `QUARK_CONFLICT`, `QUARK_STORAGE_UNAVAILABLE`,
- * `QUARK_PAYLOAD_TOO_LARGE`; those of a call if the actor has moved; and `QUARK_INVALID_ARGUMENT` if `turn` is not
- * that of an interleaved method.
- */
-quark_status_t quark_turn_ask(quark_turn_t *turn,
-                              quark_turn_fn function,
-                              void *user_data,
-                              quark_error_t **error);
-
-/**
- * The same as `quark_turn_ask`, without waiting. `callback` gets `user_data` too, with the payload that `function`
- * gave to `quark_turn_reply`, or the error. Do not use or end `turn` until `callback` is called.
- */
-quark_status_t quark_turn_ask_async(quark_turn_t *turn,
-                                    quark_turn_fn function,
-                                    quark_reply_fn callback,
-                                    void *user_data);
-
-/**
- * Returns whether this is a turn from `quark_turn_ask` for a method whose activation has ended. The actor's data is
- * then out of date: the turn must begin with `quark_turn_state`. False for NULL.
- */
-bool quark_turn_is_loan(const quark_turn_t *turn);
-
-/**
- * Sets the state, which is stored before the reply is sent; that of an activation before the first method
- * runs. It is copied. If the turn fails, the previous state is kept.
- *
- * Errors: `QUARK_INVALID_ARGUMENT`, for example in an interleaved method.
- */
-quark_status_t quark_turn_set_state(quark_turn_t *turn, quark_bytes_view_t state, quark_error_t **error);
-
-/**
- * Immediately stores the state, reminders and messages that the turn has set. The turn continues; if it fails
- * later, the actor returns to this state. If the state cannot be stored, the turn continues with the
- * previous state. Blocks.
- *
- * Errors: `QUARK_CONFLICT`, `QUARK_STORAGE_UNAVAILABLE`, `QUARK_PAYLOAD_TOO_LARGE`, `QUARK_HANDLER_FAILED`
- * (the turn was abandoned), and `QUARK_INVALID_ARGUMENT` in an activation, a deactivation, an interleaved
- * method, a message or a call with a key. The last two then fail, unless they set their state again.
- */
-quark_status_t quark_turn_save(quark_turn_t *turn, quark_error_t **error);
-
-/**
- * The same as `quark_turn_save`, without waiting. `callback` gets an empty reply or the error. Do not use or end the
- * turn until `callback` is called.
- */
-quark_status_t quark_turn_save_async(quark_turn_t *turn,
-                                     quark_reply_fn callback,
-                                     void *user_data);
-
-/**
- * Calls a method of the actor every `every_us` microseconds, as a turn, from the end of this turn until the
- * actor ends. Replaces the method's timer. Ticks are skipped while an earlier tick is queued. A timer
- * prevents the idle timeout only with `keep_alive`.
- */
-quark_status_t quark_turn_set_timer(quark_turn_t *turn,
-                                    const char *method_name,
-                                    uint64_t every_us,
-                                    bool keep_alive,
-                                    quark_error_t **error);
-
-/**
- * Cancels the timer of a method, if there is one.
- */
-quark_status_t quark_turn_cancel_timer(quark_turn_t *turn, const char *method_name, quark_error_t **error);
-
-/**
- * Calls a method of the actor after `after_ms`, and then every `every_ms` if that is not 0. The reminder is
- * stored with the turn and fires even if the actor was deactivated or moved, or its silo was killed. It
- * replaces any reminder with the same `name`; NULL stands for the method's name. `arguments` are copied.
- *
- * Errors: `QUARK_INVALID_ARGUMENT`, for example if no store was set with `quark_config_set_storage`.
- */
-quark_status_t quark_turn_remind(quark_turn_t *turn,
-                                 const char *method_name,
-                                 quark_bytes_view_t arguments,
-                                 uint64_t after_ms,
-                                 uint64_t every_ms,
-                                 const char *name,
-                                 quark_error_t **error);
-
-/**
- * Cancels the reminder with this name, if there is one.
- */
-quark_status_t quark_turn_cancel_reminder(quark_turn_t *turn, const char *name, quark_error_t **error);
-
-/**
- * Deactivates the actor after this turn, if it succeeds. The state is kept.
- */
-quark_status_t quark_turn_deactivate(quark_turn_t *turn);
-
-/**
- * Deactivates the actor after this turn, if it succeeds, and deletes its state and reminders.
- */
-quark_status_t quark_turn_delete(quark_turn_t *turn);
-
-/**
- * Completes an activation. `actor` is passed to the type's functions, and may be NULL. Any thread; never blocks.
- *
- * Errors: `QUARK_INVALID_ARGUMENT` if the turn is not an activation; it then fails, and `actor` stays yours.
- */
-quark_status_t quark_turn_activated(quark_turn_t *turn,
-                                    void *actor);
-
-/**
- * Ends a turn: stores what it changed, then sends the reply, which is copied. Timers and deactivations have no
- * caller; their payload is ignored. Any thread; never blocks.
- *
- * Errors: `QUARK_INVALID_ARGUMENT`, in which case the turn fails.
- */
-quark_status_t quark_turn_reply(quark_turn_t *turn,
-                                quark_bytes_view_t payload);
-
-/**
- * Ends a turn with a refusal, not a failure: nothing that it set is stored, and the actor keeps its data,
- * which the turn must have left unchanged. The caller gets `QUARK_HANDLER_FAILED` with this message and the
- * machine-readable `data`. Both are copied. A call with a key remembers the refusal; a message or a job is set
- * aside, or its `on_error` is sent. Any thread; never blocks.
- *
- * Errors: `QUARK_INVALID_ARGUMENT`, in which case the turn fails.
- */
-quark_status_t quark_turn_refuse(quark_turn_t *turn,
-                                 const char *message,
-                                 quark_bytes_view_t data);
-
-/**
- * Ends a turn with a refusal, because a call that it made has failed with `cause`, which stays yours. The caller
- * gets `QUARK_HANDLER_FAILED` with the same message. It can read the code with `quark_error_inner`; the data of a
- * refusal reaches it unchanged. In a message, a job or a call with a key, this is a failure like
- * `quark_turn_fail_unchanged`, because the next attempt may succeed, unless `cause` is a refusal with fields, as
- * quark_json.hpp, Python and Rust make them. `QUARK_CONFLICT` and `QUARK_STORAGE_UNAVAILABLE` from the turn's own
- * read of a log or a map reach the caller unchanged. Any thread; never blocks.
- *
- * Errors: as `quark_turn_refuse`.
- */
-quark_status_t quark_turn_pass_on(quark_turn_t *turn,
-                                  const quark_error_t *cause);
-
-/**
- * Ends a turn because the method does not exist or its arguments are wrong. The turn must not have changed
- * the actor's data. The caller gets `QUARK_INVALID_ARGUMENT` with this message, which is copied. Any thread;
- * never blocks.
- *
- * Errors: as `quark_turn_refuse`.
- */
-quark_status_t quark_turn_reject(quark_turn_t *turn, const char *message);
-
-/**
- * Ends a turn that failed. Nothing that it set is stored, and the actor ends; its next activation begins with the
- * stored state. The caller gets `QUARK_HANDLER_FAILED` with this message, which is copied. Any thread; never blocks.
- *
- * Errors: `QUARK_INVALID_ARGUMENT`; the turn has failed even then.
- */
-quark_status_t quark_turn_fail(quark_turn_t *turn,
-                               const char *message);
-
-/**
- * The same as `quark_turn_fail`, for a turn that has left the actor's data unchanged. With
- * `QUARK_ON_FAILURE_RESUME`, the actor goes on.
- *
- * Errors: `QUARK_INVALID_ARGUMENT`; the turn has failed even then.
- */
-quark_status_t quark_turn_fail_unchanged(quark_turn_t *turn, const char *message);
-
-/**
- * Frees a turn without ending it, which counts as a failure. NULL is allowed.
- */
-void quark_turn_free(quark_turn_t *turn);
-
-/**
- * Adds an entry to the actor's log `name`, as a part of this turn, activation or deactivation: it is stored with it,
- * or not at all. `value` is copied, and `schema`, the version of its structure, is stored with it; use 1 at first.
- * `position` gets the entry's position, from 0, and may be NULL. Never blocks. See docs/COLLECTIONS.md.
- *
- * Errors: `QUARK_INVALID_ARGUMENT` in an interleaved method or a job (see `quark_turn_ask`), without a store that
- * keeps logs and maps, and for the name of a map; `QUARK_PAYLOAD_TOO_LARGE` for a value beyond `max_state`, and after
- * 10,000 items or 8 MiB in one turn. The turn goes on without the entry, so end it with `quark_turn_pass_on`.
- */
-quark_status_t quark_turn_log_append(quark_turn_t *turn,
-                                     const char *name,
-                                     quark_bytes_view_t value,
-                                     uint32_t schema,
-                                     uint64_t *position,
-                                     quark_error_t **error);
-
-/**
- * Drops the entries before a position, as a part of this turn. The others keep their positions. Never blocks.
- *
- * Errors: `QUARK_INVALID_ARGUMENT` as for `quark_turn_log_append`, and if `before` is beyond the end.
- */
-quark_status_t quark_turn_log_trim(quark_turn_t *turn,
-                                   const char *name,
-                                   uint64_t before,
-                                   quark_error_t **error);
-
-/**
- * Gives the position of a log's first entry in `start`, and that of the next one in `end`. Both may be NULL. Never
- * blocks.
- *
- * Errors: `QUARK_INVALID_ARGUMENT` without a store that keeps logs and maps, and for the name of a map.
- */
-quark_status_t quark_turn_log_positions(const quark_turn_t *turn,
-                                        const char *name,
-                                        uint64_t *start,
-                                        uint64_t *end,
-                                        quark_error_t **error);
-
-/**
- * Reads up to `limit` entries, at most 10,000, from the position `start` on. You own `items`. A turn reads its own
- * writes; an interleaved method or a job reads what is stored. Blocks.
- *
- * Errors: `QUARK_REENTRANT` in a callback of an event loop; `QUARK_INVALID_ARGUMENT` as for
- * `quark_turn_log_positions`, and if `start` is trimmed or beyond the end (see `quark_error_log_begins`);
- * `QUARK_PAYLOAD_TOO_LARGE` beyond 64 MiB; `QUARK_STORAGE_UNAVAILABLE`; `QUARK_CONFLICT` if another activation has
- * written. End the turn with `quark_turn_pass_on`, so that a call with a key is repeated after the last two.
- */
-quark_status_t quark_turn_log_read(const quark_turn_t *turn,
-                                   const char *name,
-                                   uint64_t start,
-                                   size_t limit,
-                                   quark_items_t **items,
-                                   quark_error_t **error);
-
-/**
- * The same as `quark_turn_log_read`, without waiting. The read sees the turn's writes up to now. If this returns
- * `QUARK_OK`, `callback` is called exactly once, where those of calls are, and may go on with the turn and end it.
- * It also gets the errors about other arguments than `turn` and `callback`.
- */
-quark_status_t quark_turn_log_read_async(const quark_turn_t *turn,
-                                         const char *name,
-                                         uint64_t start,
-                                         size_t limit,
-                                         quark_items_fn callback,
-                                         void *user_data);
-
-/**
- * Reads the last `limit` entries, the oldest first. `quark_turn_log_read` describes the rest.
- */
-quark_status_t quark_turn_log_last(const quark_turn_t *turn,
-                                   const char *name,
-                                   size_t limit,
-                                   quark_items_t **items,
-                                   quark_error_t **error);
-
-/**
- * The same as `quark_turn_log_last`, without waiting. `quark_turn_log_read_async` describes `callback`.
- */
-quark_status_t quark_turn_log_last_async(const quark_turn_t *turn,
-                                         const char *name,
-                                         size_t limit,
-                                         quark_items_fn callback,
-                                         void *user_data);
-
-/**
- * Sets a value of the actor's map `name`, as a part of this turn, activation or deactivation. Never blocks.
- * `quark_turn_log_append` describes `value`, `schema` and the errors.
- */
-quark_status_t quark_turn_map_set(quark_turn_t *turn,
-                                  const char *name,
-                                  quark_key_t key,
-                                  quark_bytes_view_t value,
-                                  uint32_t schema,
-                                  quark_error_t **error);
-
-/**
- * Removes a key, if it is there, like `quark_turn_map_set`.
- */
-quark_status_t quark_turn_map_remove(quark_turn_t *turn,
-                                     const char *name,
-                                     quark_key_t key,
-                                     quark_error_t **error);
-
-/**
- * Removes all keys, like `quark_turn_map_set`. The cost does not depend on their number.
- */
-quark_status_t quark_turn_map_clear(quark_turn_t *turn, const char *name, quark_error_t **error);
-
-/**
- * Reads the value of a key: `items` has one item, or none. `quark_turn_log_read` describes the rest.
- */
-quark_status_t quark_turn_map_get(const quark_turn_t *turn,
-                                  const char *name,
-                                  quark_key_t key,
-                                  quark_items_t **items,
-                                  quark_error_t **error);
-
-/**
- * The same as `quark_turn_map_get`, without waiting. `quark_turn_log_read_async` describes `callback`.
- */
-quark_status_t quark_turn_map_get_async(const quark_turn_t *turn,
-                                        const char *name,
-                                        quark_key_t key,
-                                        quark_items_fn callback,
-                                        void *user_data);
-
-/**
- * Reads pairs in the order of their keys. `quark_turn_log_read` describes the rest.
- */
-quark_status_t quark_turn_map_items(const quark_turn_t *turn,
-                                    const char *name,
-                                    quark_key_range_t range,
-                                    quark_items_t **items,
-                                    quark_error_t **error);
-
-/**
- * The same as `quark_turn_map_items`, without waiting. `quark_turn_log_read_async` describes `callback`.
- */
-quark_status_t quark_turn_map_items_async(const quark_turn_t *turn,
-                                          const char *name,
-                                          quark_key_range_t range,
-                                          quark_items_fn callback,
-                                          void *user_data);
-
-/**
- * Returns an id that is unique in the cluster, and the same in each run of one message, job, call with a key or due
- * reminder. Make the keys of nested calls from it. Every other turn has a new one. NULL for NULL.
- */
-const char *quark_turn_operation_id(const quark_turn_t *turn);
-
-/**
- * Returns 1, plus the earlier failures and counted crashes of a message or a job; 0 for NULL.
- */
-uint32_t quark_turn_attempt(const quark_turn_t *turn);
-
-/**
- * In a message that was the `on_error` of another, returns the error of that one, which you own. NULL otherwise.
- */
-quark_error_t *quark_turn_cause(const quark_turn_t *turn);
-
-/**
- * Returns true in a message, a job and a call with a key. There a refusal is final: it is remembered, or the message
- * is set aside. So use `quark_turn_refuse` only if another attempt would not help. False for NULL.
- */
-bool quark_turn_needs_explicit_refusal(const quark_turn_t *turn);
-
-/**
- * Returns whether this run of a job was cancelled, by `quark_turn_cancel_jobs`, a move or a stop. It gets no more
- * turns and should end soon, in any way. False for other turns and for NULL.
- */
-bool quark_turn_is_cancelled(const quark_turn_t *turn);
-
-/**
- * Makes a turn from `quark_turn_ask` the last one of its job. If it is stored, the job never begins again.
- *
- * Errors: `QUARK_INVALID_ARGUMENT` in any other turn.
- */
-quark_status_t quark_turn_finish_job(quark_turn_t *turn, quark_error_t **error);
-
-/**
- * Cancels the actor's running job and drops those that wait, if this turn succeeds.
- *
- * Errors: `QUARK_INVALID_ARGUMENT` in an interleaved method or a job.
- */
-quark_status_t quark_turn_cancel_jobs(quark_turn_t *turn, quark_error_t **error);
-
-/**
- * Captures the context of the callback that runs on this thread; NULL outside of callbacks and in a batch
- * handler. Free it with `quark_context_free`.
- */
-quark_context_t *quark_context_current(void);
-
-/**
- * Copies a context and replaces its trace, so that calls made in the copy are children of the given span.
- * `context` may be NULL. `traceparent` and `tracestate` are the W3C Trace Context headers; the latter may be
- * empty.
- */
-quark_status_t quark_context_with_trace(const quark_context_t *context,
-                                        const char *traceparent,
-                                        const char *tracestate,
-                                        quark_context_t **traced,
-                                        quark_error_t **error);
-
-/**
- * Runs `work` at once, on this thread. Its calls inherit the context, as if the original callback made them.
- */
-quark_status_t quark_context_run(const quark_context_t *context, quark_work_fn work, void *user_data);
-
-/**
- * Frees a context. NULL is allowed.
- */
-void quark_context_free(quark_context_t *context);
-
-/**
- * Starts a silo. When this returns, the silo listens, has joined the cluster and is in its own view. Blocks,
- * at most for the start timeout of the config. You keep the config; later changes to it do not affect the
- * silo.
- *
- * Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_ADDRESS_IN_USE`, `QUARK_MEMBERSHIP_UNAVAILABLE`,
- * `QUARK_ID_IN_USE`, `QUARK_INCOMPATIBLE`, `QUARK_OVERLOADED` (no thread can be created),
- * `QUARK_NOT_RUNNING` (in a child that was forked while Quark ran).
- */
-quark_status_t quark_silo_start(const quark_config_t *config, quark_silo_t **silo, quark_error_t **error);
-
-/**
- * Leaves the cluster: notifies the others, answers received requests, and waits for running callbacks,
- * including those for ownership, for at most `drain_ms` (0: not at all). Calls still in progress then fail
- * with `QUARK_CONNECTION_LOST` if their request had been sent, else with `QUARK_NOT_RUNNING`, as do all
- * later calls.
- *
- * Stopping twice has no effect. Blocks; inside a callback of this silo it returns at once, and the silo
- * stops after the callback has returned.
- */
-quark_status_t quark_silo_stop(quark_silo_t *silo, uint64_t drain_ms, quark_error_t **error);
-
-/**
- * Frees a silo. Without a previous stop it disappears as in a crash, which the other silos have to detect.
- * Blocks until running callbacks have returned and the finalizers have run; inside a callback of this silo
- * it returns at once, and all of this happens after the callback has returned. NULL is allowed.
- */
-void quark_silo_free(quark_silo_t *silo);
-
-/**
- * Calls an actor, wherever it lives, and waits for the reply, which you own. Blocks for at most `timeout_ms`
- * (0: the default timeout). May be called from any thread and from callbacks, even to call the silo itself
- * or the actor whose request is being handled.
- *
- * Errors: any status code. If the handler failed, `QUARK_HANDLER_FAILED` with its message.
- */
-quark_status_t quark_silo_call(const quark_silo_t *silo,
-                               const char *actor_type,
-                               const char *actor_id,
-                               const char *method_name,
-                               quark_bytes_view_t payload,
-                               uint64_t timeout_ms,
-                               quark_bytes_t **reply,
-                               quark_error_t **error);
-
-/**
- * Calls an actor without waiting. Never blocks. `callback` is called exactly once with the outcome, on a
- * callback thread of the silo, even if an argument is invalid. If it is NULL, the outcome goes to the
- * callback set with `quark_config_set_ending_batch_callback`, together with `user_data`.
- *
- * `call` may be NULL. Otherwise it receives a handle that can cancel the call and must be freed, or NULL if
- * an argument is invalid. The callback may run before `call` is written.
- *
- * Errors, after which no callback is called: `QUARK_INVALID_ARGUMENT` if `silo` is NULL or there is no
- * callback; `QUARK_NOT_RUNNING` in a forked child.
- */
-quark_status_t quark_silo_call_async(const quark_silo_t *silo,
-                                     const char *actor_type,
-                                     const char *actor_id,
-                                     const char *method_name,
-                                     quark_bytes_view_t payload,
-                                     uint64_t timeout_ms,
-                                     quark_reply_fn callback,
-                                     void *user_data,
-                                     quark_call_t **call);
-
-/**
- * Sends a one-way request. Returns once it is queued on a live link to the owner or in the silo's own inbox.
- * The handler gets it at most once; later failures are not reported. Blocks for at most `timeout_ms` (0: the
- * default timeout).
- */
-quark_status_t quark_silo_notify(const quark_silo_t *silo,
-                                 const char *actor_type,
-                                 const char *actor_id,
-                                 const char *method_name,
-                                 quark_bytes_view_t payload,
-                                 uint64_t timeout_ms,
-                                 quark_error_t **error);
-
-/**
- * Sends a request envelope and waits for the response envelope, which you own. Use it to set a correlation
- * id, message id or trace yourself. The request is copied. An error from the handler is returned as a
- * response (`QUARK_ENVELOPE_IS_ERROR`). A one-way envelope is sent as with `quark_silo_notify`, and
- * `response` is set to NULL. Blocks for at most `timeout_ms` (0: the default timeout).
- */
-quark_status_t quark_silo_send(const quark_silo_t *silo,
-                               const quark_envelope_t *envelope,
-                               uint64_t timeout_ms,
-                               quark_envelope_t **response,
-                               quark_error_t **error);
-
-/**
- * Gets the id of the silo that owns an actor on the ring of the current view, to be freed with
- * `quark_string_free`; NULL if no silo serves the type. Never blocks.
- */
-quark_status_t quark_silo_owner(const quark_silo_t *silo,
-                                const char *actor_type,
-                                const char *actor_id,
-                                char **owner,
-                                quark_error_t **error);
-
-/**
- * Gets the silos of the current view, including this one. Free the list with `quark_silo_list_free`. Never
- * blocks.
- */
-quark_status_t quark_silo_silos(const quark_silo_t *silo, quark_silo_list_t **silos, quark_error_t **error);
-
-/**
- * Returns the version of the current view, which grows by one with each change. 0 for NULL and in a forked
- * child.
- */
-uint64_t quark_silo_view_version(const quark_silo_t *silo);
-
-/**
- * Gets the metrics of the silo in the Prometheus text format, to be freed with `quark_bytes_free`. Never
- * blocks. See docs/MONITORING.md.
- */
-quark_status_t quark_silo_metrics(const quark_silo_t *silo, quark_bytes_t **text, quark_error_t **error);
-
-/**
- * Returns the endpoint of the HTTP server, with the real port. Valid as long as the silo; NULL without
- * `quark_config_set_http`.
- */
-const char *quark_silo_http_endpoint(const quark_silo_t *silo);
-
-/**
- * Waits until the silo `silo_id` is active in this silo's view, for at most `timeout_ms` (0: 30 s). Use it
- * to make sure that calls are routed to a new silo.
- *
- * Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_TIMEOUT`, `QUARK_NOT_RUNNING`.
- */
-quark_status_t quark_silo_wait_for(const quark_silo_t *silo,
-                                   const char *silo_id,
-                                   uint64_t timeout_ms,
-                                   quark_error_t **error);
+/* ==== The cluster: silos, placement and ownership ================================================================== */
 
 /**
- * For tests: waits until no message or job in the silo's store is due or running, for at most `timeout_ms` (0: 30 s).
- * Those that have failed wait for the clock; see `quark_test_network_advance`. Call it on a thread that does not run
- * `quark_loop_run`.
- *
- * Errors: `QUARK_HANDLER_FAILED` if one was set aside; `QUARK_NO_SILO` if no silo runs the type of one;
- * `QUARK_TIMEOUT`, `QUARK_STORAGE_UNAVAILABLE`, `QUARK_NOT_RUNNING`; `QUARK_INVALID_ARGUMENT` if the silo has no
- * actors with a store.
+ * The silo is starting and not in the ring yet.
  */
-quark_status_t quark_silo_settle(const quark_silo_t *silo,
-                                 uint64_t timeout_ms,
-                                 quark_error_t **error);
+#define QUARK_SILO_STATUS_JOINING 0
 
 /**
- * Returns whether the silo was started and not stopped. False for NULL.
+ * The silo serves requests and is in the ring.
  */
-bool quark_silo_is_running(const quark_silo_t *silo);
+#define QUARK_SILO_STATUS_ACTIVE 1
 
 /**
- * Returns the silo's id, valid as long as the silo; NULL for NULL.
+ * The silo finishes running requests and is no longer in the ring.
  */
-const char *quark_silo_id(const quark_silo_t *silo);
+#define QUARK_SILO_STATUS_SHUTTING_DOWN 2
 
 /**
- * Returns the endpoint that others dial, with the real port. Valid as long as the silo; NULL for NULL.
+ * The silo is gone.
  */
-const char *quark_silo_endpoint(const quark_silo_t *silo);
+#define QUARK_SILO_STATUS_DEAD 3
 
 /**
  * Returns the number of silos; 0 for NULL.
@@ -2475,301 +2743,204 @@ const char *quark_silo_info_actor_type(const quark_silo_info_t *silo, size_t ind
 const char *quark_silo_info_label(const quark_silo_info_t *silo, const char *key);
 
 /**
- * Makes `count` calls at once, which costs less than separate calls. Each behaves like
- * `quark_silo_call_async` with this timeout and callback, but cannot be cancelled. Calls to one actor keep
- * their order. Never blocks.
+ * Size of the buffer filled by a `quark_placement_fn`, in bytes.
+ */
+#define QUARK_PLACEMENT_BYTES 1024
+
+/**
+ * Chooses the silo for a call to an actor. `silos` has the silos that serve the type, at least one;
+ * `local_id` is the id of the calling silo or client.
  *
- * The outcome of each call is reported separately, even if its message is invalid.
- *
- * Errors, after which no call was made: `QUARK_INVALID_ARGUMENT` if `silo` is NULL, `messages` is NULL and
- * `count` is not 0, `count` is impossibly large, or there is no callback; `QUARK_NOT_RUNNING` in a forked
- * child.
+ * On success, writes the id of the chosen silo to `chosen`, NUL-terminated and within
+ * `QUARK_PLACEMENT_BYTES` bytes, and returns true. `chosen` is empty initially, which means that no silo was
+ * chosen. On failure, writes an error message to `chosen` and returns false. All pointers are valid until
+ * the callback returns.
  */
-quark_status_t quark_silo_call_many(const quark_silo_t *silo,
-                                    const quark_message_t *messages,
-                                    size_t count,
-                                    uint64_t timeout_ms,
-                                    quark_reply_fn callback);
-
-/**
- * As `quark_silo_call_many`; the callback runs on one of the client's callback threads.
- */
-quark_status_t quark_client_call_many(const quark_client_t *client,
-                                      const quark_message_t *messages,
-                                      size_t count,
-                                      uint64_t timeout_ms,
-                                      quark_reply_fn callback);
-
-/**
- * Cancels a call. Its callback gets `QUARK_CANCELLED`, unless the outcome is already known. Returns whether
- * the call was still in progress; false for NULL. Any thread; never blocks.
- */
-bool quark_call_cancel(quark_call_t *call);
-
-/**
- * Frees the handle of a call, which continues if it is still in progress. NULL is allowed.
- */
-void quark_call_free(quark_call_t *call);
-
-/**
- * Starts a client. Its id is `client:` followed by a UUID; the config needs none. Blocks, at most for the
- * start timeout of the config. You keep the config.
- *
- * Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_MEMBERSHIP_UNAVAILABLE`, `QUARK_OVERLOADED` (no thread can be
- * created), `QUARK_NOT_RUNNING` (in a child that was forked while Quark ran).
- */
-quark_status_t quark_client_start(const quark_config_t *config,
-                                  quark_client_t **client,
-                                  quark_error_t **error);
-
-/**
- * Waits at most `drain_ms` (0: not at all) for calls in progress, then stops as described for
- * `quark_silo_stop`.
- */
-quark_status_t quark_client_stop(quark_client_t *client, uint64_t drain_ms, quark_error_t **error);
-
-/**
- * Frees a client like `quark_silo_free`. NULL is allowed.
- */
-void quark_client_free(quark_client_t *client);
-
-/**
- * As `quark_silo_call`.
- */
-quark_status_t quark_client_call(const quark_client_t *client,
-                                 const char *actor_type,
-                                 const char *actor_id,
-                                 const char *method_name,
-                                 quark_bytes_view_t payload,
-                                 uint64_t timeout_ms,
-                                 quark_bytes_t **reply,
-                                 quark_error_t **error);
-
-/**
- * As `quark_silo_call_async`; the callback runs on one of the client's callback threads.
- */
-quark_status_t quark_client_call_async(const quark_client_t *client,
-                                       const char *actor_type,
-                                       const char *actor_id,
-                                       const char *method_name,
-                                       quark_bytes_view_t payload,
-                                       uint64_t timeout_ms,
-                                       quark_reply_fn callback,
-                                       void *user_data,
-                                       quark_call_t **call);
-
-/**
- * As `quark_silo_notify`.
- */
-quark_status_t quark_client_notify(const quark_client_t *client,
+typedef bool (*quark_placement_fn)(void *user_data,
                                    const char *actor_type,
                                    const char *actor_id,
-                                   const char *method_name,
-                                   quark_bytes_view_t payload,
-                                   uint64_t timeout_ms,
-                                   quark_error_t **error);
+                                   const quark_silo_list_t *silos,
+                                   const char *local_id,
+                                   char *chosen);
 
 /**
- * As `quark_silo_send`.
+ * Sets the placement policy of an actor type: `consistent-hash` (the default), `random`, `prefer-local` or
+ * `stateless-worker` (round-robin, over silos in the same zone if there are any).
  */
-quark_status_t quark_client_send(const quark_client_t *client,
-                                 const quark_envelope_t *envelope,
-                                 uint64_t timeout_ms,
-                                 quark_envelope_t **response,
-                                 quark_error_t **error);
-
-/**
- * As `quark_silo_owner`.
- */
-quark_status_t quark_client_owner(const quark_client_t *client,
-                                  const char *actor_type,
-                                  const char *actor_id,
-                                  char **owner,
-                                  quark_error_t **error);
-
-/**
- * As `quark_silo_silos`; the client itself is in no view.
- */
-quark_status_t quark_client_silos(const quark_client_t *client,
-                                  quark_silo_list_t **silos,
-                                  quark_error_t **error);
-
-/**
- * Returns the version of the current view, which grows by one with each change. 0 for NULL and in a forked
- * child.
- */
-uint64_t quark_client_view_version(const quark_client_t *client);
-
-/**
- * As `quark_silo_metrics`.
- */
-quark_status_t quark_client_metrics(const quark_client_t *client,
-                                    quark_bytes_t **text,
-                                    quark_error_t **error);
-
-/**
- * As `quark_silo_http_endpoint`.
- */
-const char *quark_client_http_endpoint(const quark_client_t *client);
-
-/**
- * Waits until the client sees a silo, as `quark_silo_wait_for`.
- */
-quark_status_t quark_client_wait_for(const quark_client_t *client,
-                                     const char *silo_id,
-                                     uint64_t timeout_ms,
-                                     quark_error_t **error);
-
-/**
- * Returns whether the client was started and not stopped. False for NULL.
- */
-bool quark_client_is_running(const quark_client_t *client);
-
-/**
- * Returns the client's id, valid as long as the client; NULL for NULL.
- */
-const char *quark_client_id(const quark_client_t *client);
-
-/**
- * Gets the health of the silo. `health` is set to `QUARK_HEALTH_HEALTHY`, `QUARK_HEALTH_DEGRADED` or
- * `QUARK_HEALTH_ISOLATED`; `since_ms` to the start of that state in Unix milliseconds, 0 if healthy;
- * `reason` to a description, to be freed with `quark_string_free`. The last two may be NULL. Never blocks.
- */
-quark_status_t quark_silo_health(const quark_silo_t *silo, int32_t *health, int64_t *since_ms, char **reason);
-
-/**
- * As `quark_silo_health`.
- */
-quark_status_t quark_client_health(const quark_client_t *client,
-                                   int32_t *health,
-                                   int64_t *since_ms,
-                                   char **reason);
-
-/**
- * Calls an actor like `quark_silo_call`, so that the call takes effect once. Quark repeats it after crashes and
- * outages of the store, until `timeout_ms` has passed. The actor remembers its reply or refusal, and gives it to
- * later calls of the method with the same `idempotency_key`: 1 to 1,024 bytes without control characters. With
- * NULL, Quark makes a key that lasts for this call. See docs/MESSAGES.md.
- *
- * Errors: any status code. `QUARK_INVALID_ARGUMENT` for a handler, for an actor without a store, and for a key that
- * was used with other arguments.
- */
-quark_status_t quark_silo_call_with_key(const quark_silo_t *silo,
-                                        const char *idempotency_key,
-                                        const char *actor_type,
-                                        const char *actor_id,
-                                        const char *method_name,
-                                        quark_bytes_view_t payload,
-                                        uint64_t timeout_ms,
-                                        quark_bytes_t **reply,
-                                        quark_error_t **error);
-
-/**
- * The same as `quark_silo_call_with_key`, without waiting. `quark_silo_call_async` describes `callback`, `call` and
- * the errors.
- */
-quark_status_t quark_silo_call_with_key_async(const quark_silo_t *silo,
-                                              const char *idempotency_key,
-                                              const char *actor_type,
-                                              const char *actor_id,
-                                              const char *method_name,
-                                              quark_bytes_view_t payload,
-                                              uint64_t timeout_ms,
-                                              quark_reply_fn callback,
-                                              void *user_data,
-                                              quark_call_t **call);
-
-/**
- * The same as `quark_silo_call_with_key`, for clients.
- */
-quark_status_t quark_client_call_with_key(const quark_client_t *client,
-                                          const char *idempotency_key,
+quark_status_t quark_config_set_placement(quark_config_t *config,
                                           const char *actor_type,
-                                          const char *actor_id,
-                                          const char *method_name,
-                                          quark_bytes_view_t payload,
-                                          uint64_t timeout_ms,
-                                          quark_bytes_t **reply,
-                                          quark_error_t **error);
+                                          const char *placement);
 
 /**
- * The same as `quark_silo_call_with_key_async`, for clients.
- */
-quark_status_t quark_client_call_with_key_async(const quark_client_t *client,
-                                                const char *idempotency_key,
-                                                const char *actor_type,
-                                                const char *actor_id,
-                                                const char *method_name,
-                                                quark_bytes_view_t payload,
-                                                uint64_t timeout_ms,
-                                                quark_reply_fn callback,
-                                                void *user_data,
-                                                quark_call_t **call);
-
-/**
- * Sends a message or starts a job, as a part of this turn, activation or deactivation: it is stored with it, or not
- * at all, and then takes effect once. Messages to one actor are handled in the order of their sending. Never blocks.
- * See docs/MESSAGES.md.
+ * Sets a callback that chooses the silo for each call to actors of a type. If `quark_config_set_placement`
+ * is also called for the type, the later call wins.
  *
- * `on_error` may be NULL. It is sent if the message is refused or given up, instead of setting that aside. Its method
- * gets the error from `quark_turn_cause`.
+ * The callback runs inside the call, on the calling thread, so several threads may run it at once. If the
+ * chosen silo leaves before the request was sent, the callback runs once more, on a callback thread. It
+ * should be fast. It may query owners and silos; calls to actors fail with `QUARK_REENTRANT`. It must not
+ * free the silo or client.
  *
- * Errors: `QUARK_INVALID_ARGUMENT` in an interleaved method or a job (see `quark_turn_ask`), without a store that
- * keeps messages, and for a letter that could never be handled; `QUARK_PAYLOAD_TOO_LARGE` beyond 10,000 messages or
- * 8 MiB in one turn. The turn goes on without the message, so end it with `quark_turn_fail`.
+ * The call fails with `QUARK_NO_SILO` if the callback chooses no silo, or one that is not in the view or
+ * does not serve the type, and with `QUARK_INVALID_ARGUMENT` if the callback fails.
  */
-quark_status_t quark_turn_enqueue(quark_turn_t *turn,
-                                  const quark_letter_t *letter,
-                                  const quark_letter_t *on_error,
-                                  quark_error_t **error);
+quark_status_t quark_config_set_placement_callback(quark_config_t *config,
+                                                   const char *actor_type,
+                                                   quark_placement_fn callback,
+                                                   void *user_data,
+                                                   quark_finalizer_fn finalizer);
 
 /**
- * Sends a message or starts a job from outside of actors. Blocks until it is stored, once, for at most `timeout_ms`
- * (0: the default timeout). `idempotency_key` may be NULL. Otherwise nothing is stored if a message for this actor
- * and method has had that key. `quark_turn_enqueue` describes `on_error`.
+ * A set of ring positions: sorted ranges that neither overlap nor touch. Immutable; any thread may read it.
+ */
+typedef struct quark_hash_ranges_t quark_hash_ranges_t;
+
+/**
+ * The ranges of the ring that a silo gained and lost since the last callback. Release what was lost before
+ * taking what was gained: positions that were lost and regained, perhaps after another silo had owned them,
+ * are in both.
+ */
+typedef struct {
+    /**
+     * The version of the view after the change.
+     */
+    uint64_t view_version;
+    /**
+     * Positions owned at the last callback and lost since, even if regained.
+     */
+    const quark_hash_ranges_t *lost;
+    /**
+     * Positions owned now that were gained, or lost and regained, since the last callback.
+     */
+    const quark_hash_ranges_t *gained;
+    /**
+     * All positions owned now.
+     */
+    const quark_hash_ranges_t *owned;
+} quark_ownership_change_t;
+
+/**
+ * Called when a silo gains or loses ranges. `change` and its ranges are valid until the callback returns.
+ */
+typedef void (*quark_ownership_fn)(void *user_data, const quark_ownership_change_t *change);
+
+/**
+ * Sets the callback for the ranges of an actor type's ring that the silo gains and loses. Once per actor
+ * type.
  *
- * Errors: any status code. `QUARK_INVALID_ARGUMENT` within a turn (see `quark_turn_enqueue`), without a store that
- * keeps messages, and for a letter that could never be handled.
+ * The callback first gets everything the silo owns, then the changes when silos join or leave. If the silo
+ * must stop serving (it is cut off, evicted or leaving), it loses everything; it may serve again later. The
+ * callback runs on the same threads as replies, one change at a time; changes that arrive while it runs are
+ * merged.
+ *
+ * The silo stops accepting requests for lost positions before it reports them, and begins to accept requests
+ * for gained positions before it reports them, so such requests may arrive before the callback.
+ * `quark_silo_stop` waits, for at most `drain_ms`, for the callback that reports the loss of everything.
+ *
+ * A NULL `actor_type` stands for the only type the silo serves or, if it has a handler for all types, for
+ * the types that no silo declares. The start fails if this is ambiguous, or if the silo does not serve the
+ * type.
  */
-quark_status_t quark_silo_enqueue(const quark_silo_t *silo,
-                                  const quark_letter_t *letter,
-                                  const quark_letter_t *on_error,
-                                  const char *idempotency_key,
-                                  uint64_t timeout_ms,
-                                  quark_error_t **error);
+quark_status_t quark_config_set_ownership_callback(quark_config_t *config,
+                                                   const char *actor_type,
+                                                   quark_ownership_fn callback,
+                                                   void *user_data,
+                                                   quark_finalizer_fn finalizer);
 
 /**
- * The same as `quark_silo_enqueue`, without waiting. `callback` is called exactly once, with an empty reply or the
- * error. `quark_silo_call_async` describes it, and the errors of this function.
+ * Returns whether this silo owns an actor, according to its current view, and serves it. False while the
+ * silo is cut off, evicted or unsure of its membership, while it is leaving, and after it has stopped. Never
+ * blocks.
  */
-quark_status_t quark_silo_enqueue_async(const quark_silo_t *silo,
-                                        const quark_letter_t *letter,
-                                        const quark_letter_t *on_error,
-                                        const char *idempotency_key,
-                                        uint64_t timeout_ms,
-                                        quark_reply_fn callback,
-                                        void *user_data);
+quark_status_t quark_silo_owns(const quark_silo_t *silo,
+                               const char *actor_type,
+                               const char *actor_id,
+                               bool *owns,
+                               quark_error_t **error);
 
 /**
- * The same as `quark_silo_enqueue`, for clients.
+ * A range of ring positions from `first` to `last`, both inclusive; `first <= last`.
  */
-quark_status_t quark_client_enqueue(const quark_client_t *client,
-                                    const quark_letter_t *letter,
-                                    const quark_letter_t *on_error,
-                                    const char *idempotency_key,
-                                    uint64_t timeout_ms,
-                                    quark_error_t **error);
+typedef struct {
+    /**
+     * The first position.
+     */
+    uint32_t first;
+    /**
+     * The last position.
+     */
+    uint32_t last;
+} quark_hash_range_t;
 
 /**
- * The same as `quark_silo_enqueue_async`, for clients.
+ * Returns the ranges in order, `quark_hash_ranges_len` of them. Valid as long as `ranges`; NULL for NULL.
  */
-quark_status_t quark_client_enqueue_async(const quark_client_t *client,
-                                          const quark_letter_t *letter,
-                                          const quark_letter_t *on_error,
-                                          const char *idempotency_key,
-                                          uint64_t timeout_ms,
-                                          quark_reply_fn callback,
-                                          void *user_data);
+const quark_hash_range_t *quark_hash_ranges_data(const quark_hash_ranges_t *ranges);
+
+/**
+ * Returns the number of ranges; 0 for NULL.
+ */
+size_t quark_hash_ranges_len(const quark_hash_ranges_t *ranges);
+
+/**
+ * Returns whether a position (see `quark_hash`) is in the set; false for NULL.
+ */
+bool quark_hash_ranges_contain(const quark_hash_ranges_t *ranges, uint32_t position);
+
+/**
+ * Returns whether an actor's position is in the set; false if an argument is NULL or not UTF-8.
+ */
+bool quark_hash_ranges_contain_actor(const quark_hash_ranges_t *ranges,
+                                     const char *actor_type,
+                                     const char *actor_id);
+
+/**
+ * Returns the fraction of all keys that is in the set, 0 to 1; 0 for NULL.
+ */
+double quark_hash_ranges_share(const quark_hash_ranges_t *ranges);
+
+/**
+ * Returns a copy, to be freed with `quark_hash_ranges_free`; NULL for NULL.
+ */
+quark_hash_ranges_t *quark_hash_ranges_copy(const quark_hash_ranges_t *ranges);
+
+/**
+ * Frees ranges that you own, such as copies. NULL is allowed.
+ */
+void quark_hash_ranges_free(quark_hash_ranges_t *ranges);
+
+/**
+ * Changes the weight of a running silo: 1 to 100,000 points on the ring. When this returns, the change is
+ * stored, and the silo's own view and calls follow it; other silos follow shortly after. Blocks.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`; `QUARK_INCOMPATIBLE` for a number other than 150 if there are silos of
+ * the original Quark or of a `static://` list; `QUARK_MEMBERSHIP_UNAVAILABLE` if Redis is unreachable (it
+ * gets the change later); `QUARK_NOT_RUNNING`.
+ */
+quark_status_t quark_silo_set_virtual_nodes(quark_silo_t *silo,
+                                            uint32_t virtual_nodes,
+                                            quark_error_t **error);
+
+/**
+ * Drains the silo: it keeps the hash ranges that it owns now and gets no new ones, until `quark_silo_resume`
+ * or its stop. Ranges that it would take over from leaving silos go to the next silo on the ring that is not
+ * draining; a joining silo takes its part as usual. Other placement policies do not choose a draining silo
+ * as long as there are others; placement callbacks see it (`quark_silo_info_is_draining`) and decide.
+ *
+ * Draining twice has no effect. When this returns, the change is stored, and the silo's own view and calls
+ * follow it; other silos follow shortly after. Blocks.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT` if there are more ranges than gossip can carry;
+ * `QUARK_MEMBERSHIP_UNAVAILABLE` if Redis is unreachable (it gets the change later); `QUARK_NOT_RUNNING`.
+ */
+quark_status_t quark_silo_drain(quark_silo_t *silo, quark_error_t **error);
+
+/**
+ * Ends `quark_silo_drain`: the silo gets its full part of the ring again. No effect if it is not draining.
+ * Blocks as `quark_silo_drain` does.
+ *
+ * Errors: `QUARK_MEMBERSHIP_UNAVAILABLE`, `QUARK_NOT_RUNNING`.
+ */
+quark_status_t quark_silo_resume(quark_silo_t *silo, quark_error_t **error);
 
 /**
  * Gets the silos that would own an actor if its owners left one after another: at most `most`, in ring order
@@ -2818,6 +2989,12 @@ quark_status_t quark_client_successors(const quark_client_t *client,
                                        quark_error_t **error);
 
 /**
+ * A consistent hash ring, which maps keys to silos. Needs no silo or cluster. Thread-safe. Silo ids obtained
+ * from it are valid until their silo is removed or the ring is freed.
+ */
+typedef struct quark_ring_t quark_ring_t;
+
+/**
  * Gets the silos that would own a key such as `"Counter:42"` if its owners left one after another. Writes
  * `count` pointers to `owners`, with NULL after the last silo. Each id is valid until its silo is removed or
  * the ring is freed.
@@ -2829,296 +3006,10 @@ quark_status_t quark_ring_next_owners(const quark_ring_t *ring,
                                       quark_error_t **error);
 
 /**
- * Follows the log `name` of an actor: `pages` gives each entry once and in order, after it is stored, through moves,
- * restarts and crashes. It begins at the position `start`; with `is_from_end`, with the last `start` entries that
- * exist, so 0 gives only new ones. A name that begins with `_` cannot be followed. Never blocks: most errors come with
- * the first page. `timeout_ms` limits the wait for the first answer (0: the default timeout).
+ * The owner of an actor according to one view, and the silos that would take over. Immutable; free it with
+ * `quark_explanation_free`.
  */
-quark_status_t quark_silo_follow(const quark_silo_t *silo,
-                                 const char *actor_type,
-                                 const char *actor_id,
-                                 const char *name,
-                                 uint64_t start,
-                                 bool is_from_end,
-                                 uint64_t timeout_ms,
-                                 quark_pages_t **pages,
-                                 quark_error_t **error);
-
-/**
- * The same as `quark_silo_follow`, for clients.
- */
-quark_status_t quark_client_follow(const quark_client_t *client,
-                                   const char *actor_type,
-                                   const char *actor_id,
-                                   const char *name,
-                                   uint64_t start,
-                                   bool is_from_end,
-                                   uint64_t timeout_ms,
-                                   quark_pages_t **pages,
-                                   quark_error_t **error);
-
-/**
- * Lists the stored states of a type, without starting the actors. It is no snapshot. Never blocks: most errors come
- * with the first page. `timeout_ms` limits the wait for each page (0: the default timeout).
- */
-quark_status_t quark_silo_states(const quark_silo_t *silo,
-                                 const char *actor_type,
-                                 uint64_t timeout_ms,
-                                 quark_pages_t **pages,
-                                 quark_error_t **error);
-
-/**
- * The same as `quark_silo_states`, for clients.
- */
-quark_status_t quark_client_states(const quark_client_t *client,
-                                   const char *actor_type,
-                                   uint64_t timeout_ms,
-                                   quark_pages_t **pages,
-                                   quark_error_t **error);
-
-/**
- * Finds the place of a follower now, not with its first page, so that it misses no entry that is added from now on.
- * `position` gets that of its next entry, or 0 for states, and may be NULL. Blocks.
- *
- * Errors: as `quark_pages_next`.
- */
-quark_status_t quark_pages_begin(const quark_pages_t *pages,
-                                 uint64_t *position,
-                                 quark_error_t **error);
-
-/**
- * Waits for the next page, which you own. One without items marks the end: of the states, or of a log whose actor was
- * deleted. Blocks, for at most `timeout_ms` unless that is 0.
- *
- * Errors: `QUARK_TIMEOUT`, after which you can ask again and miss nothing; `QUARK_REENTRANT` in a callback of an event
- * loop; `QUARK_INVALID_ARGUMENT` without a store, for a log that cannot be followed, and if it does not go on at this
- * position (see `quark_error_log_begins`); those of a call, until a follower has had its first answer.
- */
-quark_status_t quark_pages_next(const quark_pages_t *pages,
-                                uint64_t timeout_ms,
-                                quark_items_t **items,
-                                quark_error_t **error);
-
-/**
- * Asks for the next page without waiting. If this returns `QUARK_OK`, `callback` is called exactly once, where those of
- * calls are. Wait for it before asking for another page.
- */
-quark_status_t quark_pages_next_async(const quark_pages_t *pages,
-                                      quark_items_fn callback,
-                                      void *user_data);
-
-/**
- * Frees pages. A callback that waits for the next one gets `QUARK_CANCELLED`. NULL is allowed.
- */
-void quark_pages_free(quark_pages_t *pages);
-
-/**
- * Calls an actor whose handler answers in parts, with `quark_request_send_part`. Never blocks. `timeout_ms`
- * limits the wait for the first part (0: the default timeout). Errors that occur later are reported when the
- * first part is read.
- */
-quark_status_t quark_silo_call_parts(const quark_silo_t *silo,
-                                     const char *actor_type,
-                                     const char *actor_id,
-                                     const char *method_name,
-                                     quark_bytes_view_t payload,
-                                     uint64_t timeout_ms,
-                                     quark_parts_t **parts,
-                                     quark_error_t **error);
-
-/**
- * The same as `quark_silo_call_parts`, for clients.
- */
-quark_status_t quark_client_call_parts(const quark_client_t *client,
-                                       const char *actor_type,
-                                       const char *actor_id,
-                                       const char *method_name,
-                                       quark_bytes_view_t payload,
-                                       uint64_t timeout_ms,
-                                       quark_parts_t **parts,
-                                       quark_error_t **error);
-
-/**
- * Waits for the next part, which you own; NULL after the last one. Blocks.
- *
- * Errors: any status code. After the first part, the error's message includes the number of parts received.
- */
-quark_status_t quark_parts_next(const quark_parts_t *parts, quark_bytes_t **part, quark_error_t **error);
-
-/**
- * Asks for the next part without waiting. `callback` gets the part or an error, on a callback thread; after
- * the last part, both are NULL. Wait for the callback before asking for another part.
- */
-quark_status_t quark_parts_next_async(const quark_parts_t *parts, quark_reply_fn callback, void *user_data);
-
-/**
- * Frees parts. If the answer has not ended, the stream is cancelled, and a callback that waits for the next part
- * gets `QUARK_CANCELLED`. NULL is allowed.
- */
-void quark_parts_free(quark_parts_t *parts);
-
-/**
- * Sends one part of a streamed answer; a reply to the request ends the stream. The part is copied. Blocks if the
- * caller falls behind. Works for the request of a turn, too.
- *
- * Errors: `QUARK_CANCELLED` if the caller has stopped reading; `QUARK_INVALID_ARGUMENT`, for example if the
- * caller expects a single reply; `QUARK_PAYLOAD_TOO_LARGE`.
- */
-quark_status_t quark_request_send_part(const quark_request_t *request,
-                                       quark_bytes_view_t payload,
-                                       quark_error_t **error);
-
-/**
- * The same as `quark_request_send_part`, without blocking. `callback` gets an empty reply when there is room
- * for the next part, or the error. `silo` must be the silo that received the request; it runs the callback.
- */
-quark_status_t quark_request_send_part_async(const quark_request_t *request,
-                                             quark_bytes_view_t payload,
-                                             const quark_silo_t *silo,
-                                             quark_reply_fn callback,
-                                             void *user_data);
-
-/**
- * Changes the weight of a running silo: 1 to 100,000 points on the ring. When this returns, the change is
- * stored, and the silo's own view and calls follow it; other silos follow shortly after. Blocks.
- *
- * Errors: `QUARK_INVALID_ARGUMENT`; `QUARK_INCOMPATIBLE` for a number other than 150 if there are silos of
- * the original Quark or of a `static://` list; `QUARK_MEMBERSHIP_UNAVAILABLE` if Redis is unreachable (it
- * gets the change later); `QUARK_NOT_RUNNING`.
- */
-quark_status_t quark_silo_set_virtual_nodes(quark_silo_t *silo,
-                                            uint32_t virtual_nodes,
-                                            quark_error_t **error);
-
-/**
- * Drains the silo: it keeps the hash ranges that it owns now and gets no new ones, until `quark_silo_resume`
- * or its stop. Ranges that it would take over from leaving silos go to the next silo on the ring that is not
- * draining; a joining silo takes its part as usual. Other placement policies do not choose a draining silo
- * as long as there are others; placement callbacks see it (`quark_silo_info_is_draining`) and decide.
- *
- * Draining twice has no effect. When this returns, the change is stored, and the silo's own view and calls
- * follow it; other silos follow shortly after. Blocks.
- *
- * Errors: `QUARK_INVALID_ARGUMENT` if there are more ranges than gossip can carry;
- * `QUARK_MEMBERSHIP_UNAVAILABLE` if Redis is unreachable (it gets the change later); `QUARK_NOT_RUNNING`.
- */
-quark_status_t quark_silo_drain(quark_silo_t *silo, quark_error_t **error);
-
-/**
- * Ends `quark_silo_drain`: the silo gets its full part of the ring again. No effect if it is not draining.
- * Blocks as `quark_silo_drain` does.
- *
- * Errors: `QUARK_MEMBERSHIP_UNAVAILABLE`, `QUARK_NOT_RUNNING`.
- */
-quark_status_t quark_silo_resume(quark_silo_t *silo, quark_error_t **error);
-
-/**
- * Returns the fraction of all keys that a silo owns, 0 to 1. The sum over all silos is exactly 1. 0 if the
- * silo is not on the ring.
- */
-double quark_ring_share(const quark_ring_t *ring, const char *silo_id);
-
-/**
- * Gets the positions that a silo owns, none if it is not on the ring. Free them with
- * `quark_hash_ranges_free`.
- */
-quark_status_t quark_ring_ranges(const quark_ring_t *ring,
-                                 const char *silo_id,
-                                 quark_hash_ranges_t **ranges,
-                                 quark_error_t **error);
-
-/**
- * Gets the parts of the ring that move between silos when `before` is replaced by `after`, for example
- * because a silo joins, leaves or changes its number of virtual nodes. Free them with
- * `quark_ring_moves_free`.
- */
-quark_status_t quark_ring_moves(const quark_ring_t *before,
-                                const quark_ring_t *after,
-                                quark_ring_moves_t **moves,
-                                quark_error_t **error);
-
-/**
- * Returns the number of moves, one for each pair of silos between which something moves; 0 for NULL.
- */
-size_t quark_ring_moves_len(const quark_ring_moves_t *moves);
-
-/**
- * Returns the previous owner of the move at `index`, from 0. NULL if there was none, and beyond the end.
- * Valid until `quark_ring_moves_free`.
- */
-const char *quark_ring_moves_from(const quark_ring_moves_t *moves, size_t index);
-
-/**
- * Returns the new owner of a move. NULL if there is none, and beyond the end. Valid until
- * `quark_ring_moves_free`.
- */
-const char *quark_ring_moves_to(const quark_ring_moves_t *moves, size_t index);
-
-/**
- * Returns the fraction of all keys that the move at `index` transfers, 0 to 1; 0 beyond the end.
- */
-double quark_ring_moves_share(const quark_ring_moves_t *moves, size_t index);
-
-/**
- * Frees moves. NULL is allowed.
- */
-void quark_ring_moves_free(quark_ring_moves_t *moves);
-
-/**
- * Creates an empty envelope. Before it can be sent, the actor's type and id must be set.
- */
-quark_envelope_t *quark_envelope_new(void);
-
-/**
- * Frees an envelope. NULL is allowed.
- */
-void quark_envelope_free(quark_envelope_t *envelope);
-
-/**
- * Sets a text field to a copy of `value`.
- */
-quark_status_t quark_envelope_set_text(quark_envelope_t *envelope, int32_t field, const char *value);
-
-/**
- * Returns a text field, valid until the field is set or the envelope is freed; NULL if `field` is not a text
- * field.
- */
-const char *quark_envelope_text(const quark_envelope_t *envelope, int32_t field);
-
-/**
- * Sets a number field.
- */
-quark_status_t quark_envelope_set_number(quark_envelope_t *envelope, int32_t field, int64_t value);
-
-/**
- * Returns a number field; 0 if `field` is not a number.
- */
-int64_t quark_envelope_number(const quark_envelope_t *envelope, int32_t field);
-
-/**
- * Sets a bytes field to a copy of `value`.
- */
-quark_status_t quark_envelope_set_bytes(quark_envelope_t *envelope, int32_t field, quark_bytes_view_t value);
-
-/**
- * Returns a bytes field, valid until the field is set or the envelope is freed; empty if `field` is not
- * bytes.
- */
-quark_bytes_view_t quark_envelope_bytes(const quark_envelope_t *envelope, int32_t field);
-
-/**
- * Encodes the envelope as protobuf, as it is sent on the wire.
- */
-quark_status_t quark_envelope_encode(const quark_envelope_t *envelope,
-                                     quark_bytes_t **bytes,
-                                     quark_error_t **error);
-
-/**
- * Decodes an envelope from protobuf, ignoring unknown fields. `QUARK_PROTOCOL` if the bytes are invalid.
- */
-quark_status_t quark_envelope_decode(quark_bytes_view_t bytes,
-                                     quark_envelope_t **envelope,
-                                     quark_error_t **error);
+typedef struct quark_explanation_t quark_explanation_t;
 
 /**
  * Explains which silo owns an actor according to the current view, and which silos would take over. Free the
@@ -3182,57 +3073,9 @@ bool quark_explanation_is_placed_by_ring(const quark_explanation_t *explanation)
 void quark_explanation_free(quark_explanation_t *explanation);
 
 /**
- * Creates a membership from the config's membership URL. If the config has an id, it takes part as that
- * silo, with the config's advertised endpoint (by default its listen endpoint), weight, zone, labels and
- * handler types. Otherwise it only observes. The config's membership callback receives all changes. Does
- * nothing before `quark_membership_start`.
+ * The default number of virtual nodes of a silo.
  */
-quark_status_t quark_membership_new(const quark_config_t *config,
-                                    quark_membership_t **membership,
-                                    quark_error_t **error);
-
-/**
- * Joins the cluster or begins to observe it. When this returns, the first view is available. May be called
- * once. Blocks, at most for the start timeout of the config.
- *
- * Errors: `QUARK_MEMBERSHIP_UNAVAILABLE`, `QUARK_ID_IN_USE`, `QUARK_INCOMPATIBLE`; `QUARK_NOT_RUNNING` on a
- * second start.
- */
-quark_status_t quark_membership_start(quark_membership_t *membership, quark_error_t **error);
-
-/**
- * Leaves the cluster. No effect before the start or if already stopped. Blocks; inside a callback of this
- * membership it returns at once, and the stop begins after the callback has returned.
- */
-quark_status_t quark_membership_stop(quark_membership_t *membership, quark_error_t **error);
-
-/**
- * Frees a membership like `quark_silo_free`. NULL is allowed.
- */
-void quark_membership_free(quark_membership_t *membership);
-
-/**
- * Gets the silos of the current view, or of the last one after a stop; none before the start. Free the list
- * with `quark_silo_list_free`. Never blocks.
- */
-quark_status_t quark_membership_silos(const quark_membership_t *membership,
-                                      quark_silo_list_t **silos,
-                                      quark_error_t **error);
-
-/**
- * Gets the id of the silo that owns an actor according to the current view, to be freed with
- * `quark_string_free`; NULL if no silo serves the type. Never blocks.
- */
-quark_status_t quark_membership_owner(const quark_membership_t *membership,
-                                      const char *actor_type,
-                                      const char *actor_id,
-                                      char **owner,
-                                      quark_error_t **error);
-
-/**
- * Returns the version of the current view; 0 before the start, in a forked child, and for NULL.
- */
-uint64_t quark_membership_view_version(const quark_membership_t *membership);
+#define QUARK_DEFAULT_VIRTUAL_NODES 150
 
 /**
  * Returns the position of a string on the ring: the first four bytes of the MD5 of its UTF-8, little-endian.
@@ -3340,12 +3183,294 @@ quark_status_t quark_client_ring(const quark_client_t *client,
                                  quark_error_t **error);
 
 /**
+ * Membership of a cluster without a silo. Lets a program with its own transport join or observe the cluster.
+ * Thread-safe until `quark_membership_free`.
+ */
+typedef struct quark_membership_t quark_membership_t;
+
+/**
  * As `quark_silo_ring`. After a stop, returns the ring of the last view.
  */
 quark_status_t quark_membership_ring(const quark_membership_t *membership,
                                      const char *actor_type,
                                      quark_ring_t **ring,
                                      quark_error_t **error);
+
+/**
+ * The parts of the ring that move between silos when one ring is replaced by another. Immutable; free it
+ * with `quark_ring_moves_free`.
+ */
+typedef struct quark_ring_moves_t quark_ring_moves_t;
+
+/**
+ * Returns the fraction of all keys that a silo owns, 0 to 1. The sum over all silos is exactly 1. 0 if the
+ * silo is not on the ring.
+ */
+double quark_ring_share(const quark_ring_t *ring, const char *silo_id);
+
+/**
+ * Gets the positions that a silo owns, none if it is not on the ring. Free them with
+ * `quark_hash_ranges_free`.
+ */
+quark_status_t quark_ring_ranges(const quark_ring_t *ring,
+                                 const char *silo_id,
+                                 quark_hash_ranges_t **ranges,
+                                 quark_error_t **error);
+
+/**
+ * Gets the parts of the ring that move between silos when `before` is replaced by `after`, for example
+ * because a silo joins, leaves or changes its number of virtual nodes. Free them with
+ * `quark_ring_moves_free`.
+ */
+quark_status_t quark_ring_moves(const quark_ring_t *before,
+                                const quark_ring_t *after,
+                                quark_ring_moves_t **moves,
+                                quark_error_t **error);
+
+/**
+ * Returns the number of moves, one for each pair of silos between which something moves; 0 for NULL.
+ */
+size_t quark_ring_moves_len(const quark_ring_moves_t *moves);
+
+/**
+ * Returns the previous owner of the move at `index`, from 0. NULL if there was none, and beyond the end.
+ * Valid until `quark_ring_moves_free`.
+ */
+const char *quark_ring_moves_from(const quark_ring_moves_t *moves, size_t index);
+
+/**
+ * Returns the new owner of a move. NULL if there is none, and beyond the end. Valid until
+ * `quark_ring_moves_free`.
+ */
+const char *quark_ring_moves_to(const quark_ring_moves_t *moves, size_t index);
+
+/**
+ * Returns the fraction of all keys that the move at `index` transfers, 0 to 1; 0 beyond the end.
+ */
+double quark_ring_moves_share(const quark_ring_moves_t *moves, size_t index);
+
+/**
+ * Frees moves. NULL is allowed.
+ */
+void quark_ring_moves_free(quark_ring_moves_t *moves);
+
+/* ==== Envelopes, and membership and transport without a silo ======================================================= */
+
+/**
+ * Text: the message id. Opaque, at most 64 bytes, unique per sender. If empty, it is generated when the message is
+ * sent.
+ */
+#define QUARK_ENVELOPE_MESSAGE_ID 1
+
+/**
+ * Text: the actor's id.
+ */
+#define QUARK_ENVELOPE_ACTOR_ID 2
+
+/**
+ * Text: the actor's type.
+ */
+#define QUARK_ENVELOPE_ACTOR_TYPE 3
+
+/**
+ * Text: the method.
+ */
+#define QUARK_ENVELOPE_METHOD_NAME 4
+
+/**
+ * Bytes: the arguments of a request.
+ */
+#define QUARK_ENVELOPE_PAYLOAD 5
+
+/**
+ * Text: the correlation id, which links related messages; a response has the same id as its request.
+ */
+#define QUARK_ENVELOPE_CORRELATION_ID 6
+
+/**
+ * Number: the creation time in Unix milliseconds, UTC.
+ */
+#define QUARK_ENVELOPE_TIMESTAMP 7
+
+/**
+ * Bytes: the reply.
+ */
+#define QUARK_ENVELOPE_RESPONSE_PAYLOAD 8
+
+/**
+ * Number: 1 for an error response.
+ */
+#define QUARK_ENVELOPE_IS_ERROR 9
+
+/**
+ * Text: the error's message.
+ */
+#define QUARK_ENVELOPE_ERROR_MESSAGE 10
+
+/**
+ * Number: 1 request, 2 response, 3 control; 0 unspecified.
+ */
+#define QUARK_ENVELOPE_KIND 12
+
+/**
+ * Number: the milliseconds left until the deadline when the message was sent.
+ */
+#define QUARK_ENVELOPE_TIMEOUT_MS 13
+
+/**
+ * Number: 1 if the sender expects no response.
+ */
+#define QUARK_ENVELOPE_ONE_WAY 14
+
+/**
+ * Number: the error's code, a `quark_status_t`.
+ */
+#define QUARK_ENVELOPE_ERROR_CODE 15
+
+/**
+ * Number: the delivery status of the request, a `QUARK_DELIVERED_...` constant; 0 unspecified.
+ */
+#define QUARK_ENVELOPE_DELIVERED 16
+
+/**
+ * Number: how many times the request was forwarded.
+ */
+#define QUARK_ENVELOPE_HOP_COUNT 17
+
+/**
+ * Text: the silo or client that made the request.
+ */
+#define QUARK_ENVELOPE_ORIGIN 18
+
+/**
+ * Text: the W3C traceparent.
+ */
+#define QUARK_ENVELOPE_TRACEPARENT 19
+
+/**
+ * Number: the version of the view that the sender used to choose the target.
+ */
+#define QUARK_ENVELOPE_VIEW_VERSION 20
+
+/**
+ * Text: the W3C tracestate, which belongs to the traceparent.
+ */
+#define QUARK_ENVELOPE_TRACESTATE 26
+
+/**
+ * Creates an empty envelope. Before it can be sent, the actor's type and id must be set.
+ */
+quark_envelope_t *quark_envelope_new(void);
+
+/**
+ * Frees an envelope. NULL is allowed.
+ */
+void quark_envelope_free(quark_envelope_t *envelope);
+
+/**
+ * Sets a text field to a copy of `value`.
+ */
+quark_status_t quark_envelope_set_text(quark_envelope_t *envelope, int32_t field, const char *value);
+
+/**
+ * Returns a text field, valid until the field is set or the envelope is freed; NULL if `field` is not a text
+ * field.
+ */
+const char *quark_envelope_text(const quark_envelope_t *envelope, int32_t field);
+
+/**
+ * Sets a number field.
+ */
+quark_status_t quark_envelope_set_number(quark_envelope_t *envelope, int32_t field, int64_t value);
+
+/**
+ * Returns a number field; 0 if `field` is not a number.
+ */
+int64_t quark_envelope_number(const quark_envelope_t *envelope, int32_t field);
+
+/**
+ * Sets a bytes field to a copy of `value`.
+ */
+quark_status_t quark_envelope_set_bytes(quark_envelope_t *envelope, int32_t field, quark_bytes_view_t value);
+
+/**
+ * Returns a bytes field, valid until the field is set or the envelope is freed; empty if `field` is not
+ * bytes.
+ */
+quark_bytes_view_t quark_envelope_bytes(const quark_envelope_t *envelope, int32_t field);
+
+/**
+ * Encodes the envelope as protobuf, as it is sent on the wire.
+ */
+quark_status_t quark_envelope_encode(const quark_envelope_t *envelope,
+                                     quark_bytes_t **bytes,
+                                     quark_error_t **error);
+
+/**
+ * Decodes an envelope from protobuf, ignoring unknown fields. `QUARK_PROTOCOL` if the bytes are invalid.
+ */
+quark_status_t quark_envelope_decode(quark_bytes_view_t bytes,
+                                     quark_envelope_t **envelope,
+                                     quark_error_t **error);
+
+/**
+ * Creates a membership from the config's membership URL. If the config has an id, it takes part as that
+ * silo, with the config's advertised endpoint (by default its listen endpoint), weight, zone, labels and
+ * handler types. Otherwise it only observes. The config's membership callback receives all changes. Does
+ * nothing before `quark_membership_start`.
+ */
+quark_status_t quark_membership_new(const quark_config_t *config,
+                                    quark_membership_t **membership,
+                                    quark_error_t **error);
+
+/**
+ * Joins the cluster or begins to observe it. When this returns, the first view is available. May be called
+ * once. Blocks, at most for the start timeout of the config.
+ *
+ * Errors: `QUARK_MEMBERSHIP_UNAVAILABLE`, `QUARK_ID_IN_USE`, `QUARK_INCOMPATIBLE`; `QUARK_NOT_RUNNING` on a
+ * second start.
+ */
+quark_status_t quark_membership_start(quark_membership_t *membership, quark_error_t **error);
+
+/**
+ * Leaves the cluster. No effect before the start or if already stopped. Blocks; inside a callback of this
+ * membership it returns at once, and the stop begins after the callback has returned.
+ */
+quark_status_t quark_membership_stop(quark_membership_t *membership, quark_error_t **error);
+
+/**
+ * Frees a membership like `quark_silo_free`. NULL is allowed.
+ */
+void quark_membership_free(quark_membership_t *membership);
+
+/**
+ * Gets the silos of the current view, or of the last one after a stop; none before the start. Free the list
+ * with `quark_silo_list_free`. Never blocks.
+ */
+quark_status_t quark_membership_silos(const quark_membership_t *membership,
+                                      quark_silo_list_t **silos,
+                                      quark_error_t **error);
+
+/**
+ * Gets the id of the silo that owns an actor according to the current view, to be freed with
+ * `quark_string_free`; NULL if no silo serves the type. Never blocks.
+ */
+quark_status_t quark_membership_owner(const quark_membership_t *membership,
+                                      const char *actor_type,
+                                      const char *actor_id,
+                                      char **owner,
+                                      quark_error_t **error);
+
+/**
+ * Returns the version of the current view; 0 before the start, in a forked child, and for NULL.
+ */
+uint64_t quark_membership_view_version(const quark_membership_t *membership);
+
+/**
+ * Sends envelopes to silos with known endpoints and passes received requests to a handler. Does not use
+ * rings or views. Thread-safe until `quark_transport_free`.
+ */
+typedef struct quark_transport_t quark_transport_t;
 
 /**
  * Creates a transport with the config's id, cluster, listen address, handler, default timeout, TLS,
@@ -3416,62 +3541,6 @@ const char *quark_transport_local_silo_id(const quark_transport_t *transport);
  * NULL before the start, if it does not listen, and for NULL.
  */
 const char *quark_transport_local_endpoint(const quark_transport_t *transport);
-
-/**
- * Creates a network. `patience_ms` is how long a silo waits for an unresponsive peer before giving up (0:
- * 1,000).
- */
-quark_status_t quark_test_network_new(const char *name,
-                                      uint64_t patience_ms,
-                                      quark_test_network_t **network,
-                                      quark_error_t **error);
-
-/**
- * Frees a network. Silos that use it keep running. NULL is allowed.
- */
-void quark_test_network_free(quark_test_network_t *network);
-
-/**
- * Drops all messages from one silo or client to another. Both stay in the cluster. Cut both ways to separate
- * them. Get a client's id with `quark_client_id`.
- */
-quark_status_t quark_test_network_cut(const quark_test_network_t *network,
-                                      const char *silo_id,
-                                      const char *target);
-
-/**
- * Removes all cuts.
- */
-quark_status_t quark_test_network_heal(const quark_test_network_t *network);
-
-/**
- * Breaks the links between two silos or clients. Calls in progress between them fail with `QUARK_CONNECTION_LOST`.
- */
-quark_status_t quark_test_network_reset(const quark_test_network_t *network,
-                                        const char *silo_id,
-                                        const char *target);
-
-/**
- * Delays each message by `delay_ms` plus a random duration of up to `jitter_ms`. Messages of one link keep
- * their order.
- */
-quark_status_t quark_test_network_delay(const quark_test_network_t *network,
-                                        uint64_t delay_ms,
-                                        uint64_t jitter_ms);
-
-/**
- * Advances the clock of the network's actors by `time_ms`: timers, reminders, idle timeouts and deferred
- * saves that become due run at their scheduled times, one after the other. Returns when the last has ended.
- * Timeouts of calls are not affected. Call it on a thread that does not run `quark_loop_run`.
- */
-quark_status_t quark_test_network_advance(const quark_test_network_t *network,
-                                          uint64_t time_ms,
-                                          quark_error_t **error);
-
-/**
- * Returns the current time on the network's clock, in Unix milliseconds; 0 for NULL.
- */
-int64_t quark_test_network_now_ms(const quark_test_network_t *network);
 
 #ifdef __cplusplus
 }  // extern "C"

@@ -57,17 +57,21 @@ template <class T>
 struct IsSet<T, std::void_t<typename T::key_type>> : std::is_same<typename T::key_type, typename T::value_type> {};
 
 /// Describes the parameters of a method, so that a key knows its arguments in every spelling.
-template <class M, class... P>
+template <class Encoding, class M, class... P>
 void describe_parameters(quark_config_t *config, const char *type, const M &method, const std::tuple<P...> *) {
     struct Parameter {
         bool is_optional, is_set;
+        std::vector<std::string> (*sets_within)(const std::string &place);
     };
-    const std::array<Parameter, sizeof...(P)> parameters{{Parameter{AllOptional<std::tuple<P>>::value, IsSet<P>::value}...}};
+    const std::array<Parameter, sizeof...(P)> parameters{{Parameter{AllOptional<std::tuple<P>>::value, IsSet<P>::value, SetPlaces<Encoding>::template within<P>}...}};
     std::size_t at = 0;
     for (const Parameter &parameter : parameters) {
-        const std::string name(at < method.parameters.size() ? method.parameters[at++] : std::string_view());
+        const std::string name(at < method.parameters.size() ? method.parameters[at] : std::string_view());
         const char *const default_value = parameter.is_optional ? "null" : nullptr;
         quark_config_set_actor_parameter(config, type, std::string(method.name).c_str(), name.c_str(), default_value, parameter.is_set);
+        for (const std::string &place : parameter.sets_within('/' + std::to_string(at++))) {
+            quark_config_set_actor_unordered(config, type, std::string(method.name).c_str(), place.c_str());
+        }
     }
 }
 
@@ -119,7 +123,7 @@ Config &add_actor(Config &config, F create, const ActorOptions &options = {}) {
         method.is_job ? quark_config_set_actor_job(to, type, name.c_str(), signature.c_str())
                       : quark_config_set_actor_method(to, type, name.c_str(), signature.c_str(), method.is_interleaved);
         using Parameters = typename detail::SignatureOf<decltype(method.function)>::Parameters;
-        detail::describe_parameters(to, type, method, static_cast<const Parameters *>(nullptr));
+        detail::describe_parameters<Encoding>(to, type, method, static_cast<const Parameters *>(nullptr));
     };
     std::apply([&](const auto &...methods) { (describe(methods), ...); }, A::methods());
     if constexpr (detail::ListsCollections<A>::value) A::collections().add_to(to, type);

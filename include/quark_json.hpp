@@ -83,6 +83,11 @@ template <class T>
 struct IsTuple<T, std::void_t<decltype(std::tuple_size<T>::value)>> : std::true_type {};
 
 template <class T>
+struct IsArray : std::false_type {};
+template <class T, std::size_t Size>
+struct IsArray<std::array<T, Size>> : std::true_type {};
+
+template <class T>
 struct IsOptional : std::false_type {};
 template <class T>
 struct IsOptional<std::optional<T>> : std::true_type {};
@@ -391,7 +396,69 @@ bool write(const T &from, Value &to, Problem &problem) {
     }
 }
 
+/// Collects the places of the sets within a type.
+class SetSearch {
+public:
+    std::vector<std::string> found;
+
+    template <class T>
+    void enter([[maybe_unused]] const std::string &place) {
+        // Keys compare deeper values as they are written.
+        if (std::count(place.begin(), place.end(), '/') > 32) return;
+        if constexpr (std::is_same_v<T, Value> || std::is_same_v<T, std::string>) {
+            return;
+        } else if constexpr (IsOptional<T>::value) {
+            enter<typename T::value_type>(place);
+        } else if constexpr (HasFields<T>::value) {
+            // A struct that contains itself has places without end.
+            static int type = 0;
+            if (std::count(open_.begin(), open_.end(), &type) == 3) return;
+            open_.push_back(&type);
+            std::apply([&](const auto &...fields) { (enter_field(place, fields), ...); }, T::fields());
+            open_.pop_back();
+        } else if constexpr (IsMap<T>::value) {
+            enter<typename T::mapped_type>(place + '/' + '*');
+        } else if constexpr (IsArray<T>::value) {
+            enter<typename T::value_type>(place + '/' + '*');
+        } else if constexpr (IsTuple<T>::value) {
+            enter_tuple<T>(place, std::make_index_sequence<std::tuple_size_v<T>>());
+        } else if constexpr (IsList<T>::value) {
+            if (IsSet<T>::value) found.push_back(place);
+            enter<typename T::value_type>(place + '/' + '*');
+        }
+    }
+
+private:
+    template <class S, class T>
+    void enter_field(std::string place, const Field<S, T> &field) {
+        place += '/';
+        for (const char sign : field.name) place += sign == '~' ? "~0" : sign == '/' ? "~1" : std::string(1, sign);
+        enter<T>(place);
+    }
+    template <class T, std::size_t... Position>
+    void enter_tuple([[maybe_unused]] const std::string &place, std::index_sequence<Position...>) {
+        (enter<std::tuple_element_t<Position, T>>(place + '/' + std::to_string(Position)), ...);
+    }
+
+    /// The structs that are being searched.
+    std::vector<const int *> open_;
+};
+
 }  // namespace detail::json
+
+namespace detail {
+
+template <>
+struct SetPlaces<Json> {
+    template <class Parameter>
+    static std::vector<std::string> within(const std::string &place) {
+        json::SetSearch search;
+        search.enter<Parameter>(place);
+        return std::move(search.found);
+    }
+};
+
+}  // namespace detail
 
 /// The encoding for actors that programs in several languages call or run.
 struct Json {

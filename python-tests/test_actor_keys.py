@@ -1,8 +1,9 @@
 """Calls with keys: they take effect once, and Quark repeats them."""
 
 import asyncio
+import dataclasses
 from pathlib import Path
-from typing import Any, AsyncIterator, FrozenSet, List
+from typing import Any, AsyncIterator, Dict, FrozenSet, List, Optional, Set, Tuple
 
 import pytest
 
@@ -102,6 +103,33 @@ async def test_a_key_takes_the_same_arguments_in_any_spelling_and_no_others(quar
         for other in ((6, frozenset("xy")), (5, frozenset("x")), (5,)):
             with pytest.raises(quark.InvalidArgumentError, match="idempotency_key=.a.: was used for add with other arguments"):
                 await till.add(*other)
+
+
+@dataclasses.dataclass
+class Route:
+    stops: List[int]
+    tags: Dict[str, Set[Tuple[int, int]]]
+    detour: "Optional[Route]" = None
+
+
+class Planner(quark.Actor[None]):
+    async def plan(self, route: Route) -> None:
+        runs.append(quark.operation_id())
+
+
+async def test_a_key_ignores_the_order_of_sets_at_any_depth_and_of_no_other_list(quark_cluster: Cluster) -> None:
+    async with quark_cluster.silo("a", actors=[Planner]) as silo:
+
+        async def plan(stops: List[int], pairs: List[List[int]]) -> None:
+            route = {"stops": [], "tags": {}, "detour": {"stops": stops, "tags": {"a": pairs}}}
+            await silo.actor("Planner", "1", idempotency_key="a").plan(route)
+
+        await plan([1, 2], [[1, 2], [3, 4]])
+        await plan([1, 2], [[3, 4], [1, 2]])
+        assert len(runs) == 1
+        for stops, pairs in (([2, 1], [[1, 2], [3, 4]]), ([1, 2], [[2, 1], [3, 4]])):
+            with pytest.raises(quark.InvalidArgumentError, match="other arguments"):
+                await plan(stops, pairs)
 
 
 @pytest.mark.parametrize("options", [{"retry": True}, {"idempotency_key": "a"}])

@@ -418,6 +418,100 @@ async def a_refusal_that_is_passed_on_is_final(stage):
 
 
 @scenario()
+async def a_refusal_without_fields_is_final_too(stage):
+    await stage.run("send:bob run:eve decline")
+    await stage.reaches(1000)
+    await stage.run("job:bob run:eve run:joe decline")
+    await stage.reaches(2000)
+
+
+@scenario()
+async def a_key_takes_the_same_values_in_any_spelling_and_no_others(stage):
+    async def tag(arguments):
+        return json.loads(await stage.client.call("Probe", "ann", "tag", arguments.encode(), idempotency_key="a"))
+
+    assert await tag("[[[1,50],[2,3]],0.00001]") == await tag("[[[2,3],[1,50]],1e-05]") == 1
+    with pytest.raises(quark.InvalidArgumentError, match="other arguments"):
+        await tag("[[[50,1],[2,3]],0.00001]")
+
+
+@scenario()
+async def a_message_whose_arguments_are_no_list_is_not_stored(stage):
+    letter = ("Probe", "ann", "tag", b"5", None, None, None, None)  # No proxy would write it.
+    with pytest.raises(quark.InvalidArgumentError, match="must be a list"):
+        await asyncio.to_thread(stage.client._native.enqueue, None, letter, None, None, None)
+
+
+@scenario()
+async def a_turn_sends_no_message_through_its_silo_even_without_waiting(stage):
+    for _ in range(20):
+        await stage.run("outside")
+    await quark.enqueue(stage.client.actor("Probe", "bob").run, "send:eve add")
+    await stage.reaches(1, "eve")
+    assert (await stage.run(who="bob")).count == 0
+
+
+@scenario()
+async def timers_and_reminders_call_no_job(stage):
+    for script in ("add time_job", "add remind_job"):
+        with pytest.raises(quark.HandlerFailedError, match="method=.work."):
+            await stage.run(script)
+    assert (await stage.run()).count == 0
+
+
+@scenario()
+async def turns_do_not_nest(stage):
+    with pytest.raises(quark.HandlerFailedError, match="turns do not nest"):
+        await stage.beside("nest")
+    await stage.beside("turn add")
+    assert stage.stored()["count"] == 1
+
+
+@scenario()
+async def the_last_turn_of_a_job_has_one_commit(stage):
+    await stage.run("job:ann first last add save")
+    await stage.run("job:ann turn add add refuse")
+    await stage.reaches(200)
+
+
+@scenario()
+async def a_cancelled_job_makes_no_more_calls(stage):
+    await stage.run(f"job:ann {stage.gate} charge")
+    await stage.gate.reached()
+    await stage.start("b")
+    await stage.run("cancel job:ann turn add")
+    await stage.reaches(1)
+    stage.gate.open()
+    for silo in ("a", "b"):  # A stop waits for the job, and the other silo for its call.
+        await stage.stop(silo)
+    assert stage.stored("card") is None
+
+
+@scenario(timeout=SHORT)
+async def a_turn_that_was_given_up_reads_an_error_and_no_empty_log(stage):
+    report = stage.gate.path.with_suffix(".read")
+    await stage.run("add note")
+    with pytest.raises(quark.HandlerFailedError, match="turn_timeout"):
+        await stage.run(f"{stage.gate} ?{report}")
+    if stage.host.name not in ("async", "rust"):  # Their turns are cancelled.
+        stage.gate.open()
+        await until("the turn has read", lambda: report.exists() and report.read_text())
+        assert report.read_text() == "error"
+
+
+@scenario()
+async def a_hook_that_changes_nothing_loses_nothing_to_an_earlier_object(stage):
+    method = await stage.held(stage.beside(f"{stage.gate} turn add", "quiet"))
+    await stage.run("deactivate", "quiet")
+    await stage.run("add", "quiet")
+    stage.gate.open()
+    await method
+    assert (await stage.run(who="quiet")).count == 2
+    await stage.stop("a")
+    assert not [line for line in stage.host.log.read_text().splitlines() if "quiet" in line]
+
+
+@scenario()
 async def a_message_is_stored_with_its_turn_or_not_at_all(stage):
     await stage.fails("post fail")
     with pytest.raises(Declined):
@@ -603,6 +697,8 @@ async def test_messages_jobs_and_refusals_pass_between_all_languages(hosts, serv
             await stage.reaches(200, sender)
             await stage.run(f"send:{receiver} add add refuse", sender)
             await stage.reaches(500, sender)
+            await stage.run(f"job:{sender} run:{receiver} decline", sender)
+            await stage.reaches(1500, sender)
 
         await asyncio.gather(*(pass_between(one.name, other.name) for one, other in itertools.permutations(hosts, 2)))
 
@@ -635,6 +731,12 @@ async def test_every_language(play, settings, hosts, server_url, cluster_name, t
         ("std::string", "static void f(quark::Beside<A>) {}", "method", "is listed with quark::interleaved"),
         ("int", "void f() {}", "method", "this state needs an encoding"),
         ("std::string", "int f(int n) { return n; }", "method", "this method needs an encoding"),
+        (
+            "std::string",
+            'static void f(quark::Beside<A> beside) { quark::Log<std::string, quark::Raw>("log").append(beside, ""); }',
+            "interleaved",
+            "a Beside only reads",
+        ),
     ],
 )
 def test_the_cpp_compiler_names_the_usual_mistakes(base, member, listed, said):

@@ -122,7 +122,7 @@ def test_the_page_has_the_settings_of_c() -> None:
     of_actors = {name for name in existing if name.startswith("actor_")}
     compare("quark_config_set_…", with_exceptions(page, "label", "placement_callback"), {*existing} - of_actors)
     found = {name.replace("actor_", "").replace("_ms", "") for name in of_actors}
-    found -= {"job", "parameter", "log", "map"}  # They describe methods and collections.
+    found -= {"job", "parameter", "unordered", "log", "map"}  # They describe methods and collections.
     # The schema is an argument of `encoding`.
     compare("quark_config_set_actor_…", {one.name for one in settings("Actors") if one.is_in("C")} - {"schema"}, found)
 
@@ -266,7 +266,7 @@ def test_the_page_has_the_settings_of_actors() -> None:
     attributes = {name for name, value in vars(quark.Actor).items() if name[0] != "_" and isinstance(value, plain)} - {"id"}
     on_the_page = settings("Actors")
     python = [setting.name for setting in on_the_page if setting.is_in("Python")]
-    compare("quark.Actor", python, {*attributes, "supervisor"})
+    compare("quark.Actor", python, {*attributes, "supervisor", "threads"})
     of_the_host = {"interleaved", "methods", "default_state", "encoding"}  # Set by `actor_with`, or for other languages.
     of_the_macro = {"silence_timeout", "keep_keys", "give_up_after", "max_jobs", "overlap_saves"}  # Arguments of `#[actor]`.
     in_rust = [setting.name for setting in on_the_page if setting.is_in("Rust")]
@@ -287,7 +287,8 @@ def test_an_actor_takes_the_values_of_a_range_and_nothing_else() -> None:
             return False
 
     for setting in settings("Actors"):
-        if not setting.is_in("Python"):
+        # A class may have `threads` for something else, so the silo only warns of it; see test_actor_limits.py.
+        if not setting.is_in("Python") or setting.name == "threads":
             continue
         for choice in code_in(setting.range):
             assert is_taken(setting.name, choice), f"{setting.name}={choice}"

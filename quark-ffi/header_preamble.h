@@ -1,16 +1,26 @@
 /**
  * @file
- * Quark: location-transparent messaging to actors.
+ * Quark: actors for C, C++, Python and Rust.
  *
- * A program embeds a silo, and silos find each other. A call to an actor reaches the silo that owns it and returns
- * the reply. The silos may be written in different languages.
+ * An actor is an object with an id and a state that takes one call at a time, such as an account, a chat or a device.
+ * Messages and jobs between actors take effect once, even if a process is killed in the middle of them. Actors run in
+ * your own processes, each of which embeds a silo, and call each other across languages. Their states, logs and maps
+ * are in your database: a SQLite file at first, PostgreSQL or Redis for a cluster. There is no other server.
  *
- *     quark_config_t *config = quark_config_new("silo-1");
- *     quark_config_set_membership(config, "redis://localhost");
- *     quark_config_set_handler(config, on_request, my_state, free_my_state);
+ *     const quark_actor_functions_t functions = {activate, on_request, NULL, free};
+ *     quark_config_t *config = quark_config_new("bank-1");
+ *     quark_config_set_membership(config, "postgresql://quark@localhost/bank");
+ *     quark_config_set_storage(config, "postgresql://quark@localhost/bank");
+ *     quark_config_set_actor(config, "Account", &functions, NULL, NULL);
  *     quark_error_t *error = NULL;
  *     quark_silo_t *silo = NULL;
  *     if (quark_silo_start(config, &silo, &error) != QUARK_OK) { ... quark_error_message(error) ... }
+ *     quark_bytes_t *reply = NULL;
+ *     quark_silo_call(silo, "Account", "ann", "deposit", QUARK_BYTES("20"), 0, &reply, &error);
+ *
+ * docs/C.md has a whole program. After the rules below, this header has these sections:
+ *
+ * @sections
  *
  * ## Ownership
  *

@@ -57,7 +57,9 @@ struct ActorKind {
 inline void refuse_turn(quark_turn_t *turn, const Error &error) {
     if (error.get() != nullptr) {
         quark_turn_pass_on(turn, error.get());
-    } else if (quark_turn_needs_explicit_refusal(turn) && !error.is_own_refusal()) {
+    } else if (error.is_own_refusal()) {
+        quark_turn_refuse_explicitly(turn, error.message().c_str(), error.data().get());
+    } else if (quark_turn_needs_explicit_refusal(turn)) {
         quark_turn_fail_unchanged(turn, error.message().c_str());
     } else {
         quark_turn_refuse(turn, error.message().c_str(), error.data().get());
@@ -284,8 +286,8 @@ protected:
         remind_encoded(*listed, after, every, name, detail::encode_call<Encoding, F A::*>(std::forward<Given>(arguments)...));
     }
 
-    /// Stores the state now; a later failure of the method rolls back to this point. Blocks. An error in a message and in a call
-    /// with a key.
+    /// Stores the state now; a later failure of the method rolls back to this point. Blocks. An error in a message, a call
+    /// with a key and the last turn of a job.
     Result<void> try_save() {
         if (Result<void> set = store(turn()); !set) return set;
         return detail::checked([&](auto **error) { return quark_turn_save(turn(), error); });

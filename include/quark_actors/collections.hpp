@@ -27,6 +27,13 @@ struct EncodingOf {
 template <class A>
 struct EncodingOf<Beside<A>> : EncodingOf<A> {};
 
+/// Passes on the actor of a write.
+template <class A>
+const A &writer(const A &actor) noexcept {
+    static_assert(!IsBeside<A>::value, "a Beside only reads; change a log or a map within in_turn(), with the actor");
+    return actor;
+}
+
 /// What logs and maps share.
 template <class T, class Encoding>
 class Collection {
@@ -82,7 +89,7 @@ public:
         const Result<std::string> encoded = this->encode(entry);
         if (!encoded) return encoded.error();
         std::uint64_t position = 0;
-        const Result<void> appended = this->with_turn(actor, [&](auto *turn, auto **error) {
+        const Result<void> appended = this->with_turn(detail::writer(actor), [&](auto *turn, auto **error) {
             return quark_turn_log_append(turn, this->name_, BytesView(*encoded).get(), this->schema_.version, &position, error);
         });
         if (!appended) return appended.error();
@@ -91,7 +98,7 @@ public:
     /// Drops the entries before a position. The others keep their positions.
     template <class A>
     Result<void> try_trim(A &actor, std::uint64_t before) const {
-        return this->with_turn(actor, [&](auto *turn, auto **error) { return quark_turn_log_trim(turn, this->name_, before, error); });
+        return this->with_turn(detail::writer(actor), [&](auto *turn, auto **error) { return quark_turn_log_trim(turn, this->name_, before, error); });
     }
     /// Needs no read.
     template <class A>
@@ -179,18 +186,18 @@ public:
         const auto set = [&](auto *turn, auto **error) {
             return quark_turn_map_set(turn, this->name_, own.get(), BytesView(*encoded).get(), this->schema_.version, error);
         };
-        return this->with_turn(actor, set, own.problem());
+        return this->with_turn(detail::writer(actor), set, own.problem());
     }
     /// Removes a key, if it is there.
     template <class A>
     Result<void> try_remove(A &actor, const K &key) const {
         detail::MapKey own(key);
-        return this->with_turn(actor, [&](auto *turn, auto **error) { return quark_turn_map_remove(turn, this->name_, own.get(), error); }, own.problem());
+        return this->with_turn(detail::writer(actor), [&](auto *turn, auto **error) { return quark_turn_map_remove(turn, this->name_, own.get(), error); }, own.problem());
     }
     /// Removes all keys.
     template <class A>
     Result<void> try_clear(A &actor) const {
-        return this->with_turn(actor, [&](auto *turn, auto **error) { return quark_turn_map_clear(turn, this->name_, error); });
+        return this->with_turn(detail::writer(actor), [&](auto *turn, auto **error) { return quark_turn_map_clear(turn, this->name_, error); });
     }
 #if QUARK_HPP_EXCEPTIONS
     template <class A>

@@ -4,6 +4,7 @@
 #define QUARK_ACTORS_METHODS_HPP
 
 #include <array>
+#include <limits>
 #include <tuple>
 
 #include "../quark.hpp"
@@ -223,6 +224,46 @@ Result<std::string_view> name_of(M method) {
     return Error(QUARK_INVALID_ARGUMENT, std::string(A::type_name) + problem);
 }
 
+template <class T>
+struct WithoutOptional { using type = T; };
+template <class T>
+struct WithoutOptional<std::optional<T>> { using type = T; };
+
+/// Returns an error for a number that would change on its way into an integer parameter.
+template <class Parameter, class Given>
+Result<void> check_fits([[maybe_unused]] std::size_t position, [[maybe_unused]] const Given &given) {
+    using To = typename WithoutOptional<Parameter>::type;
+    if constexpr (!std::is_same_v<Given, typename WithoutOptional<Given>::type>) {
+        if (given) return check_fits<To>(position, *given);
+    } else if constexpr (std::is_integral_v<To> && !std::is_same_v<To, bool> && std::is_arithmetic_v<Given> && !std::is_same_v<To, Given>) {
+        bool fits = true;
+        if constexpr (std::is_floating_point_v<Given>) {
+            // Both bounds are powers of two, which a float holds exactly.
+            const Given beyond = static_cast<Given>(std::numeric_limits<To>::max() / 2 + 1) * 2;
+            fits = given >= static_cast<Given>(std::numeric_limits<To>::min()) && given < beyond;
+        }
+        if (!fits || static_cast<Given>(static_cast<To>(given)) != given || (static_cast<To>(given) > To()) != (given > Given())) {
+            const std::string bits = std::to_string(sizeof(To) * 8) + (std::is_signed_v<To> ? "" : " unsigned");
+            return invalid("argument " + std::to_string(position + 1), std::to_string(given), "must fit an integer of " + bits + " bits");
+        }
+    }
+    return {};
+}
+
+template <class Parameters, std::size_t... Position, class... Given>
+Result<void> check_all_fit(std::index_sequence<Position...>, const Given &...given) {
+    Result<void> checked;
+    static_cast<void>(((checked = check_fits<std::tuple_element_t<Position, Parameters>>(Position, given)).has_value() && ...));
+    return checked;
+}
+
+/// Lets an encoding name the places of the sets within a parameter; see quark_config_set_actor_unordered.
+template <class Encoding>
+struct SetPlaces {
+    template <class Parameter>
+    static std::vector<std::string> within(const std::string &) { return {}; }
+};
+
 /// Encodes the arguments for a method of type M.
 template <class Encoding, class M, class... Given>
 Result<std::string> encode_call(Given &&...arguments) {
@@ -230,6 +271,9 @@ Result<std::string> encode_call(Given &&...arguments) {
     // Without arguments, a raw method gets the empty payload.
     constexpr bool needs_none = AllOptional<Parameters>::value || std::is_same_v<Encoding, Raw>;
     static_assert(sizeof...(Given) == 0 ? needs_none : std::is_constructible_v<Parameters, Given...>, "the method takes other arguments");
+    if constexpr (sizeof...(Given) > 0 && sizeof...(Given) == std::tuple_size_v<Parameters>) {
+        if (Result<void> fit = check_all_fit<Parameters>(std::index_sequence_for<Given...>(), arguments...); !fit) return fit.error();
+    }
     return Encoding::encode_arguments(Parameters(std::forward<Given>(arguments)...));
 }
 

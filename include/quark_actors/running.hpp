@@ -24,7 +24,7 @@ public:
 
     /// The job or the call with a key for which the method runs.
     Operation operation() const { return Operation(turn_); }
-    /// True if this run of a job was cancelled. It gets no more turns, and should return soon.
+    /// True if this run of a job was cancelled. It gets no more turns, its calls fail, and it should return soon.
     bool is_cancelled() const noexcept { return quark_turn_is_cancelled(turn_); }
 
     /// Waits for a turn, wherever the actor is now, and runs a member function in it, or a callable that takes an `A &`:
@@ -132,6 +132,8 @@ struct ActorFunctions {
         guarded(owned, [&] {
             // The object may still hold changes made by a failed method.
             const bool stores = reason == QUARK_END_FAILED ? base.load(turn).has_value() : reason != QUARK_END_DELETED;
+            // Only the hook's own changes are stored: a method of an earlier object may have stored a newer state.
+            if (Result<std::string> before = Encoding::encode_state(base.state_, base.rest_)) base.loaded_ = *std::move(before);
             base.turn_ = turn;
             Reply<void> reply(owned.release(), &base, encoder<void>(), stores);
             ending_on_throw(reply, [&] { base.on_deactivate(static_cast<EndReason>(reason)), reply(); });

@@ -141,7 +141,34 @@ static void undo(probe_t *probe, quark_turn_t *turn) {
     quark_error_t *cause = quark_turn_cause(turn);
     copy(text, quark_error_data(cause));
     quark_error_free(cause);
-    add(probe, turn, 100 * atol(strstr(text, "\"count\":") + strlen("\"count\":")));
+    const char *count = strstr(text, "\"count\":");
+    add(probe, turn, 100 * (count == NULL ? 10 : atol(count + strlen("\"count\":"))));
+}
+
+static void report(const quark_turn_t *turn, const char *path) {
+    quark_items_t *notes = NULL;
+    const quark_status_t status = quark_turn_log_last(turn, "notes", 1, &notes, NULL);
+    FILE *file = fopen(path, "w");
+    fputs(status != QUARK_OK ? "error" : quark_items_count(notes) == 0 ? "empty" : "found", file);
+    fclose(file);
+    quark_items_free(notes);
+}
+
+static void ignore(void *user_data, quark_bytes_t *reply, quark_error_t *error) {
+    (void)user_data, quark_bytes_free(reply), quark_error_free(error);
+}
+
+static void enqueue_outside(const quark_turn_t *turn) {
+    const quark_letter_t letter = {"Probe", "bob", "run", view_of("[\"add\"]")};
+    quark_silo_enqueue_async(quark_turn_silo(turn), &letter, NULL, NULL, 0, ignore, NULL);
+}
+
+/* Asks for a turn for the interleaved method `beside`, if there is one, within `turn`. */
+static void nest(void *beside, quark_turn_t *turn) {
+    quark_error_t *error = NULL;
+    if (beside != NULL) quark_turn_ask(beside, nest, NULL, &error);
+    error == NULL ? quark_turn_reply(turn, QUARK_BYTES("")) : quark_turn_pass_on(turn, error);
+    quark_error_free(error);
 }
 
 static void charge(quark_turn_t *turn, quark_error_t **error) {
@@ -165,6 +192,10 @@ static void follow(void *user_data, quark_turn_t *turn) {
             probe->tally = before;
             quark_turn_refuse(turn, "Declined", view_of(text));
             return;
+        } else if (is(word, "decline")) {
+            probe->tally = before;
+            quark_turn_refuse_explicitly(turn, "declined", QUARK_BYTES(""));
+            return;
         } else if (is(word, "fail")) {
             (probe->tally.count == before.count ? quark_turn_fail_unchanged : quark_turn_fail)(turn, "broken");
             return;
@@ -185,6 +216,11 @@ static void follow(void *user_data, quark_turn_t *turn) {
         else if (is(word, "timer")) quark_turn_set_timer(turn, "_tick", 20000, false, &error);
         else if (is(word, "bad_timer")) quark_turn_set_timer(turn, "_fail", 20000, false, &error);
         else if (is(word, "remind")) remind(turn);
+        else if (is(word, "time_job")) quark_turn_set_timer(turn, "work", 1000000, false, &error);
+        else if (is(word, "remind_job")) quark_turn_remind(turn, "work", QUARK_BYTES(""), 1000, 0, NULL, &error);
+        else if (is(word, "nest")) quark_turn_ask(turn, nest, turn, &error);
+        else if (is(word, "outside")) enqueue_outside(turn);
+        else if (word[0] == '?') report(turn, word + 1);
         else if (is(word, "deactivate")) quark_turn_deactivate(turn);
         else if (is(word, "delete")) quark_turn_delete(turn);
         else if (is(word, "note")) note(probe, turn, &error);
@@ -207,7 +243,8 @@ static void follow(void *user_data, quark_turn_t *turn) {
         return;
     }
     const tally_t seen = script->is_interleaved ? before : probe->tally;
-    if (!reads) snprintf(text, TEXT, "[%ld,%ld,%ld]", seen.count, seen.token, script->is_interleaved ? 0 : probe->number);
+    if (is(quark_turn_method_name(turn), "tag")) snprintf(text, TEXT, "%ld", seen.count);
+    else if (!reads) snprintf(text, TEXT, "[%ld,%ld,%ld]", seen.count, seen.token, script->is_interleaved ? 0 : probe->number);
     quark_turn_reply(turn, view_of(is(quark_turn_method_name(turn), "parts") ? "" : text));
 }
 
@@ -243,6 +280,8 @@ static quark_silo_t *start(const char *id, const char *membership, const char *s
     quark_config_set_actor_method(config, "Probe", "beside", "(script)", true);
     quark_config_set_actor_method(config, "Probe", "parts", "(script)", true);
     quark_config_set_actor_method(config, "Probe", "peek", "(script)", true);
+    quark_config_set_actor_parameter(config, "Probe", "tag", "pairs", "null", true);
+    quark_config_set_actor_unordered(config, "Probe", "tag", "/0");
     quark_config_set_actor_log(config, "Probe", "notes");
     quark_config_set_actor_map(config, "Probe", "marks");
     quark_config_set_actor_job(config, "Probe", "work", "(script)");

@@ -3,6 +3,7 @@
 
 #include <fstream>
 #include <iostream>
+#include <set>
 #include <sstream>
 #include <thread>
 
@@ -31,7 +32,8 @@ public:
                               quark::interleaved("parts", &Probe::parts), quark::method("on_child_failure", &Probe::on_child_failure),
                               quark::method("_tick", &Probe::tick), quark::method("_fail", &Probe::failing_tick),
                               quark::job("work", &Probe::work), quark::method("_undo", &Probe::undo),
-                              quark::method("read", &Probe::read_after), quark::interleaved("peek", &Probe::peek));
+                              quark::method("read", &Probe::read_after), quark::interleaved("peek", &Probe::peek),
+                              quark::method("tag", &Probe::tag));
     }
     static auto collections() { return quark::collections(notes, marks); }
 
@@ -60,6 +62,11 @@ private:
         for (std::string word; words >> word;) {
             if (word == "add") ++state().count;
             else if (word == "refuse") throw quark::refusal(Declined{state().count});
+            else if (word == "decline") throw quark::Error::refusal("declined");
+            else if (word == "time_job") set_timer("work", 1s);
+            else if (word == "remind_job") remind("work", 1s);
+            else if (word == "outside") quark::enqueue_then(own_silo(), quark::letter<Probe>("bob", &Probe::run, "add"), [](auto) {});
+            else if (word[0] == '?') report(notes.last(*this, 1).try_wait(), word.substr(1));
             else if (word == "fail") throw std::runtime_error("broken");
             else if (word == "save") save();
             else if (word == "timer") set_timer(&Probe::tick, 20ms);
@@ -83,6 +90,7 @@ private:
         std::istringstream words(script);
         for (std::string word; words >> word;) {
             if (word == "turn") probe.in_turn(&Probe::run, rest_of(words));
+            else if (word == "nest") probe.in_turn([&](Probe &) { probe.in_turn([](Probe &) {}); });
             else if (word == "last") probe.in_last_turn(&Probe::run, rest_of(words)), throw std::runtime_error("broken");
             else follow(probe.own_silo(), probe.operation(), word, words);
         }
@@ -103,7 +111,11 @@ private:
 
     static void work(quark::Beside<Probe> probe, std::string script) { beside(probe, std::move(script)); }
     void send(const quark::Letter &letter) { quark::enqueue(*this, letter.on_error(quark::letter<Probe>(id(), &Probe::undo))); }
-    void undo() { state().count += 100 * quark::refusal_of<Declined>(quark::Operation(*this).cause().value()).value().count; }
+    void undo() { state().count += 100 * quark::refusal_of<Declined>(quark::Operation(*this).cause().value()).value_or(Declined{10}).count; }
+    long tag(std::optional<std::set<std::pair<int, int>>>, double) { return ++state().count; }
+    static void report(const quark::Result<std::vector<long>> &read, const std::string &path) {
+        std::ofstream(path) << (!read ? "error" : read->empty() ? "empty" : "found");
+    }
     void on_child_failure(std::string, std::string) { run("add"); }
     void tick() { run("add"); }
     void failing_tick() { run("add fail"); }

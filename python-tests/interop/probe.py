@@ -1,12 +1,13 @@
 """The probe that README.md in this folder describes, in Python."""
 
 import asyncio
+import contextlib
 import dataclasses
 import itertools
 import pathlib
 import sys
 import time
-from typing import Any, AsyncIterator, Iterator, List, Tuple
+from typing import Any, AsyncIterator, Iterator, List, Optional, Set, Tuple
 
 import quark
 from quark import blocking
@@ -35,6 +36,10 @@ class Base(quark.Actor[Tally]):
     def upgrade(self, schema: int, data: Any) -> Any:
         return {**data, "count": data["count"] * 1000}
 
+    def tag(self, pairs: Optional[Set[Tuple[int, int]]], fee: float) -> int:
+        self._do("add")
+        return self.state.count
+
     def _activate(self) -> None:
         self._number = next(NUMBERS)
         if self.id == "eager":
@@ -51,6 +56,15 @@ class Base(quark.Actor[Tally]):
             self.state.count += 1
         elif word == "refuse":
             raise Declined(self.state.count)
+        elif word == "decline":
+            raise Declined(10)
+        elif word == "time_job":
+            self.set_timer("work", 1)
+        elif word == "remind_job":
+            self.remind("work", after=1)
+        elif word == "outside":
+            with contextlib.suppress(quark.InvalidArgumentError):
+                quark.enqueue(self.silo.actor("Probe", "bob").run, "add")
         elif word == "fail":
             raise RuntimeError("broken")
         elif word in ("timer", "bad_timer"):
@@ -76,8 +90,8 @@ class Base(quark.Actor[Tally]):
 
     def _add_for_cause(self) -> None:
         cause = quark.current_request().cause
-        assert isinstance(cause, Declined)
-        self.state.count += 100 * cause.count
+        assert cause is not None
+        self.state.count += 100 * (cause.count if isinstance(cause, Declined) else 10)
 
     def _charge(self) -> Any:
         return self.silo.actor("Probe", "card", idempotency_key=quark.operation_id()).run("add")
@@ -149,6 +163,8 @@ class Async(Base):
             elif word == "turn":
                 async with self.turn():
                     await self._follow(words)
+            elif word == "nest":
+                await self._follow(iter(["turn", "turn"]))
             elif word == "last":
                 async with self.turn(last=True):
                     await self._follow(words)
@@ -217,6 +233,11 @@ class Def(Base):
             if word.startswith("/"):
                 while not is_open(word):
                     time.sleep(0.005)
+            elif word.startswith("?"):
+                found = "error"
+                with contextlib.suppress(quark.QuarkError):
+                    found = "found" if self.notes.blocking.last(1) else "empty"
+                pathlib.Path(word[1:]).write_text(found)
             elif word.startswith(("send:", "job:")):
                 self._send(word, words)
             elif ":" in word:
@@ -225,6 +246,8 @@ class Def(Base):
             elif word == "turn":
                 with self.turn():
                     self._follow(words)
+            elif word == "nest":
+                self._follow(iter(["turn", "turn"]))
             elif word == "last":
                 with self.turn(last=True):
                     self._follow(words)

@@ -1,6 +1,6 @@
 //! The probe that README.md in this folder describes, in Rust.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use quark_actors::collections::{self, KeyRange, Map, Reader};
 use quark_actors::host::Options;
-use quark_actors::messages::{Addressee as _, Enqueue as _, InOperation as _, Operation};
+use quark_actors::messages::{self, Addressee as _, Enqueue as _, InOperation as _, Operation};
 use quark_actors::{
     ActorRef, Beside, Caller, EndReason, MethodError, OnFailure, Refusal, Result, Silo, Turn,
-    WithActors as _, actor,
+    WithActors as _, actor, in_turn,
 };
 use serde::{Deserialize, Serialize};
 use tracing::span;
@@ -114,6 +114,11 @@ impl Probe {
         kept(&tally).await
     }
 
+    async fn tag(&self, tally: &mut Turn<Tally>, _pairs: Option<HashSet<(i64, i64)>>, _fee: f64) -> i64 {
+        tally.count += 1;
+        tally.count
+    }
+
     async fn on_child_failure(&self, tally: &mut Turn<Tally>, _child: String, _error: String) {
         tally.count += 1;
     }
@@ -124,8 +129,8 @@ impl Probe {
     }
 
     async fn _undo(&self, tally: &mut Turn<Tally>) {
-        let cause = tally.operation().and_then(|operation| Declined::of(operation.cause.as_ref()?));
-        tally.count += 100 * cause.expect("a refusal").count;
+        let cause = tally.operation().and_then(|operation| operation.cause.clone()).expect("a refusal");
+        tally.count += 100 * Declined::of(&cause).map_or(10, |declined| declined.count);
     }
 
     async fn _tick(&self, tally: &mut Turn<Tally>) {
@@ -147,13 +152,17 @@ async fn follow(tally: &Beside<Tally>, script: &str) -> Result<()> {
                 let rest: Vec<_> = words.by_ref().map(str::to_owned).collect();
                 tally.in_turn(move |tally| rest.iter().try_for_each(|word| change(tally, word))).await??;
             }
+            "nest" => in_turn(tally, async |_| tally.in_turn(|_| ()).await).await??,
             "last" => {
                 let rest: Vec<_> = words.by_ref().map(str::to_owned).collect();
-                let last = move |tally: &mut Turn<Tally>| {
+                let last = async move |tally: &mut Turn<Tally>| {
                     tally.finish_job()?;
-                    rest.iter().try_for_each(|word| change(tally, word))
+                    for word in rest {
+                        if word == "save" { tally.save().await? } else { change(tally, &word)? }
+                    }
+                    Result::<()>::Ok(())
                 };
-                tally.in_turn(last).await??;
+                in_turn(tally, last).await??;
                 return Err("broken".into());
             }
             "first" if is_repeated(tally.operation()) => break,
@@ -169,6 +178,13 @@ fn change(tally: &mut Turn<Tally>, word: &str) -> Result<()> {
     match word {
         "add" => tally.count += 1,
         "refuse" => return Err(Declined { count: tally.count }.into()),
+        "decline" => return Err(Declined { count: 10 }.into()),
+        "time_job" => tally.set_timer("work", Duration::from_secs(1))?,
+        "remind_job" => tally.remind("work", Duration::from_secs(1))?,
+        "outside" => {
+            let enqueuing = messages::enqueue(tally.silo(), Probe::to("bob").run("add".to_owned()));
+            tokio::spawn(enqueuing.into_future());
+        }
         "timer" => tally.set_timer("_tick", Duration::from_millis(20))?,
         "bad_timer" => tally.set_timer("_fail", Duration::from_millis(20))?,
         "remind" => tally.remind("_tick", Duration::ZERO)?,

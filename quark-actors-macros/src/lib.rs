@@ -1,6 +1,7 @@
 //! The attribute `#[actor]`, which makes the async methods of an `impl` block remotely callable.
 
 mod operations;
+mod refusal;
 
 use proc_macro::TokenStream;
 use quote::{format_ident, quote, quote_spanned};
@@ -14,8 +15,7 @@ use syn::{
 /// Implements `Actor` for a type and generates a typed reference for calling it: `CartRef` for `Cart`.
 ///
 /// The argument `state = Basket` names the type of the state; the default is `()`. `name = "Cart"` overrides the name of the
-/// actor type, and `silence_timeout`, `keep_keys`, `give_up_after` (each a `Duration`), `max_jobs` and `overlap_saves` those
-/// settings.
+/// actor type. `silence_timeout = …` sets that, and any other argument the field of `messages::OperationOptions` with its name.
 /// Each `async fn` becomes a method that can be called from other silos and languages:
 ///
 /// - `async fn add(&self, basket: &mut Turn<Basket>, item: String) -> Result<u32>` is a turn.
@@ -41,14 +41,9 @@ pub fn actor(arguments: TokenStream, item: TokenStream) -> TokenStream {
             name = Some(meta.value()?.parse::<syn::LitStr>()?);
         } else if meta.path.is_ident("silence_timeout") {
             silence_timeout = Some(meta.value()?.parse()?);
-        } else if let Some(setting) =
-            meta.path.get_ident().filter(|name| operations::SETTINGS.iter().any(|known| name == known))
-        {
-            settings.push((setting.clone(), meta.value()?.parse()?));
         } else {
-            return Err(meta.error(
-                "only `state = Type`, `name = \"Name\"`, `silence_timeout`, `keep_keys`, `give_up_after`, `max_jobs` and `overlap_saves` are possible",
-            ));
+            // The compiler names the fields that there are.
+            settings.push((meta.path.require_ident()?.clone(), meta.value()?.parse()?));
         }
         Ok(())
     });
@@ -62,22 +57,7 @@ pub fn actor(arguments: TokenStream, item: TokenStream) -> TokenStream {
 /// Implements `Refusal` for a struct or an enum, and converts it to an `Error`, so that methods can return it.
 #[proc_macro_derive(Refusal)]
 pub fn derive_refusal(item: TokenStream) -> TokenStream {
-    let syn::DeriveInput { ident, generics, data, .. } = parse_macro_input!(item as syn::DeriveInput);
-    let (parameters, arguments, bounds) = generics.split_for_impl();
-    let own = name_of(&ident);
-    let name = if let syn::Data::Enum(_) = data { quote!(None) } else { quote!(Some(#own)) };
-    let expanded = quote! {
-        impl #parameters ::quark_actors::Refusal for #ident #arguments #bounds {
-            const NAME: ::std::option::Option<&'static str> = ::std::option::Option::#name;
-        }
-
-        impl #parameters ::std::convert::From<#ident #arguments> for ::quark_actors::Error #bounds {
-            fn from(refusal: #ident #arguments) -> Self {
-                ::quark_actors::Refusal::to_error(&refusal)
-            }
-        }
-    };
-    expanded.into()
+    refusal::expand(&parse_macro_input!(item as syn::DeriveInput)).into()
 }
 
 /// An actor method, parsed from the `impl` block.
@@ -380,15 +360,25 @@ fn arm(this: &Type, method: &Method) -> proc_macro2::TokenStream {
     let texts = names.iter().map(name_of);
     // By position, because a parameter's name could shadow a variable of the generated code.
     let positions = (0..names.len()).map(syn::Index::from);
-    let check = match result(&method.signature.output).1 {
-        true => quote!(let ended = ended.map_err(::quark_actors::IntoMethodError::into_method_error)?;),
-        false if method.is_interleaved => quote!(),
-        // The type may be a `Result` under another name.
-        false => quote!(access.__returned(&ended);),
+    let (before, check) = if result(&method.signature.output).1 {
+        (quote!(), quote!(let ended = ended.map_err(::quark_actors::IntoMethodError::into_method_error)?;))
+    } else {
+        // The type may be a `Result` under another name. A caller gets its `Err` as a value.
+        let for_caller = (!method.is_interleaved).then(|| quote!(access.__returned(&ended);));
+        let check = quote! {
+            if has_no_caller {
+                #[allow(unused_imports)]
+                use ::quark_actors::__returned::{WithRefusal as _, WithoutRefusal as _};
+                (&::quark_actors::__returned::Returned(&ended)).check()?;
+            }
+            #for_caller
+        };
+        (quote!(let has_no_caller = access.__has_no_caller();), check)
     };
     quote! {
         #name => {
             let _arguments: (#(#types,)*) = ::quark_actors::arguments(#name, &[#(#texts),*], payload)?;
+            #before
             let ended = <#this>::#ident(self, access, #(_arguments.#positions),*).await;
             #check
             ::std::result::Result::Ok(::quark_actors::encode(#name, &ended)?)

@@ -6,9 +6,6 @@ use syn::{Expr, Ident, LitStr, Type};
 
 use crate::{Method, name_of};
 
-/// The arguments of the attribute that are fields of `OperationOptions`.
-pub(crate) const SETTINGS: [&str; 4] = ["keep_keys", "give_up_after", "max_jobs", "overlap_saves"];
-
 /// Generates `Actor::operation_options`.
 pub(crate) fn options(settings: &[(Ident, Expr)], methods: &[&Method]) -> TokenStream {
     let settings = settings.iter().map(|(name, value)| quote!(options.#name = #value;));
@@ -26,12 +23,21 @@ pub(crate) fn options(settings: &[(Ident, Expr)], methods: &[&Method]) -> TokenS
         let name = name_of(&method.signature.ident);
         quote!((#name.into(), ::std::vec![#(#each),*]))
     });
+    let sets = methods.iter().flat_map(|method| {
+        let name = name_of(&method.signature.ident);
+        let each = method.parameters.iter().enumerate();
+        each.map(move |(position, (_, kind))| quote!((#name, #position) => ::quark_actors::__sets_in::<#kind>(_json),))
+    });
     quote! {
         fn operation_options() -> ::quark_actors::messages::OperationOptions {
             let mut options = <::quark_actors::messages::OperationOptions as ::std::default::Default>::default();
-            #(#settings)*
             options.jobs = ::std::vec![#(#jobs.into()),*];
             options.parameters = ::std::vec![#(#parameters),*];
+            options.find_sets = ::std::option::Option::Some(|method, position, _json| match (method, position) {
+                #(#sets)*
+                _ => ::std::default::Default::default(),
+            });
+            #(#settings)*
             options
         }
     }

@@ -47,7 +47,7 @@ pub use self::map::{KeyRange, Map};
 pub use self::states::{States, states};
 pub use self::values::Upgrade;
 pub use crate::following::Start;
-use crate::host::Collections;
+use crate::host::Door;
 use crate::rust_actors::interleaved_methods::Beside;
 use crate::rust_actors::turn::Turn;
 pub use crate::shelves::log_begins;
@@ -55,17 +55,17 @@ pub use crate::shelves::log_begins;
 /// What can read the collections of its actor: a [`Turn`] or a [`Beside`].
 pub trait Reader {
     #[doc(hidden)]
-    fn __collections(&self) -> Collections;
+    fn __door(&self) -> &Door;
 }
 
 impl<S> Reader for Turn<S> {
-    fn __collections(&self) -> Collections {
-        self.saves.saver.collections(&self.changes)
+    fn __door(&self) -> &Door {
+        &self.door
     }
 }
 
 impl<S> Reader for Beside<S> {
-    fn __collections(&self) -> Collections {
-        self.collections.clone()
+    fn __door(&self) -> &Door {
+        &self.door
     }
 }

@@ -7,7 +7,7 @@ use quark_core::{Actor, Caller, Delivered, Error, ErrorKind, Result, Text};
 use serde::Serialize;
 
 use crate::storage::ActorKey;
-use crate::typed_calls::{JSON, encode_arguments};
+use crate::typed_calls::{JSON, encode_stored_arguments};
 
 /// A message that is yet to be enqueued: the receiver, a method and its arguments.
 #[derive(Clone)]
@@ -24,7 +24,10 @@ pub struct Letter {
 impl Letter {
     /// Writes a letter with positional arguments, a tuple.
     pub fn new(to: impl Into<Actor>, method: impl Into<Text>, arguments: impl Serialize) -> Self {
-        Self { arguments: encode_arguments(&arguments), ..Self::encoded(to, method, Bytes::new(), JSON) }
+        Self {
+            arguments: encode_stored_arguments(&arguments),
+            ..Self::encoded(to, method, Bytes::new(), JSON)
+        }
     }
 
     /// Writes a letter with arguments in the encoding of the receiver's type.
@@ -56,10 +59,6 @@ impl Letter {
     pub fn in_scope(mut self, scope: RequestScope) -> Self {
         self.scope = Some(scope);
         self
-    }
-
-    pub(crate) fn is_written_in_turn(&self) -> bool {
-        self.scope.as_ref().is_some_and(RequestScope::is_in_turn)
     }
 
     /// Checks the letter of an actor or, with `None`, from outside.

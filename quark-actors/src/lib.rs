@@ -49,6 +49,8 @@ mod refusal;
 mod rows;
 mod rust_actors;
 mod schedule;
+mod sets;
+mod settings;
 mod shelves;
 mod simulated_network;
 pub mod storage;
@@ -69,12 +71,17 @@ pub use rust_actors::WithActors;
 pub use rust_actors::actor_trait::Actor;
 #[doc(hidden)]
 pub use rust_actors::actor_trait::assert_no_state;
+pub use rust_actors::async_turns::in_turn;
+#[doc(hidden)]
+pub use rust_actors::find_sets::sets_in as __sets_in;
 pub use rust_actors::interleaved_methods::Beside;
 #[doc(hidden)]
 pub use rust_actors::method_arguments::arguments;
 #[doc(hidden)]
 pub use rust_actors::method_errors::IntoMethodError;
 pub use rust_actors::method_errors::MethodError;
+#[doc(hidden)]
+pub use rust_actors::method_errors::returned as __returned;
 pub use rust_actors::turn::Turn;
 pub use schedule::Schedule;
 pub use turn_changes::Timer;

@@ -27,22 +27,25 @@ mod stored;
 
 use std::time::Duration;
 
-use quark_core::host::CallKey;
+use quark_core::host::{CallKey, RequestScope};
 use quark_core::{BoxFuture, Caller, Error, ErrorKind, Result, Text};
 
 pub use self::stored::{ListedMessage, Listing, Retried, Selection, StoredMessages};
 use crate::clock::Clock;
 use crate::delivery::messages::{Attempt, intake};
 pub use crate::letter::Letter;
-pub use crate::operation::{Operation, OperationKind, OperationOptions, Parameter};
+pub use crate::operation::{Operation, OperationKind};
 pub use crate::rust_actors::operations::{Addressee, Enqueue, InOperation};
+pub use crate::settings::{OperationOptions, Parameter};
 pub use crate::storage::queues::MessageId;
 use crate::storage::queues::Queue;
 use crate::storage::{PARTITIONS, Store, no_queues};
 
 /// Enqueues a message from outside of actors, when awaited. It completes once the message is stored, once, also through crashes.
 pub fn enqueue(caller: &Caller, letter: Letter) -> Enqueuing {
-    Enqueuing { caller: caller.clone(), letter, key: None, timeout: None }
+    // Asked now, because the turn may have ended when the future runs.
+    let is_in_turn = RequestScope::current().is_some_and(|scope| scope.is_in_turn());
+    Enqueuing { caller: caller.clone(), letter, key: None, timeout: None, is_in_turn }
 }
 
 /// See [`enqueue`].
@@ -52,6 +55,7 @@ pub struct Enqueuing {
     letter: Letter,
     key: Option<CallKey>,
     timeout: Option<Duration>,
+    is_in_turn: bool,
 }
 
 impl Enqueuing {
@@ -73,9 +77,9 @@ impl IntoFuture for Enqueuing {
     type IntoFuture = BoxFuture<'static, Result<()>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let Self { caller, letter, key, timeout } = self;
+        let Self { caller, letter, key, timeout, is_in_turn } = self;
         Box::pin(async move {
-            if letter.is_written_in_turn() {
+            if is_in_turn {
                 let message = "within a turn, use the actor's own enqueue: this one would send the message even if the turn is not stored";
                 return Err(Error::new(ErrorKind::InvalidArgument, message));
             }

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
-use crate::codec::Fields;
+use crate::codec::{Fields, encode};
 
 /// The field that holds content without names, such as that of a tuple.
 const UNNAMED: &str = "value";
@@ -29,9 +29,21 @@ const UNNAMED: &str = "value";
 pub trait Refusal: Serialize + DeserializeOwned {
     /// The name for callers; `None` for an enum, whose variants have their own.
     const NAME: Option<&'static str>;
+    /// The `tag` and the `content` that serde's attributes give an enum.
+    #[doc(hidden)]
+    const __TAGS: [Option<&'static str>; 2] = [None; 2];
+
+    /// Returns the name of a variant that serde writes without it.
+    #[doc(hidden)]
+    fn __untagged_name(&self) -> Option<&'static str> {
+        None
+    }
 
     /// Returns the error that the caller gets: `HANDLER_FAILED`, with the name and the fields as its data.
     fn to_error(&self) -> Error {
+        if let Err(error) = encode(std::any::type_name::<Self>(), self) {
+            return error;
+        }
         let (name, fields) = match split(self) {
             Ok(parts) => parts,
             Err(error) => {
@@ -54,11 +66,14 @@ pub trait Refusal: Serialize + DeserializeOwned {
         }
         let unnamed = fields.get(UNNAMED).cloned().or_else(|| fields.is_empty().then(Box::default));
         [to_raw_value(&fields).ok(), unnamed].into_iter().flatten().find_map(|content| {
-            let whole = match Self::NAME {
-                Some(_) => content,
-                None => to_raw_value(&Fields::from([(name.clone(), content)])).ok()?,
-            };
-            serde_json::from_str(whole.get()).ok()
+            let read = |whole: &RawValue| serde_json::from_str::<Self>(whole.get()).ok();
+            if Self::NAME.is_some() {
+                return read(&content);
+            }
+            let untagged = read(&content).filter(|refusal| refusal.__untagged_name() == Some(name.as_str()));
+            untagged.or_else(|| {
+                read(&tagged::<Self>(&name, content)?).filter(|refusal| refusal.__untagged_name().is_none())
+            })
         })
     }
 }
@@ -76,20 +91,41 @@ struct Sent {
 /// Returns true for the error of a refusal, from any language.
 #[must_use]
 pub fn is_refusal(error: &Error) -> bool {
-    serde_json::from_slice::<Sent>(error.data()).is_ok()
+    error.is_explicit_refusal() || serde_json::from_slice::<Sent>(error.data()).is_ok()
+}
+
+/// Writes a variant in the form of its enum.
+fn tagged<R: Refusal>(name: &str, content: Box<RawValue>) -> Option<Box<RawValue>> {
+    let mut whole = match R::__TAGS {
+        [None, _] => Fields::from([(name.to_owned(), content)]),
+        [Some(_), None] => serde_json::from_str(content.get()).ok()?,
+        [Some(_), Some(member)] => Fields::from([(member.to_owned(), content)]),
+    };
+    if let [Some(tag), _] = R::__TAGS {
+        whole.insert(tag.to_owned(), to_raw_value(name).ok()?);
+    }
+    to_raw_value(&whole).ok()
 }
 
 /// Returns the name and the fields of a refusal.
 fn split<R: Refusal>(refusal: &R) -> serde_json::Result<(String, Fields)> {
     let whole = to_raw_value(refusal)?;
     let (name, content): (String, Box<RawValue>) =
-        match (R::NAME, serde_json::from_str::<Fields>(whole.get())) {
-            (Some(name), _) => (name.to_owned(), whole),
-            (None, Ok(mut variant)) => match variant.pop_first() {
+        match (R::NAME.or(refusal.__untagged_name()), R::__TAGS, serde_json::from_str::<Fields>(whole.get()))
+        {
+            (Some(name), ..) => (name.to_owned(), whole),
+            (None, [Some(tag), member], Ok(mut members)) => {
+                let name = serde_json::from_str(members.remove(tag).unwrap_or_default().get())?;
+                match member {
+                    Some(member) => (name, members.remove(member).unwrap_or_default()),
+                    None => (name, to_raw_value(&members)?),
+                }
+            }
+            (None, _, Ok(mut variant)) => match variant.pop_first() {
                 Some(only) if variant.is_empty() => only,
-                _ => return Err(serde::ser::Error::custom("an enum must have serde's default form")),
+                _ => return Err(serde::ser::Error::custom("an enum must have one of serde's own forms")),
             },
-            (None, Err(_)) => (serde_json::from_str(whole.get())?, Box::default()),
+            (None, _, Err(_)) => (serde_json::from_str(whole.get())?, Box::default()),
         };
     let named = serde_json::from_str::<Option<Fields>>(content.get());
     Ok((
@@ -114,6 +150,38 @@ mod tests {
 
     #[derive(Debug, PartialEq, Refusal, Serialize, Deserialize)]
     struct Closed;
+
+    #[test]
+    fn an_enum_is_named_as_its_variant_however_serde_tags_it() {
+        macro_rules! check {
+            ($($form:tt)*) => {{
+                #[derive(Clone, Debug, PartialEq, Refusal, Serialize, Deserialize)]
+                #[serde(deny_unknown_fields, $($form)*)]
+                enum Tagged {
+                    Poor { balance: i64 },
+                    Closed,
+                }
+                for (sent, message) in [(Tagged::Poor { balance: 5 }, "Poor: balance=5"), (Tagged::Closed, "Closed")] {
+                    assert_eq!(sent.to_error().message(), message);
+                    assert_eq!(Tagged::of(&sent.to_error()), Some(sent));
+                }
+                assert_eq!(Tagged::of(&Declined::Limit(1).into()), None);
+            }};
+        }
+        check!(tag = "kind");
+        check!(tag = "kind", content = "about");
+        check!(untagged);
+    }
+
+    #[test]
+    fn a_field_that_would_not_come_back_is_an_error() {
+        #[derive(Refusal, Serialize, Deserialize)]
+        struct BadPrice {
+            price: f64,
+        }
+        let error = BadPrice { price: f64::NAN }.to_error();
+        assert!(error.message().contains("cannot be encoded: NaN") && !super::is_refusal(&error), "{error}");
+    }
 
     #[test]
     fn every_form_of_variant_comes_back() {

@@ -2,7 +2,9 @@
 
 mod activate_and_deactivate_hooks;
 pub(crate) mod actor_trait;
+pub(crate) mod async_turns;
 mod commit_and_rollback;
+pub(crate) mod find_sets;
 pub(crate) mod interleaved_methods;
 pub(crate) mod method_arguments;
 pub(crate) mod method_errors;
@@ -26,13 +28,13 @@ use quark_core::{BoxFuture, Caller, Error, ErrorKind, Request, Result, SiloBuild
 use self::activate_and_deactivate_hooks::{activate, deactivate, load};
 use self::actor_trait::Actor;
 use self::commit_and_rollback::end_turn;
-use self::interleaved_methods::{TurnFn, run_interleaved};
+use self::interleaved_methods::{Ticket, TurnFn, run_interleaved};
 use self::method_errors::{panicked, until_cancelled};
 use self::turn::{Saves, Turn};
 use self::unknown_fields::UnknownFields;
 use crate::directory::ActorType;
-use crate::host::{Failure, Host, Job, Options, StoredState, TurnChanges, Work, open_store};
-use crate::operation::OperationOptions;
+use crate::host::{Door, Failure, Host, Job, Options, StoredState, Work, open_store};
+use crate::settings::OperationOptions;
 
 /// Adds actors to a silo.
 pub trait WithActors: Sized {
@@ -89,7 +91,7 @@ trait AnyType: Send + Sync {
     fn operation_options(&self) -> OperationOptions;
 }
 
-/// A [`TurnFn`] of the type's state.
+/// A [`Ticket`] of the type's state.
 type Erased = Box<dyn Any + Send>;
 
 impl RustHost {
@@ -133,8 +135,8 @@ impl<A: Actor> Shared<A> {
             unknown_fields,
             id: job.actor_id().clone(),
             caller: self.caller.get()?.clone(),
-            changes: TurnChanges::default(),
-            saves: Saves { saver: job.saver(), before, is_unsure: false, error: None },
+            door: Door::of(job),
+            saves: Saves { before, is_unsure: false, error: None },
             is_turn: is_turn::<A>,
             reminder: job.due_call().cloned(),
             operation: job.operation().cloned().map(Box::new),
@@ -223,7 +225,7 @@ impl<A: Actor> AnyType for Shared<A> {
     }
 
     fn refuse(&self, change: Erased, error: Error) {
-        deny(turn_fn::<A>(change), error);
+        ticket::<A>(change).deny(error);
     }
 
     fn silence_timeout(&self) -> Duration {
@@ -235,7 +237,7 @@ impl<A: Actor> AnyType for Shared<A> {
     }
 }
 
-fn turn_fn<A: Actor>(change: Erased) -> TurnFn<A::State> {
+fn ticket<A: Actor>(change: Erased) -> Ticket<A::State> {
     *change.downcast().expect("a ticket stays with its type")
 }
 
@@ -279,7 +281,9 @@ async fn run<A: Actor>(shared: &Shared<A>, mut job: RustJob) -> Option<RustJob> 
             quark_core::host::end_turn(&mut request);
             end_turn(job, live, turn, ended, |ended| answer(request, ended))
         }
-        (Work::Granted(change), Some(live)) => granted(shared, job, live, turn_fn::<A>(change)),
+        (Work::Granted(change), Some(live)) => {
+            Box::pin(granted(shared, job, live, ticket::<A>(change))).await
+        }
         (Work::Timer(method), Some(live)) => Box::pin(tick(shared, job, live, method)).await,
         (Work::Interleaved(request), Some(live)) => {
             Box::pin(run_interleaved(shared, job, live, request)).await
@@ -290,25 +294,25 @@ async fn run<A: Actor>(shared: &Shared<A>, mut job: RustJob) -> Option<RustJob> 
 }
 
 /// Runs the turn of an interleaved method.
-fn granted<A: Actor>(
+async fn granted<A: Actor>(
     shared: &Shared<A>,
     job: RustJob,
     live: &Live<A>,
-    change: TurnFn<A::State>,
+    ticket: Ticket<A::State>,
 ) -> Option<RustJob> {
     let mut turn = match job.is_loan().then(|| load(shared, &job, &live.actor)) {
         None => live.begin_turn(shared, &job)?,
         Some(Ok((state, unknown_fields, before))) => shared.turn(&job, state, unknown_fields, before)?,
-        Some(Err(error)) => return job.failed(|error| deny(change, error), Failure::refusal(error)),
+        Some(Err(error)) => return job.failed(|error| ticket.deny(error), Failure::refusal(error)),
+    };
+    let change: TurnFn<A::State> = match ticket {
+        Ticket::Closure(change) => change,
+        Ticket::Async(method) => return async_turns::give(job, live, turn, method).await,
     };
     match std::panic::catch_unwind(AssertUnwindSafe(|| change(Ok(&mut turn)))) {
         Ok(on_turn_end) => end_turn(job, live, turn, Ok(Bytes::new()), |ended| on_turn_end(ended.map(drop))),
         Err(panic) => end_turn(job, live, turn, Err(panicked(&*panic)), drop),
     }
-}
-
-fn deny<S>(change: TurnFn<S>, error: Error) {
-    change(Err(error.clone()))(Err(error));
 }
 
 async fn tick<A: Actor>(

@@ -9,7 +9,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use crate::storage::{Reminder, ReminderChange, whole_millis};
-use crate::typed_calls::encode_arguments;
+use crate::typed_calls::encode_stored_arguments;
 
 /// The minimum interval of a repeating reminder. Timers allow shorter intervals.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
@@ -48,7 +48,7 @@ impl Schedule {
     /// Sets the positional arguments of the method, a tuple.
     #[must_use]
     pub fn arguments(mut self, arguments: impl Serialize) -> Self {
-        self.arguments = encode_arguments(&arguments);
+        self.arguments = encode_stored_arguments(&arguments);
         self
     }
 

@@ -75,6 +75,8 @@ pub struct TurnChanges {
     edits: OnceLock<Arc<Mutex<Edits>>>,
     /// This is the last turn of its job.
     ends_job: bool,
+    /// A part of the changes was taken for a save.
+    has_saved: bool,
 }
 
 /// The parts of [`TurnChanges`].
@@ -83,6 +85,7 @@ type Parts = (Option<Then>, Vec<(Text, Option<Timer>)>, Vec<ReminderOp>, Rows);
 impl TurnChanges {
     /// Takes the changes that are stored, and leaves those that wait for the end of the turn.
     pub(crate) fn take_stored(&mut self) -> Self {
+        self.has_saved = true;
         self.take_edits();
         let (reminders, rows) = (std::mem::take(&mut self.reminders), std::mem::take(&mut self.rows));
         Self { reminders, rows, ..Self::default() }
@@ -134,6 +137,10 @@ impl TurnChanges {
 
     pub(crate) fn end_job(&mut self) {
         self.ends_job = true;
+    }
+
+    pub(crate) fn has_saved(&self) -> bool {
+        self.has_saved
     }
 
     pub(crate) fn ends_job(&self) -> bool {

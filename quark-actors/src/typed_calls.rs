@@ -150,8 +150,24 @@ impl<T: DeserializeOwned + 'static> Parts<T> {
     }
 }
 
+/// Encodes the arguments of a message or a reminder, whose sender would never hear that they do not fit.
+pub(crate) fn encode_stored_arguments(arguments: &impl Serialize) -> Result<Bytes> {
+    let encoded = encode_arguments(arguments)?;
+    check_arguments(&encoded).map(|()| encoded)
+}
+
+/// Checks that arguments in JSON are given by position or by name.
+pub(crate) fn check_arguments(json: &[u8]) -> Result<()> {
+    if matches!(json.trim_ascii(), [] | [b'[' | b'{', ..] | b"null") {
+        return Ok(());
+    }
+    // The value may be a secret.
+    let message = "arguments: are a single value, but must be a list; in Rust a tuple, such as `(5,)`";
+    Err(Error::new(ErrorKind::InvalidArgument, message))
+}
+
 /// Encodes the arguments of a call. The empty tuple, `null` in JSON, becomes an empty payload.
-pub(crate) fn encode_arguments(arguments: &impl Serialize) -> Result<Bytes> {
+fn encode_arguments(arguments: &impl Serialize) -> Result<Bytes> {
     let invalid = |error: Error| Error::new(ErrorKind::InvalidArgument, error.message());
     let encoded = encode("arguments", arguments).map_err(invalid)?;
     Ok(if encoded == "null" { Bytes::new() } else { encoded })

@@ -76,9 +76,10 @@ const ACTOR_LAYERS: &[&[&str]] = &[
     &["directory", "simulated_network"],
     &["handover", "delivery", "following"],
     &["actor"],
-    &["persist", "turn_changes", "options"],
+    &["persist", "turn_changes", "settings"],
+    &["options"],
     &["rows"],
-    &["schedule", "letter", "operation", "shelves"],
+    &["schedule", "letter", "operation", "sets", "shelves"],
     &["storage", "typed_calls", "refusal"],
     &["clock", "codec"],
 ];

@@ -36,11 +36,12 @@ pub(crate) struct ActorHost {
 }
 
 impl ActorHost {
-    pub(crate) fn new(callbacks: &Arc<CallbackHost>, settings: &ActorSettings, silo: OwnSilo) -> Self {
-        callbacks.keep(settings.data.clone());
+    pub(crate) fn new(callbacks: &Arc<CallbackHost>, actors: &ActorSettings, silo: OwnSilo) -> Self {
+        let ActorSettings { functions, data, settings } = actors;
+        callbacks.keep(data.clone());
         Self {
-            functions: settings.functions,
-            user_data: UserDataPointer(settings.data.pointer()),
+            functions: *functions,
+            user_data: UserDataPointer(data.pointer()),
             schema: settings.options.schema,
             callbacks: callbacks.clone(),
             executor: callbacks.request_executor(settings.threads),

@@ -5,15 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quark_actors::OnFailure;
-use quark_actors::host::{Options, SILENCE_TIMEOUT};
-use quark_actors::messages::OperationOptions;
+use quark_actors::host::{SettingValue, Settings};
 use quark_core::{Error, Result, Text};
 
 use crate::actor_callback_types::quark_actor_functions_t;
 use crate::byte_buffers::quark_bytes_view_t;
 use crate::callback_types::quark_finalizer_fn;
 use crate::callbacks_and_finalizers::UserData;
-use crate::config::{apply_setting, apply_setting_for, duration, quark_config_t};
+use crate::config::{apply_setting, apply_setting_for, quark_config_t};
 use crate::pointer;
 use crate::status::quark_status_t;
 
@@ -27,28 +26,20 @@ pub const QUARK_ON_FAILURE_RESTART: i32 = 1;
 /// state.
 pub const QUARK_ON_FAILURE_STOP: i32 = 2;
 
-/// The largest value accepted by `quark_config_set_actor_threads`.
-pub(crate) const MAX_THREADS: u32 = 1024;
-
-/// The settings of one actor type.
+/// The functions and settings of one actor type.
 #[derive(Clone)]
 pub(crate) struct ActorSettings {
     pub(crate) functions: quark_actor_functions_t,
     pub(crate) data: Arc<UserData>,
-    pub(crate) options: Options,
-    pub(crate) threads: usize,
-    pub(crate) silence_timeout: Duration,
-    pub(crate) operations: OperationOptions,
+    pub(crate) settings: Settings,
 }
 
-impl ActorSettings {
-    /// Lists a method as one that takes a turn, whatever it was before.
-    pub(crate) fn describe(&mut self, name: &str, signature: &str) {
-        self.options.methods.retain(|(known, _)| known != name);
-        self.options.methods.push((name.to_owned(), signature.to_owned()));
-        self.options.interleaved.retain(|known| known != name);
-        self.operations.jobs.retain(|known| known != name);
-    }
+/// Lists a method as one that takes a turn, whatever it was before.
+pub(crate) fn describe(settings: &mut Settings, name: &str, signature: &str) {
+    settings.options.methods.retain(|(known, _)| known != name);
+    settings.options.methods.push((name.to_owned(), signature.to_owned()));
+    settings.options.interleaved.retain(|known| known != name);
+    settings.operations.jobs.retain(|known| known != name);
 }
 
 /// Adds an actor type. Once per type. The silo owns its part of the type's actors, and other silos that have the
@@ -75,16 +66,9 @@ pub unsafe extern "C" fn quark_config_set_actor(
             if config.actors.contains_key(actor_type) {
                 return Err(Error::invalid("actor_type", actor_type, "the type was given twice"));
             }
-            let options = Options { encoding: "raw".into(), ..Options::default() };
-            let settings = ActorSettings {
-                functions,
-                data,
-                options,
-                threads: 32,
-                silence_timeout: SILENCE_TIMEOUT,
-                operations: OperationOptions::default(),
-            };
-            config.actors.insert(actor_type.to_owned(), settings);
+            let mut settings = Settings::default();
+            settings.options.encoding = "raw".into();
+            config.actors.insert(actor_type.to_owned(), ActorSettings { functions, data, settings });
             Ok(())
         })
     }
@@ -98,7 +82,7 @@ pub(crate) unsafe fn set(
     config: *mut quark_config_t,
     setting: &str,
     actor_type: *const c_char,
-    change: impl FnOnce(&mut ActorSettings) -> Result<()>,
+    change: impl FnOnce(&mut Settings) -> Result<()>,
 ) -> quark_status_t {
     // SAFETY: required of the caller.
     unsafe {
@@ -107,9 +91,28 @@ pub(crate) unsafe fn set(
             let unknown = || {
                 Error::invalid("actor_type", actor_type, "call quark_config_set_actor for this type first")
             };
-            change(config.actors.get_mut(actor_type).ok_or_else(unknown)?)
+            change(&mut config.actors.get_mut(actor_type).ok_or_else(unknown)?.settings)
         })
     }
+}
+
+/// Changes a setting that the table of all languages has.
+///
+/// # Safety
+/// As for [`set`].
+pub(crate) unsafe fn set_value(
+    config: *mut quark_config_t,
+    actor_type: *const c_char,
+    name: &str,
+    value: SettingValue,
+) -> quark_status_t {
+    // SAFETY: required of the caller.
+    unsafe { set(config, &format!("actor_{name}"), actor_type, |actors| actors.set(name, value)) }
+}
+
+/// Converts milliseconds, of which 0 stands for the default.
+pub(crate) fn time(ms: u64) -> SettingValue {
+    SettingValue::Time((ms > 0).then(|| Duration::from_millis(ms)))
 }
 
 /// Sets the idle timeout of actors, in milliseconds. Timer ticks do not reset it. Default 15 minutes.
@@ -120,12 +123,7 @@ pub unsafe extern "C" fn quark_config_set_actor_idle_ms(
     idle_ms: u64,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
-    unsafe {
-        set(config, "actor_idle", actor_type, |actors| {
-            actors.options.idle = duration(idle_ms, Options::default().idle);
-            Ok(())
-        })
-    }
+    unsafe { set_value(config, actor_type, "idle", time(idle_ms)) }
 }
 
 /// Sets how long a turn may take, in milliseconds. Default 5 minutes. The turn then fails and is abandoned, as
@@ -138,12 +136,7 @@ pub unsafe extern "C" fn quark_config_set_actor_turn_timeout_ms(
     timeout_ms: u64,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
-    unsafe {
-        set(config, "actor_turn_timeout", actor_type, |actors| {
-            actors.options.turn_timeout = duration(timeout_ms, Options::default().turn_timeout);
-            Ok(())
-        })
-    }
+    unsafe { set_value(config, actor_type, "turn_timeout", time(timeout_ms)) }
 }
 
 /// Sets how long an answer in parts may be silent after its activation has ended, in milliseconds. It then fails
@@ -155,12 +148,7 @@ pub unsafe extern "C" fn quark_config_set_actor_silence_timeout_ms(
     timeout_ms: u64,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
-    unsafe {
-        set(config, "actor_silence_timeout", actor_type, |actors| {
-            actors.silence_timeout = duration(timeout_ms, SILENCE_TIMEOUT);
-            Ok(())
-        })
-    }
+    unsafe { set_value(config, actor_type, "silence_timeout", time(timeout_ms)) }
 }
 
 /// Defers saves: replies are sent at once, and the state is stored after `interval_ms` milliseconds or on
@@ -172,12 +160,7 @@ pub unsafe extern "C" fn quark_config_set_actor_save_every_ms(
     interval_ms: u64,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
-    unsafe {
-        set(config, "actor_save_every", actor_type, |actors| {
-            actors.options.save_every = (interval_ms > 0).then(|| Duration::from_millis(interval_ms));
-            Ok(())
-        })
-    }
+    unsafe { set_value(config, actor_type, "save_every", time(interval_ms)) }
 }
 
 /// Lets the next turn begin while the last one is saved, so that many calls of one actor share a save. Such a turn may
@@ -190,12 +173,7 @@ pub unsafe extern "C" fn quark_config_set_actor_overlap_saves(
     overlaps: bool,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
-    unsafe {
-        set(config, "actor_overlap_saves", actor_type, |actors| {
-            actors.operations.overlap_saves = overlaps;
-            Ok(())
-        })
-    }
+    unsafe { set_value(config, actor_type, "overlap_saves", SettingValue::Flag(overlaps)) }
 }
 
 /// Sets how many requests may wait for one actor. Further ones get `QUARK_OVERLOADED`. Default 1,024.
@@ -206,15 +184,7 @@ pub unsafe extern "C" fn quark_config_set_actor_mailbox(
     requests: usize,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
-    unsafe {
-        set(config, "actor_mailbox", actor_type, |actors| {
-            if requests == 0 {
-                return Err(Error::invalid("actor_mailbox", requests, "must be 1 or more"));
-            }
-            actors.options.mailbox = requests;
-            Ok(())
-        })
-    }
+    unsafe { set_value(config, actor_type, "mailbox", SettingValue::Count(requests)) }
 }
 
 /// Sets the policy for failed turns, a `QUARK_ON_FAILURE_...` constant. Default `QUARK_ON_FAILURE_RESUME`.
@@ -297,7 +267,7 @@ pub unsafe extern "C" fn quark_config_set_actor_method(
     unsafe {
         set(config, "actor_method", actor_type, |actors| {
             let name = pointer::text(method_name, "method_name")?;
-            actors.describe(name, pointer::text(signature, "signature")?);
+            describe(actors, name, pointer::text(signature, "signature")?);
             if interleaved {
                 actors.options.interleaved.push(name.into());
             }
@@ -337,15 +307,7 @@ pub unsafe extern "C" fn quark_config_set_actor_threads(
     threads: u32,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
-    unsafe {
-        set(config, "actor_threads", actor_type, |actors| {
-            if threads == 0 || threads > MAX_THREADS {
-                return Err(Error::invalid("threads", threads, "must be 1 to 1024"));
-            }
-            actors.threads = threads as usize;
-            Ok(())
-        })
-    }
+    unsafe { set_value(config, actor_type, "threads", SettingValue::Count(threads as usize)) }
 }
 
 /// Sets the store for the states, reminders, messages and keys of actors:

@@ -3,13 +3,16 @@
 use std::ffi::c_char;
 
 use quark_actors::host::check_collection_name;
-use quark_actors::messages::{OperationOptions, Parameter};
+use quark_actors::messages::Parameter;
 use quark_core::Error;
 
-use crate::config::{duration, quark_config_t};
-use crate::config_actors::{MAX_THREADS, set};
+use crate::config::quark_config_t;
+use crate::config_actors::{describe, set, set_value, time};
 use crate::pointer;
 use crate::status::quark_status_t;
+
+/// Each running job has a thread.
+const MAX_JOBS: u32 = 1024;
 
 /// Describes a method like `quark_config_set_actor_method`, and makes it a job: long work that is started with
 /// `quark_turn_enqueue` and begins again after a crash, a move or a failure. The request function gets it like an
@@ -26,7 +29,7 @@ pub unsafe extern "C" fn quark_config_set_actor_job(
     unsafe {
         set(config, "actor_job", actor_type, |actors| {
             let name = pointer::text(method_name, "method_name")?;
-            actors.describe(name, pointer::text(signature, "signature")?);
+            describe(actors, name, pointer::text(signature, "signature")?);
             actors.operations.jobs.push(name.into());
             Ok(())
         })
@@ -43,7 +46,7 @@ pub unsafe extern "C" fn quark_config_set_actor_max_jobs(
     // SAFETY: quark.h requires NULL or a live config, and NULL or strings.
     unsafe {
         set(config, "actor_max_jobs", actor_type, |actors| {
-            if max_jobs == 0 || max_jobs > MAX_THREADS {
+            if max_jobs == 0 || max_jobs > MAX_JOBS {
                 return Err(Error::invalid("max_jobs", max_jobs, "must be 1 to 1024"));
             }
             actors.operations.max_jobs = max_jobs as usize;
@@ -60,12 +63,7 @@ pub unsafe extern "C" fn quark_config_set_actor_keep_keys_ms(
     time_ms: u64,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live config, and NULL or strings.
-    unsafe {
-        set(config, "actor_keep_keys", actor_type, |actors| {
-            actors.operations.keep_keys = duration(time_ms, OperationOptions::default().keep_keys);
-            Ok(())
-        })
-    }
+    unsafe { set_value(config, actor_type, "keep_keys", time(time_ms)) }
 }
 
 /// Sets how long after its first failure a message or job that still fails is set aside, in milliseconds. Default 24
@@ -77,17 +75,13 @@ pub unsafe extern "C" fn quark_config_set_actor_give_up_after_ms(
     time_ms: u64,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live config, and NULL or strings.
-    unsafe {
-        set(config, "actor_give_up_after", actor_type, |actors| {
-            actors.operations.give_up_after = duration(time_ms, OperationOptions::default().give_up_after);
-            Ok(())
-        })
-    }
+    unsafe { set_value(config, actor_type, "give_up_after", time(time_ms)) }
 }
 
 /// Describes the next parameter of a method whose arguments are JSON. A repeated call with a key may then spell the
-/// same arguments in another way: by `name`, without those that equal their `default_value` (JSON), and with lists
-/// in another order if the parameter `has_sets`. `name` and `default_value` may be NULL.
+/// same arguments in another way: by `name`, without those that equal their `default_value` (JSON), and with all lists
+/// within it in another order if the parameter `has_sets`; see `quark_config_set_actor_unordered` for a parameter that
+/// also has other lists. `name` and `default_value` may be NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_actor_parameter(
     config: *mut quark_config_t,
@@ -109,6 +103,33 @@ pub unsafe extern "C" fn quark_config_set_actor_parameter(
                 Some((_, parameters)) => parameters.push(parameter),
                 None => methods.push((method.into(), vec![parameter])),
             }
+            Ok(())
+        })
+    }
+}
+
+/// Says that a list in the JSON arguments of a method is a set, whose order means nothing to a key. `place` is a JSON
+/// Pointer that begins with the position of the parameter, such as `/0/tags`. A step that is only an asterisk stands for
+/// all members or items. Within a parameter that has such places, the order of all other lists counts.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_actor_unordered(
+    config: *mut quark_config_t,
+    actor_type: *const c_char,
+    method_name: *const c_char,
+    place: *const c_char,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or strings.
+    unsafe {
+        set(config, "actor_unordered", actor_type, |actors| {
+            let (method, place) =
+                (pointer::text(method_name, "method_name")?, pointer::text(place, "place")?);
+            let steps = place
+                .strip_prefix('/')
+                .filter(|steps| steps.split('/').next().is_some_and(|first| first.parse::<usize>().is_ok()));
+            let steps = steps
+                .ok_or_else(|| Error::invalid("place", place, "must begin with a position, as /0 does"))?;
+            let steps = steps.split('/').map(|step| step.replace("~1", "/").replace("~0", "~"));
+            actors.operations.sets.entry(method.into()).or_default().add(steps);
             Ok(())
         })
     }

@@ -10,69 +10,97 @@
 // The preamble of the header states the safety contract for all functions.
 #![allow(clippy::missing_safety_doc)]
 
-// Modules with exported items are in the order of the header.
-pub mod version;
+// The banners are the sections of the header, with the exported items of the modules below them, in this order.
 
-pub mod status;
-pub mod strings;
-
-pub mod byte_buffers;
-pub mod items;
-pub mod map_keys;
-
+// ---- Actor types ----
 pub mod actor_callback_types;
-pub mod callback_batches;
-pub mod callback_types;
-pub mod event_loop;
-pub mod log;
-
-pub mod config;
-pub mod config_membership;
-
-pub mod config_call_limits;
-pub mod config_connections;
-pub mod redis_credentials;
-
 pub mod config_actors;
-pub mod config_callbacks;
 pub mod config_operations;
-pub mod ownership;
-pub mod placement;
-pub mod ranges;
-pub mod request;
+
+// ---- Turns: state, timers, reminders and endings ----
 pub mod turn;
-pub mod turn_asking;
 pub mod turn_changes;
 pub mod turn_endings;
+
+// ---- Messages, jobs and calls with a key ----
+pub mod messages;
+pub mod turn_operations;
+
+pub mod turn_asking;
+
+pub mod keyed_calls;
+
+// ---- Logs and maps ----
 pub mod turn_logs;
 pub mod turn_maps;
-pub mod turn_operations;
+
+pub mod map_keys;
+
+pub mod items;
+pub mod pages;
+
+// ---- Starting silos and clients, and calling actors ----
+pub mod config;
+pub mod silo;
+
+pub mod client;
+
+pub mod calls_and_queries;
+
+pub mod call_many;
+pub mod parts;
 
 pub mod inherited_context;
 
-pub mod silo;
-pub mod silo_info;
+// ---- Errors, bytes and strings ----
+pub mod status;
 
-pub mod call_many;
-pub mod calls_and_queries;
-pub mod client;
+pub mod byte_buffers;
+pub mod strings;
+
+// ---- Settings of a silo or client ----
+pub mod config_membership;
+
+pub mod config_connections;
+
+pub mod config_call_limits;
+pub mod redis_credentials;
+
+// ---- Logging, health, versions and tests ----
+pub mod log;
+
 pub mod health;
-pub mod keyed_calls;
-pub mod messages;
-pub mod next_owners;
-pub mod pages;
-pub mod parts;
-pub mod weight_and_drain;
-
-pub mod ring_analysis;
-
-pub mod envelope;
-pub mod explanation;
-pub mod membership;
-pub mod ring;
-pub mod transport;
+pub mod version;
 
 pub mod test_network;
+
+// ---- Handlers, callbacks and event loops ----
+pub mod callback_types;
+pub mod config_callbacks;
+pub mod request;
+
+pub mod callback_batches;
+pub mod event_loop;
+
+// ---- The cluster: silos, placement and ownership ----
+pub mod silo_info;
+
+pub mod placement;
+
+pub mod ownership;
+pub mod ranges;
+pub mod weight_and_drain;
+
+pub mod next_owners;
+
+pub mod explanation;
+pub mod ring;
+pub mod ring_analysis;
+
+// ---- Envelopes, and membership and transport without a silo ----
+pub mod envelope;
+pub mod membership;
+pub mod transport;
 
 mod actor_host;
 #[cfg(any(test, not(debug_assertions)))]

@@ -4,6 +4,7 @@ use std::ffi::{c_char, c_void};
 use std::future::IntoFuture as _;
 
 use bytes::Bytes;
+use quark_actors::host::Command;
 use quark_actors::messages::{self, Letter};
 use quark_core::host::{self, RequestScope};
 use quark_core::{BoxFuture, Result};
@@ -92,10 +93,9 @@ pub unsafe extern "C" fn quark_turn_enqueue(
     // SAFETY: quark.h requires NULL or a live turn, NULL or a valid letter, and NULL or a writable pointer.
     unsafe {
         change(turn, error, |turn| {
-            turn.pending_changes("quark_turn_enqueue")?;
             // The turn may have been passed to another thread.
             let scope = RequestScope::current().or_else(|| turn.request_scope());
-            turn.job.enqueue(&mut turn.changes, read(letter, on_error, scope.as_ref())?).map(drop)
+            turn.door.ask(Command::Enqueue(read(letter, on_error, scope.as_ref())?)).now().map(drop)
         })
     }
 }

@@ -103,7 +103,7 @@ fn start(config: &quark_config_t) -> quark_core::Result<(quark_silo_t, impl FnOn
     let mut builder = Silo::from_config(settings);
     let own_silo = OwnSilo::default();
     for (actor_type, actors) in &config.actors {
-        let mut options = actors.options.clone();
+        let mut options = actors.settings.options.clone();
         (options.store, options.max_state) = (store.clone(), config.max_state);
         options.clock = clock.clone();
         let actors =

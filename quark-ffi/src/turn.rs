@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
-use quark_actors::host::{DueCall, Job, StoredState, TurnChanges, Work};
+use quark_actors::host::{Door, DueCall, Job, StoredState, Work};
 use quark_core::host::RequestScope;
 use quark_core::{Error, Text};
 
@@ -21,10 +21,11 @@ use crate::strings::LazyCString;
 use crate::turn_asking::TurnTicket;
 
 /// A turn of an actor, or its start or end. Its owner must end it exactly once, with `quark_turn_reply`,
-/// `quark_turn_activated`, `quark_turn_refuse`, `quark_turn_pass_on`, `quark_turn_reject`, `quark_turn_fail`,
-/// `quark_turn_fail_unchanged` or `quark_turn_free`, and must not use it afterwards. It may be passed to another
-/// thread, but only one thread may use it at a time.
-/// Everything obtained from it is valid until it has ended.
+/// `quark_turn_activated`, `quark_turn_refuse`, `quark_turn_refuse_explicitly`, `quark_turn_pass_on`,
+/// `quark_turn_reject`, `quark_turn_fail`, `quark_turn_fail_unchanged` or `quark_turn_free`, and must not use it
+/// afterwards. It may be passed to another thread, but only one thread may use it at a time. Everything obtained from
+/// it is valid until it has ended. Once it was abandoned after its timeout, whatever it reads from a log or a map, or
+/// changes besides its state, fails with `QUARK_HANDLER_FAILED`.
 pub struct quark_turn_t {
     pub(crate) job: Job<ActorHost>,
     pub(crate) kind: TurnKind,
@@ -40,9 +41,9 @@ pub struct quark_turn_t {
     pub(crate) saved: Option<Bytes>,
     /// The outcome of the latest save, until `apply_save` takes it: empty while the save runs, true for success.
     pub(crate) saving: Option<Arc<OnceLock<bool>>>,
-    /// The error of a save that was not allowed. It has reset the state, but has left the messages in `changes`.
+    /// The error of a save that was not allowed. It has reset the state, but has left the messages in the door.
     pub(crate) lost_state: Option<Error>,
-    pub(crate) changes: TurnChanges,
+    pub(crate) door: Door,
     pub(crate) data_use: Option<DataUse>,
 }
 
@@ -75,6 +76,7 @@ impl quark_turn_t {
             Work::Granted(ticket) => TurnKind::Granted(Box::new(ticket)),
         };
         Some(Box::new(Self {
+            door: Door::of(&job),
             job,
             kind,
             actor_id: LazyCString::default(),
@@ -86,7 +88,6 @@ impl quark_turn_t {
             saved: None,
             saving: None,
             lost_state: None,
-            changes: TurnChanges::default(),
             data_use: None,
         }))
     }

@@ -57,7 +57,8 @@ impl quark_turn_t {
 /// stored. See `quark_turn_is_loan`.
 ///
 /// Errors: `QUARK_HANDLER_FAILED` if the turn was refused, failed or took too long; `QUARK_ACTIVATION_FAILED` if the
-/// actor gives no turn, as after its deletion; `QUARK_REENTRANT`, `QUARK_CONFLICT`, `QUARK_STORAGE_UNAVAILABLE`,
+/// actor gives no turn, as after its deletion; `QUARK_REENTRANT`, also within the method's own turn; `QUARK_CONFLICT`,
+/// `QUARK_STORAGE_UNAVAILABLE`,
 /// `QUARK_PAYLOAD_TOO_LARGE`; those of a call if the actor has moved; and `QUARK_INVALID_ARGUMENT` if `turn` is not
 /// that of an interleaved method.
 #[unsafe(no_mangle)]

@@ -6,10 +6,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_actors::host::{Then, TurnChanges};
+use quark_actors::host::{Command, Pending, Then};
 use quark_actors::{Schedule, Timer};
 use quark_core::{Error, ErrorKind, Result, host};
-use tokio::sync::oneshot;
 
 use crate::boundary;
 use crate::byte_buffers::quark_bytes_view_t;
@@ -19,34 +18,6 @@ use crate::status::{quark_error_t, quark_status_t};
 use crate::turn::{TurnKind, quark_turn_t};
 
 impl quark_turn_t {
-    /// # Errors
-    /// `INVALID_ARGUMENT` in an activation, a deactivation or an interleaved method.
-    fn check_changeable(&self, function: &str) -> Result<()> {
-        let problem = match self.kind {
-            TurnKind::Request { interleaved: false, .. } | TurnKind::Timer(_) | TurnKind::Granted(_) => {
-                return Ok(());
-            }
-            TurnKind::Request { .. } => "is that of an interleaved method or a job (see quark_turn_ask)",
-            TurnKind::Start => "is the start of an actor",
-            TurnKind::End(_) => "is the end of an actor",
-        };
-        Err(Error::new(
-            ErrorKind::InvalidArgument,
-            format!("turn: {problem}, where {function} does not work"),
-        ))
-    }
-
-    /// Returns the changes to apply if the turn succeeds.
-    ///
-    /// # Errors
-    /// `INVALID_ARGUMENT` in an interleaved method, which can change nothing.
-    pub(crate) fn pending_changes(&mut self, function: &str) -> Result<&mut TurnChanges> {
-        if let TurnKind::Request { .. } = self.kind {
-            self.check_changeable(function)?;
-        }
-        Ok(&mut self.changes)
-    }
-
     /// Applies the outcome of the latest save: a success updates `saved`, a failure resets `state` to `saved`.
     pub(crate) fn apply_save(&mut self) {
         match self.saving.take().and_then(|outcome| outcome.get().copied()) {
@@ -56,16 +27,41 @@ impl quark_turn_t {
         }
     }
 
-    /// Stores the state, the reminders and the messages.
-    fn save(&mut self, answer: impl FnOnce(Result<()>) + Send + 'static) {
-        self.apply_save();
-        if self.state.is_some() {
-            self.lost_state = self.job.check_may_save().err();
+    /// # Errors
+    /// `INVALID_ARGUMENT` in an activation and a deactivation, whose endings take the state as it was last set.
+    fn check_is_no_hook(&self) -> Result<()> {
+        match self.kind {
+            TurnKind::Start | TurnKind::End(_) => {
+                let message = "turn: is the start or the end of an actor, where a save does not work";
+                Err(Error::new(ErrorKind::InvalidArgument, message))
+            }
+            _ => self.door.check_may_change(),
         }
-        let default = || self.stored().is_none().then(|| self.job.default_state().clone());
-        let state = self.state.clone().or_else(default);
-        self.job.save_changes(state, &mut self.changes, answer);
     }
+
+    /// Stores the state, the reminders and the messages. Returns the reply, and the place for whether it is a success.
+    fn save(&mut self) -> (Pending, Arc<OnceLock<bool>>) {
+        self.apply_save();
+        let default = || self.stored().is_none().then(|| self.job.default_state().clone());
+        let saved = self.door.ask(Command::Save(self.state.clone().or_else(default)));
+        if self.state.is_some() {
+            self.lost_state = saved.rejection().cloned();
+        }
+        (saved, self.saving.insert(Arc::default()).clone())
+    }
+}
+
+/// Gives a turn a command that never waits.
+///
+/// # Safety
+/// As for [`change`].
+pub(crate) unsafe fn ask<'a>(
+    turn: *mut quark_turn_t,
+    error: *mut *mut quark_error_t,
+    command: impl FnOnce() -> Result<Command<'a>>,
+) -> quark_status_t {
+    // SAFETY: required of the caller.
+    unsafe { change(turn, error, |turn| turn.door.ask(command()?).now().map(drop)) }
 }
 
 /// Runs `work` on a turn, after checking for NULL and for a fork.
@@ -99,9 +95,7 @@ pub unsafe extern "C" fn quark_turn_set_state(
     // SAFETY: quark.h requires NULL or a live turn, a valid view, and NULL or a writable pointer.
     unsafe {
         change(turn, error, |turn| {
-            if !matches!(turn.kind, TurnKind::Start | TurnKind::End(_)) {
-                turn.check_changeable("quark_turn_set_state")?;
-            }
+            turn.door.check_may_change()?;
             turn.apply_save();
             (turn.state, turn.lost_state) = (Some(state.copy("state")?), None);
             Ok(())
@@ -115,7 +109,8 @@ pub unsafe extern "C" fn quark_turn_set_state(
 ///
 /// Errors: `QUARK_CONFLICT`, `QUARK_STORAGE_UNAVAILABLE`, `QUARK_PAYLOAD_TOO_LARGE`, `QUARK_HANDLER_FAILED`
 /// (the turn was abandoned), and `QUARK_INVALID_ARGUMENT` in an activation, a deactivation, an interleaved
-/// method, a message or a call with a key. The last two then fail, unless they set their state again.
+/// method, a message, a call with a key or the last turn of a job. The last three then fail, unless they set their
+/// state again.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_save(
     turn: *mut quark_turn_t,
@@ -124,12 +119,11 @@ pub unsafe extern "C" fn quark_turn_save(
     // SAFETY: quark.h requires NULL or a live turn, and NULL or a writable pointer.
     unsafe {
         change(turn, error, |turn| {
-            turn.check_changeable("quark_turn_save")?;
+            turn.check_is_no_hook()?;
             host::check_may_block()?;
-            let (done, waiter) = host::result_channel();
-            turn.save(|stored| done.send(stored));
-            let stored = waiter.wait();
-            turn.saving = Some(Arc::new(stored.is_ok().into()));
+            let (saved, outcome) = turn.save();
+            let stored = saved.wait().map(drop);
+            let _ = outcome.set(stored.is_ok());
             stored
         })
     }
@@ -146,24 +140,13 @@ pub unsafe extern "C" fn quark_turn_save_async(
     // SAFETY: quark.h requires NULL or a live turn, and a function that may be called with this data.
     unsafe {
         change(turn, ptr::null_mut(), |turn| {
-            turn.check_changeable("quark_turn_save_async")?;
-            let runtime = host::handle()?;
+            turn.check_is_no_hook()?;
             let completion = turn.job.host().callbacks().completion(callback, user_data)?;
-            let outcome = Arc::new(OnceLock::new());
-            let shared_outcome = outcome.clone();
-            let (sender, receiver) = oneshot::channel();
-            turn.save(move |stored| {
-                let _ = shared_outcome.set(stored.is_ok());
-                let _ = sender.send(stored);
-            });
-            turn.saving = Some(outcome);
-            // Spawned last, because the callback may free the turn on another thread.
-            runtime.spawn(async move {
-                if let Ok(stored) = receiver.await {
-                    completion.complete(stored.map(|()| Bytes::new()));
-                }
-            });
-            Ok(())
+            let (saved, outcome) = turn.save();
+            saved.then(move |stored| {
+                let _ = outcome.set(stored.is_ok());
+                completion.complete(stored.map(|_| Bytes::new()));
+            })
         })
     }
 }
@@ -171,6 +154,8 @@ pub unsafe extern "C" fn quark_turn_save_async(
 /// Calls a method of the actor every `every_us` microseconds, as a turn, from the end of this turn until the
 /// actor ends. Replaces the method's timer. Ticks are skipped while an earlier tick is queued. A timer
 /// prevents the idle timeout only with `keep_alive`.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT`, for example for an interleaved method or a job.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_set_timer(
     turn: *mut quark_turn_t,
@@ -181,14 +166,13 @@ pub unsafe extern "C" fn quark_turn_set_timer(
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live turn, NULL or a string, and NULL or a writable pointer.
     unsafe {
-        change(turn, error, |turn| {
+        ask(turn, error, || {
             let method = pointer::text(method_name, "method_name")?;
             if every_us == 0 {
                 return Err(Error::invalid("every_us", every_us, "must be 1 or more"));
             }
             let timer = Timer::every(Duration::from_micros(every_us));
-            turn.pending_changes("quark_turn_set_timer")?
-                .set_timer(method, if keep_alive { timer.keep_alive() } else { timer })
+            Ok(Command::SetTimer(method, if keep_alive { timer.keep_alive() } else { timer }))
         })
     }
 }
@@ -201,20 +185,15 @@ pub unsafe extern "C" fn quark_turn_cancel_timer(
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live turn, NULL or a string, and NULL or a writable pointer.
-    unsafe {
-        change(turn, error, |turn| {
-            turn.pending_changes("quark_turn_cancel_timer")?
-                .cancel_timer(pointer::text(method_name, "method_name")?);
-            Ok(())
-        })
-    }
+    unsafe { ask(turn, error, || pointer::text(method_name, "method_name").map(Command::CancelTimer)) }
 }
 
 /// Calls a method of the actor after `after_ms`, and then every `every_ms` if that is not 0. The reminder is
 /// stored with the turn and fires even if the actor was deactivated or moved, or its silo was killed. It
 /// replaces any reminder with the same `name`; NULL stands for the method's name. `arguments` are copied.
 ///
-/// Errors: `QUARK_INVALID_ARGUMENT`, for example if no store was set with `quark_config_set_storage`.
+/// Errors: `QUARK_INVALID_ARGUMENT`, for example if no store was set with `quark_config_set_storage`, and for an
+/// interleaved method or a job.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_remind(
     turn: *mut quark_turn_t,
@@ -228,11 +207,10 @@ pub unsafe extern "C" fn quark_turn_remind(
     // SAFETY: quark.h requires NULL or a live turn, NULL or strings, a valid view, and NULL or a writable
     // pointer.
     unsafe {
-        change(turn, error, |turn| {
+        ask(turn, error, || {
             let method = pointer::text(method_name, "method_name")?;
             let arguments = arguments.copy("arguments")?;
             let name = pointer::optional_text(name, "name")?;
-            turn.job.check_reminders()?;
             let mut schedule = Schedule::after(Duration::from_millis(after_ms)).encoded_arguments(arguments);
             if every_ms > 0 {
                 schedule = schedule.and_every(Duration::from_millis(every_ms));
@@ -240,7 +218,7 @@ pub unsafe extern "C" fn quark_turn_remind(
             if let Some(name) = name {
                 schedule = schedule.name(name);
             }
-            turn.pending_changes("quark_turn_remind")?.remind(method, schedule)
+            Ok(Command::Remind(method, schedule))
         })
     }
 }
@@ -253,36 +231,19 @@ pub unsafe extern "C" fn quark_turn_cancel_reminder(
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live turn, NULL or a string, and NULL or a writable pointer.
-    unsafe {
-        change(turn, error, |turn| {
-            let name = pointer::text(name, "name")?;
-            turn.job.check_reminders()?;
-            turn.pending_changes("quark_turn_cancel_reminder")?.cancel_reminder(name);
-            Ok(())
-        })
-    }
+    unsafe { ask(turn, error, || pointer::text(name, "name").map(Command::CancelReminder)) }
 }
 
 /// Deactivates the actor after this turn, if it succeeds. The state is kept.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_deactivate(turn: *mut quark_turn_t) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live turn.
-    unsafe {
-        change(turn, ptr::null_mut(), |turn| {
-            turn.pending_changes("quark_turn_deactivate")?.end(Then::Deactivate);
-            Ok(())
-        })
-    }
+    unsafe { ask(turn, ptr::null_mut(), || Ok(Command::End(Then::Deactivate))) }
 }
 
 /// Deactivates the actor after this turn, if it succeeds, and deletes its state and reminders.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_delete(turn: *mut quark_turn_t) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live turn.
-    unsafe {
-        change(turn, ptr::null_mut(), |turn| {
-            turn.pending_changes("quark_turn_delete")?.end(Then::Delete);
-            Ok(())
-        })
-    }
+    unsafe { ask(turn, ptr::null_mut(), || Ok(Command::End(Then::Delete))) }
 }

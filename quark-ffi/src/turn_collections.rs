@@ -1,42 +1,15 @@
-//! What the functions for logs and for maps share.
+//! The reads of logs and maps, with and without waiting.
 
 use std::ffi::{c_char, c_void};
 use std::ptr;
 
-use quark_actors::host::Collections;
+use quark_actors::host::{Command, Item, Reply};
 use quark_core::{Result, host};
 
 use crate::items::{Reading, pass_items_to, quark_items_fn, quark_items_t, wait_for_items};
 use crate::status::{quark_error_t, quark_status_t};
 use crate::turn::quark_turn_t;
-use crate::turn_changes::change;
 use crate::{boundary, pointer};
-
-impl quark_turn_t {
-    pub(crate) fn collections(&self) -> Collections {
-        self.job.collections(&self.changes)
-    }
-}
-
-/// Changes the collection with this name.
-///
-/// # Safety
-/// As quark.h requires of the arguments.
-pub(crate) unsafe fn write(
-    function: &str,
-    turn: *mut quark_turn_t,
-    name: *const c_char,
-    error: *mut *mut quark_error_t,
-    work: impl FnOnce(&Collections, &str) -> Result<()>,
-) -> quark_status_t {
-    // SAFETY: required of the caller.
-    unsafe {
-        change(turn, error, |turn| {
-            turn.pending_changes(function)?;
-            work(&turn.collections(), pointer::text(name, "name")?)
-        })
-    }
-}
 
 /// Where the outcome of a read goes.
 #[derive(Clone, Copy)]
@@ -50,11 +23,11 @@ pub(crate) enum Receiver {
 ///
 /// # Safety
 /// As quark.h requires of the arguments.
-pub(crate) unsafe fn read(
+pub(crate) unsafe fn read<'a>(
     turn: *const quark_turn_t,
     name: *const c_char,
     receiver: Receiver,
-    prepare: impl FnOnce(&Collections, &str) -> Result<Reading>,
+    command: impl FnOnce(&'a str) -> Result<Command<'a>>,
 ) -> quark_status_t {
     let error = if let Receiver::Outputs(_, error) = receiver { error } else { ptr::null_mut() };
     // SAFETY: required of the caller.
@@ -62,7 +35,7 @@ pub(crate) unsafe fn read(
         boundary::status_and_error(error, || {
             host::check_fork()?;
             let turn = pointer::borrow(turn, "turn")?;
-            let reading = pointer::text(name, "name").and_then(|name| prepare(&turn.collections(), name));
+            let reading = pointer::text(name, "name").and_then(command).map(|command| begin(turn, command));
             match receiver {
                 Receiver::Outputs(items, _) => wait_for_items(reading?, items),
                 Receiver::Callback(callback, user_data) => {
@@ -73,4 +46,16 @@ pub(crate) unsafe fn read(
             }
         })
     }
+}
+
+fn begin(turn: &quark_turn_t, command: Command<'_>) -> Reading {
+    let start = if let Command::Read(_, start, _) = command { start } else { None };
+    let reply = turn.door.ask(command);
+    Box::pin(async move {
+        Ok(match (reply.await?, start) {
+            (Reply::Pairs(pairs), _) => quark_items_t::new(pairs),
+            (entries, Some(start)) => quark_items_t::new((start..=u64::MAX).zip(Vec::<Item>::from(entries))),
+            (values, None) => quark_items_t::of_values(Vec::<Item>::from(values)),
+        })
+    })
 }

@@ -3,7 +3,7 @@
 use std::ffi::{c_char, c_void};
 
 use bytes::Bytes;
-use quark_actors::host::{Failure, Job, is_refusal};
+use quark_actors::host::{Failure, Job};
 use quark_core::{Error, ErrorKind, Result, host};
 
 use crate::actor_host::{ActorData, ActorHost};
@@ -26,7 +26,8 @@ impl quark_turn_t {
             let lent = self.stored().filter(|lent| lent.schema == schema).map(|lent| lent.data.clone());
             self.state.take_if(|state| lent.as_ref() == Some(&*state));
         }
-        let Self { job, kind, state, changes, data_use, .. } = *self;
+        let Self { job, kind, state, door, data_use, .. } = *self;
+        let changes = door.into_changes();
         drop(data_use);
         let next = match kind {
             TurnKind::Start => {
@@ -64,15 +65,15 @@ impl quark_turn_t {
 
     /// Completes an activation.
     pub(crate) fn activated(self: Box<Self>, object: ActorData) {
-        run(self.job.started_with(object, self.state, self.changes));
+        run(self.job.started_with(object, self.state, self.door.into_changes()));
     }
 
     /// Fails the turn and discards its changes.
     pub(crate) fn fail(self: Box<Self>, mut failure: Failure) {
-        let Self { job, kind, data_use, changes, .. } = *self;
+        let Self { job, kind, data_use, door, .. } = *self;
         drop(data_use);
         // The error of the turn's own read keeps its code, so that a call with a key is repeated.
-        if let Some(own) = changes.read_error().filter(|own| own.message() == failure.error.message()) {
+        if let Some(own) = door.read_error().filter(|own| own.message() == failure.error.message()) {
             failure.error = own;
         }
         if let TurnKind::End(_) = kind {
@@ -81,7 +82,10 @@ impl quark_turn_t {
         }
         let answer = move |error| match kind {
             TurnKind::Granted(ticket) => ticket.answer(Err(error)),
-            TurnKind::Request { request, .. } => request.request.refuse(error),
+            TurnKind::Request { mut request, .. } => {
+                host::end_turn(&mut request.request);
+                request.request.refuse(error);
+            }
             TurnKind::Timer(_) | TurnKind::Start | TurnKind::End(_) => {}
         };
         run(job.failed_after_saves(answer, failure));
@@ -169,12 +173,29 @@ pub unsafe extern "C" fn quark_turn_refuse(
     unsafe { end_with(turn, message, |error| Ok(Failure::refusal(error.with_data(data.copy("data")?)))) }
 }
 
+/// The same as `quark_turn_refuse`, for a refusal that no later attempt would change. A message or a job that passes it
+/// on is then given up at once, also if it has made its call without a key.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_refuse_explicitly(
+    turn: *mut quark_turn_t,
+    message: *const c_char,
+    data: quark_bytes_view_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live turn that is not used again, NULL or a string, and a valid view.
+    unsafe {
+        end_with(turn, message, |error| {
+            Ok(Failure::refusal(error.with_data(data.copy("data")?).with_explicit_refusal(true)))
+        })
+    }
+}
+
 /// Ends a turn with a refusal, because a call that it made has failed with `cause`, which stays yours. The caller
 /// gets `QUARK_HANDLER_FAILED` with the same message. It can read the code with `quark_error_inner`; the data of a
 /// refusal reaches it unchanged. In a message, a job or a call with a key, this is a failure like
-/// `quark_turn_fail_unchanged`, because the next attempt may succeed, unless `cause` is a refusal with fields, as
-/// quark_json.hpp, Python and Rust make them. `QUARK_CONFLICT` and `QUARK_STORAGE_UNAVAILABLE` from the turn's own
-/// read of a log or a map reach the caller unchanged. Any thread; never blocks.
+/// `quark_turn_fail_unchanged`, because the next attempt may succeed, unless `cause` is an explicit refusal: one that a
+/// key has remembered, one from `quark_turn_refuse_explicitly`, or one with fields, as quark_json.hpp, Python and Rust
+/// make them. `QUARK_CONFLICT` and `QUARK_STORAGE_UNAVAILABLE` from the turn's own read of a log or a map reach the
+/// caller unchanged. Any thread; never blocks.
 ///
 /// Errors: as `quark_turn_refuse`.
 #[unsafe(no_mangle)]
@@ -184,12 +205,16 @@ pub unsafe extern "C" fn quark_turn_pass_on(
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live turn that is not used again, and NULL or a live error.
     unsafe {
-        let is_plain = !read(turn, false, |turn| Some(turn.needs_explicit_refusal()));
+        let is_refusal = read(turn, false, |turn| Some(turn.door.is_refused_by(cause.as_ref()?.error())));
         end_with(turn, c"".as_ptr(), |_| {
             let cause = pointer::borrow(cause, "cause")?.error();
             let data = cause.clone().uncaught().data().clone();
             let error = Error::new(ErrorKind::HandlerFailed, cause.message()).with_data(data);
-            Ok(Failure { error, changed: false, is_refusal: is_plain || is_refusal(cause) })
+            Ok(Failure {
+                error: error.with_explicit_refusal(cause.is_explicit_refusal()),
+                changed: false,
+                is_refusal,
+            })
         })
     }
 }

@@ -1,17 +1,19 @@
 //! The logs of a turn's actor.
 
 use std::ffi::{c_char, c_void};
+use std::ops::Range;
 
-use quark_actors::host::{Collections, Item};
-use quark_core::{Result, host};
+use quark_actors::host::{Command, Item};
+use quark_core::host;
 
 use crate::boundary;
 use crate::byte_buffers::quark_bytes_view_t;
-use crate::items::{Reading, quark_items_fn, quark_items_t};
+use crate::items::{quark_items_fn, quark_items_t};
 use crate::pointer::{self, Out};
 use crate::status::{quark_error_t, quark_status_t};
 use crate::turn::quark_turn_t;
-use crate::turn_collections::{Receiver, read, write};
+use crate::turn_changes::{ask, change};
+use crate::turn_collections::{Receiver, read};
 
 /// Adds an entry to the actor's log `name`, as a part of this turn, activation or deactivation: it is stored with it,
 /// or not at all. `value` is copied, and `schema`, the version of its structure, is stored with it; use 1 at first.
@@ -31,8 +33,9 @@ pub unsafe extern "C" fn quark_turn_log_append(
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or valid pointers, and a valid view.
     unsafe {
-        write("quark_turn_log_append", turn, name, error, |collections, name| {
-            let appended = collections.append(name, &Item { schema, data: value.copy("value")? })?;
+        change(turn, error, |turn| {
+            let (name, data) = (pointer::text(name, "name")?, value.copy("value")?);
+            let appended = u64::from(turn.door.ask(Command::Append(name, Item { schema, data })).now()?);
             Out::optional(position).into_iter().for_each(|position| position.set(appended));
             Ok(())
         })
@@ -50,9 +53,7 @@ pub unsafe extern "C" fn quark_turn_log_trim(
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or valid pointers.
-    unsafe {
-        write("quark_turn_log_trim", turn, name, error, |collections, name| collections.trim(name, before))
-    }
+    unsafe { ask(turn, error, || Ok(Command::Trim(pointer::text(name, "name")?, before))) }
 }
 
 /// Gives the position of a log's first entry in `start`, and that of the next one in `end`. Both may be NULL. Never
@@ -71,26 +72,12 @@ pub unsafe extern "C" fn quark_turn_log_positions(
     unsafe {
         boundary::status_and_error(error, || {
             host::check_fork()?;
-            let positions =
-                pointer::borrow(turn, "turn")?.collections().positions(pointer::text(name, "name")?)?;
+            let (turn, name) = (pointer::borrow(turn, "turn")?, pointer::text(name, "name")?);
+            let positions = Range::from(turn.door.ask(Command::Positions(name)).now()?);
             Out::optional(start).into_iter().for_each(|start| start.set(positions.start));
             Out::optional(end).into_iter().for_each(|end| end.set(positions.end));
             Ok(())
         })
-    }
-}
-
-fn entries(start: u64, limit: usize) -> impl FnOnce(&Collections, &str) -> Result<Reading> {
-    move |collections, name| {
-        let found = collections.read(name, Some(start), limit);
-        Ok(Box::pin(async move { Ok(quark_items_t::new((start..=u64::MAX).zip(found.await?))) }))
-    }
-}
-
-fn last_entries(limit: usize) -> impl FnOnce(&Collections, &str) -> Result<Reading> {
-    move |collections, name| {
-        let found = collections.last(name, limit);
-        Ok(Box::pin(async move { found.await.map(quark_items_t::of_values) }))
     }
 }
 
@@ -111,7 +98,9 @@ pub unsafe extern "C" fn quark_turn_log_read(
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or valid pointers.
-    unsafe { read(turn, name, Receiver::Outputs(items, error), entries(start, limit)) }
+    unsafe {
+        read(turn, name, Receiver::Outputs(items, error), |log| Ok(Command::Read(log, Some(start), limit)))
+    }
 }
 
 /// The same as `quark_turn_log_read`, without waiting. The read sees the turn's writes up to now. If this returns
@@ -127,7 +116,11 @@ pub unsafe extern "C" fn quark_turn_log_read_async(
     user_data: *mut c_void,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or valid pointers, and a function that may be called with this data.
-    unsafe { read(turn, name, Receiver::Callback(callback, user_data), entries(start, limit)) }
+    unsafe {
+        read(turn, name, Receiver::Callback(callback, user_data), |log| {
+            Ok(Command::Read(log, Some(start), limit))
+        })
+    }
 }
 
 /// Reads the last `limit` entries, the oldest first. `quark_turn_log_read` describes the rest.
@@ -140,7 +133,7 @@ pub unsafe extern "C" fn quark_turn_log_last(
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or valid pointers.
-    unsafe { read(turn, name, Receiver::Outputs(items, error), last_entries(limit)) }
+    unsafe { read(turn, name, Receiver::Outputs(items, error), |log| Ok(Command::Last(log, limit))) }
 }
 
 /// The same as `quark_turn_log_last`, without waiting. `quark_turn_log_read_async` describes `callback`.
@@ -153,5 +146,5 @@ pub unsafe extern "C" fn quark_turn_log_last_async(
     user_data: *mut c_void,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or valid pointers, and a function that may be called with this data.
-    unsafe { read(turn, name, Receiver::Callback(callback, user_data), last_entries(limit)) }
+    unsafe { read(turn, name, Receiver::Callback(callback, user_data), |log| Ok(Command::Last(log, limit))) }
 }

@@ -2,15 +2,17 @@
 
 use std::ffi::{c_char, c_void};
 
-use quark_actors::host::{Collections, Item, MapRange};
+use quark_actors::host::{Command, Item, MapRange};
 use quark_core::Result;
 
 use crate::byte_buffers::quark_bytes_view_t;
-use crate::items::{Reading, quark_items_fn, quark_items_t};
+use crate::items::{quark_items_fn, quark_items_t};
 use crate::map_keys::quark_key_t;
+use crate::pointer;
 use crate::status::{quark_error_t, quark_status_t};
 use crate::turn::quark_turn_t;
-use crate::turn_collections::{Receiver, read, write};
+use crate::turn_changes::ask;
+use crate::turn_collections::{Receiver, read};
 
 /// The pairs of a map to read. With all fields 0, these are all.
 #[repr(C)]
@@ -28,6 +30,18 @@ pub struct quark_key_range_t {
     pub is_reversed: bool,
 }
 
+impl quark_key_range_t {
+    /// # Safety
+    /// The keys are valid.
+    unsafe fn copy(&self) -> Result<MapRange> {
+        // SAFETY: required of the caller.
+        let (start, stop) =
+            unsafe { (self.start.optional("range.start")?, self.stop.optional("range.stop")?) };
+        let limit = (self.has_limit || self.limit > 0).then_some(self.limit);
+        Ok(MapRange { start, stop, limit, is_reversed: self.is_reversed })
+    }
+}
+
 /// Sets a value of the actor's map `name`, as a part of this turn, activation or deactivation. Never blocks.
 /// `quark_turn_log_append` describes `value`, `schema` and the errors.
 #[unsafe(no_mangle)]
@@ -41,8 +55,9 @@ pub unsafe extern "C" fn quark_turn_map_set(
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or valid pointers, and a valid key and view.
     unsafe {
-        write("quark_turn_map_set", turn, name, error, |collections, name| {
-            collections.set(name, &key.copy("key")?, &Item { schema, data: value.copy("value")? })
+        ask(turn, error, || {
+            let (name, key) = (pointer::text(name, "name")?, key.copy("key")?);
+            Ok(Command::Set(name, key, Item { schema, data: value.copy("value")? }))
         })
     }
 }
@@ -56,11 +71,7 @@ pub unsafe extern "C" fn quark_turn_map_remove(
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or valid pointers, and a valid key.
-    unsafe {
-        write("quark_turn_map_remove", turn, name, error, |collections, name| {
-            collections.remove(name, &key.copy("key")?)
-        })
-    }
+    unsafe { ask(turn, error, || Ok(Command::Remove(pointer::text(name, "name")?, key.copy("key")?))) }
 }
 
 /// Removes all keys, like `quark_turn_map_set`. The cost does not depend on their number.
@@ -71,30 +82,7 @@ pub unsafe extern "C" fn quark_turn_map_clear(
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or valid pointers.
-    unsafe { write("quark_turn_map_clear", turn, name, error, Collections::clear) }
-}
-
-/// # Safety
-/// The key stays valid until the function is called.
-unsafe fn value(key: quark_key_t) -> impl FnOnce(&Collections, &str) -> Result<Reading> {
-    move |collections, name| {
-        // SAFETY: required of the caller.
-        let found = collections.get(name, unsafe { key.copy("key") }?);
-        Ok(Box::pin(async move { found.await.map(quark_items_t::of_values) }))
-    }
-}
-
-/// # Safety
-/// The keys stay valid until the function is called.
-unsafe fn pairs(range: quark_key_range_t) -> impl FnOnce(&Collections, &str) -> Result<Reading> {
-    move |collections, name| {
-        // SAFETY: required of the caller.
-        let (start, stop) =
-            unsafe { (range.start.optional("range.start")?, range.stop.optional("range.stop")?) };
-        let limit = (range.has_limit || range.limit > 0).then_some(range.limit);
-        let found = collections.pairs(name, MapRange { start, stop, limit, is_reversed: range.is_reversed });
-        Ok(Box::pin(async move { found.await.map(quark_items_t::new) }))
-    }
+    unsafe { ask(turn, error, || pointer::text(name, "name").map(Command::Clear)) }
 }
 
 /// Reads the value of a key: `items` has one item, or none. `quark_turn_log_read` describes the rest.
@@ -107,7 +95,9 @@ pub unsafe extern "C" fn quark_turn_map_get(
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or valid pointers, and a valid key.
-    unsafe { read(turn, name, Receiver::Outputs(items, error), value(key)) }
+    unsafe {
+        read(turn, name, Receiver::Outputs(items, error), |map| Ok(Command::Get(map, key.copy("key")?)))
+    }
 }
 
 /// The same as `quark_turn_map_get`, without waiting. `quark_turn_log_read_async` describes `callback`.
@@ -120,7 +110,11 @@ pub unsafe extern "C" fn quark_turn_map_get_async(
     user_data: *mut c_void,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or valid pointers, a valid key, and a function that may be called with this data.
-    unsafe { read(turn, name, Receiver::Callback(callback, user_data), value(key)) }
+    unsafe {
+        read(turn, name, Receiver::Callback(callback, user_data), |map| {
+            Ok(Command::Get(map, key.copy("key")?))
+        })
+    }
 }
 
 /// Reads pairs in the order of their keys. `quark_turn_log_read` describes the rest.
@@ -133,7 +127,7 @@ pub unsafe extern "C" fn quark_turn_map_items(
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or valid pointers, and valid keys.
-    unsafe { read(turn, name, Receiver::Outputs(items, error), pairs(range)) }
+    unsafe { read(turn, name, Receiver::Outputs(items, error), |map| Ok(Command::Pairs(map, range.copy()?))) }
 }
 
 /// The same as `quark_turn_map_items`, without waiting. `quark_turn_log_read_async` describes `callback`.
@@ -146,5 +140,9 @@ pub unsafe extern "C" fn quark_turn_map_items_async(
     user_data: *mut c_void,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or valid pointers, valid keys, and a function that may be called with this data.
-    unsafe { read(turn, name, Receiver::Callback(callback, user_data), pairs(range)) }
+    unsafe {
+        read(turn, name, Receiver::Callback(callback, user_data), |map| {
+            Ok(Command::Pairs(map, range.copy()?))
+        })
+    }
 }

@@ -3,17 +3,12 @@
 use std::ffi::c_char;
 use std::ptr;
 
+use quark_actors::host::Command;
 use quark_actors::messages::Operation;
 
 use crate::status::{quark_error_t, quark_status_t};
 use crate::turn::{quark_turn_t, read};
-use crate::turn_changes::change;
-
-impl quark_turn_t {
-    pub(crate) fn needs_explicit_refusal(&self) -> bool {
-        self.job.operation().is_some_and(Operation::needs_explicit_refusal)
-    }
-}
+use crate::turn_changes::ask;
 
 /// Returns an id that is unique in the cluster, and the same in each run of one message, job, call with a key or due
 /// reminder. Make the keys of nested calls from it. Every other turn has a new one. NULL for NULL.
@@ -47,11 +42,11 @@ pub unsafe extern "C" fn quark_turn_cause(turn: *const quark_turn_t) -> *mut qua
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_needs_explicit_refusal(turn: *const quark_turn_t) -> bool {
     // SAFETY: quark.h requires NULL or a live turn.
-    unsafe { read(turn, false, |turn| Some(turn.needs_explicit_refusal())) }
+    unsafe { read(turn, false, |turn| Some(turn.door.needs_explicit_refusal())) }
 }
 
 /// Returns whether this run of a job was cancelled, by `quark_turn_cancel_jobs`, a move or a stop. It gets no more
-/// turns and should end soon, in any way. False for other turns and for NULL.
+/// turns, its further calls fail with `QUARK_CANCELLED`, and it should end soon, in any way. False for other turns and for NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_is_cancelled(turn: *const quark_turn_t) -> bool {
     // SAFETY: quark.h requires NULL or a live turn.
@@ -60,19 +55,14 @@ pub unsafe extern "C" fn quark_turn_is_cancelled(turn: *const quark_turn_t) -> b
 
 /// Makes a turn from `quark_turn_ask` the last one of its job. If it is stored, the job never begins again.
 ///
-/// Errors: `QUARK_INVALID_ARGUMENT` in any other turn.
+/// Errors: `QUARK_INVALID_ARGUMENT` in any other turn, and after `quark_turn_save`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_finish_job(
     turn: *mut quark_turn_t,
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live turn, and NULL or a writable pointer.
-    unsafe {
-        change(turn, error, |turn| {
-            turn.pending_changes("quark_turn_finish_job")?;
-            turn.job.finish_job(&mut turn.changes)
-        })
-    }
+    unsafe { ask(turn, error, || Ok(Command::FinishJob)) }
 }
 
 /// Cancels the actor's running job and drops those that wait, if this turn succeeds.
@@ -84,11 +74,5 @@ pub unsafe extern "C" fn quark_turn_cancel_jobs(
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live turn, and NULL or a writable pointer.
-    unsafe {
-        change(turn, error, |turn| {
-            turn.pending_changes("quark_turn_cancel_jobs")?;
-            turn.job.cancel_jobs(&mut turn.changes);
-            Ok(())
-        })
-    }
+    unsafe { ask(turn, error, || Ok(Command::CancelJobs)) }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use quark_actors::host::{Host, Insight, Job as CoreJob, Options, Work};
+use quark_actors::host::{Host, Insight, Job as CoreJob, Settings, Work};
 use quark_actors::messages::OperationOptions;
 use quark_actors::storage::Store;
 use quark_actors::{ActorType, Clock};
@@ -19,13 +19,10 @@ use crate::actor_options_and_supervisor;
 use crate::asyncio_bridge::{Bridge, LoopEvent};
 use crate::insight::PythonInsight;
 use crate::interpreter_state::{self, call_python};
-use crate::operations;
 use crate::shared_callable::SharedCallable;
 use crate::thread_setup::python_hooks;
 
-/// The number of `def` turns of a class that run at once, and that of its interleaved `def` methods.
-const MAX_THREADS: usize = 32;
-/// The number of further ones that may wait in calls of Quark.
+/// The number of `def` methods that may wait in calls of Quark, beyond the `threads` of their class.
 const MAX_BLOCKED: usize = 4096;
 
 /// An actor type as passed by `quark._host.registration`: its name, the function that starts jobs, whether the function
@@ -37,20 +34,13 @@ pub(crate) struct PythonActors {
     name: String,
     pub(crate) start: Arc<SharedCallable>,
     is_async: bool,
-    options: Mutex<Option<Options>>,
-    operations: OperationOptions,
-    silence_timeout: Duration,
+    settings: Mutex<Option<Settings>>,
 }
 
 impl PythonActors {
     pub(crate) fn new(py: Python<'_>, (name, start, is_async, settings): ActorSpec) -> PyResult<Self> {
-        let options = Mutex::new(Some(actor_options_and_supervisor::options(settings.bind(py))?));
-        let silence_timeout = crate::args::duration(
-            "silence_timeout",
-            &settings.bind(py).as_any().get_item("silence_timeout")?,
-        )?;
-        let operations = operations::options(settings.bind(py))?;
-        Ok(Self { name, start: SharedCallable::new(start), is_async, options, operations, silence_timeout })
+        let settings = Mutex::new(Some(actor_options_and_supervisor::settings(settings.bind(py))?));
+        Ok(Self { name, start: SharedCallable::new(start), is_async, settings })
     }
 
     /// Returns the function that adds the type to a silo. Without a store, states live in memory.
@@ -79,10 +69,11 @@ impl PythonActors {
         let pool = |name, threads| {
             Workers::with_hooks(name, threads, python_hooks(), run_on_thread).blocking_up_to(MAX_BLOCKED)
         };
-        let (turns, interleaved) = (pool("quark-actor", MAX_THREADS), pool("quark-interleaved", MAX_THREADS));
+        let Settings { mut options, operations, silence_timeout, threads, .. } =
+            self.settings.lock().expect("no panic while locked").take().unwrap_or_default();
+        let (turns, interleaved) = (pool("quark-actor", threads), pool("quark-interleaved", threads));
         // A job that was cancelled keeps its thread until it notices.
-        let jobs = pool("quark-job", self.operations.max_jobs.min(MAX_BLOCKED) + MAX_THREADS);
-        let mut options = self.options.lock().expect("no panic while locked").take().unwrap_or_default();
+        let jobs = pool("quark-job", operations.max_jobs.min(MAX_BLOCKED) + threads);
         (options.store, options.max_state, options.clock) = (store.cloned(), max_state, clock.clone());
         let actors = ActorType::new(
             self.name.as_str(),
@@ -94,8 +85,8 @@ impl PythonActors {
                 interleaved,
                 jobs,
                 insight,
-                operations: self.operations.clone(),
-                silence_timeout: self.silence_timeout,
+                operations,
+                silence_timeout,
             },
         );
         Ok(move |silo| actors.join(silo))

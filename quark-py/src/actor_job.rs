@@ -7,7 +7,7 @@ use std::sync::{Mutex, OnceLock};
 use pyo3::exceptions::{PyRuntimeError, PyTypeError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyCFunction};
-use quark_actors::host::{Failure, Job as CoreJob, Then, TurnChanges, Turns, Work};
+use quark_actors::host::{Command, Door, Failure, Job as CoreJob, Pending, Then, TurnChanges, Turns, Work};
 use quark_actors::messages::{Operation, OperationKind};
 use quark_actors::{Schedule, Timer};
 use quark_core::host::{self, RequestScope};
@@ -15,10 +15,10 @@ use quark_core::{Delivered, Error, ErrorKind, Text};
 
 use crate::actor_host::{ActorTask, PythonHost};
 use crate::args;
-use crate::async_or_blocking::{ResultSink, ReturnValue, begin};
+use crate::async_or_blocking::{ReturnValue, begin, run};
 use crate::asyncio_bridge::{Bridge, CancelHandle, LoopEvent};
 use crate::call_envelopes::CallArguments;
-use crate::collections::Collections;
+use crate::collections::{Collections, to_python};
 use crate::errors::OrRaise as _;
 use crate::inherited_context::{self, CallOrigin, Scope};
 use crate::operations::{self, Receipt};
@@ -28,7 +28,7 @@ use crate::request::Request;
 #[pyclass(frozen, module = "quark")]
 pub(crate) struct Job {
     /// `None` once the step has ended.
-    job: Mutex<Option<CoreJob<PythonHost>>>,
+    job: Mutex<Option<(CoreJob<PythonHost>, Door)>>,
     turns: Option<Turns<PythonHost>>,
     /// The context that outgoing calls inherit. `None` for a method call, which uses its request's context.
     scope: Option<RequestScope>,
@@ -51,8 +51,6 @@ pub(crate) struct Job {
     #[pyo3(get)]
     timer: Option<String>,
     is_start: bool,
-    /// The changes to apply if the step succeeds.
-    changes: Mutex<TurnChanges>,
     /// True if the step is the turn of an interleaved method whose object has ended.
     #[pyo3(get)]
     is_loan: bool,
@@ -76,7 +74,6 @@ impl Job {
             ticket: None,
             timer: None,
             is_start: false,
-            changes: Mutex::default(),
             is_loan: false,
             denial: None,
             is_on_thread: AtomicBool::new(false),
@@ -95,10 +92,6 @@ impl Job {
             Some(Work::Interleaved(request)) => {
                 let request = Request::of_actor(request, &job);
                 this.is_job = job.operation().is_some_and(|operation| operation.kind == OperationKind::Job);
-                if this.is_job {
-                    // The cancellation of a task replaces this.
-                    job.on_cancel(request.canceller());
-                }
                 this.request = Py::new(py, request).ok();
                 (this.interleaved, this.turns) = (true, Some(job.turns()));
             }
@@ -107,7 +100,8 @@ impl Job {
             Some(Work::End(reason)) => this.reason = Some(reason.as_str().to_owned()),
             Some(Work::Start) | None => this.is_start = true,
         }
-        this.job = Mutex::new(Some(job));
+        let door = Door::of(&job);
+        this.job = Mutex::new(Some((job, door)));
         this
     }
 
@@ -120,33 +114,39 @@ impl Job {
         self.operation_id.get_or_init(Operation::new_id)
     }
 
-    /// Lets the core add to the changes of the step.
-    fn change<T>(
-        &self,
-        py: Python<'_>,
-        change: impl FnOnce(&CoreJob<PythonHost>, &mut TurnChanges) -> quark_core::Result<T>,
-    ) -> PyResult<T> {
-        let changed = self.with(|job| change(job, &mut self.changes.lock().expect("no panic while locked")));
-        changed.ok_or_else(|| PyRuntimeError::new_err("this step has ended"))?.or_raise(py)
+    fn ask(&self, command: Command<'_>) -> PyResult<Pending> {
+        let job = self.job.lock().expect("no panic while locked");
+        job.as_ref().map(|(_, door)| door.ask(command)).ok_or_else(ended)
     }
 
-    fn take(&self) -> PyResult<CoreJob<PythonHost>> {
+    /// Returns the reply to a command that never waits.
+    pub(crate) fn now(&self, py: Python<'_>, command: Command<'_>) -> PyResult<Py<PyAny>> {
+        to_python(py, self.ask(command)?.now().or_raise(py)?)
+    }
+
+    /// Returns a future of the reply to a command or, without a bridge, blocks for it.
+    pub(crate) fn later<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        command: Command<'_>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let reply = self.ask(command)?;
+        run(py, bridge, async {
+            reply.await.map(|reply| ReturnValue::Other(Box::new(|py| to_python(py, reply))))
+        })
+    }
+
+    /// Takes the step in order to end it. Returns it with its changes, including a requested deactivation or deletion.
+    fn take(&self, end: Option<&str>) -> PyResult<(CoreJob<PythonHost>, TurnChanges)> {
         if let Some(request) = &self.request {
             request.get().end_turn();
         }
-        let job = self.job.lock().expect("no panic while locked").take();
-        job.ok_or_else(|| PyRuntimeError::new_err("this step has ended"))
-    }
-
-    /// Returns the changes to apply after the step, including a requested deactivation or deletion.
-    fn take_changes(&self, end: Option<&str>) -> TurnChanges {
-        let mut changes = std::mem::take(&mut *self.changes.lock().expect("no panic while locked"));
-        match end {
-            Some("delete") => changes.end(Then::Delete),
-            Some(_) => changes.end(Then::Deactivate),
-            None => {}
+        let (job, door) = self.job.lock().expect("no panic while locked").take().ok_or_else(ended)?;
+        if let Some(end) = end {
+            door.tell(Command::End(if end == "delete" { Then::Delete } else { Then::Deactivate }));
         }
-        changes
+        Ok((job, door.into_changes()))
     }
 
     fn next(py: Python<'_>, job: Option<CoreJob<PythonHost>>) -> Option<Self> {
@@ -154,7 +154,7 @@ impl Job {
     }
 
     fn with<T>(&self, read: impl FnOnce(&CoreJob<PythonHost>) -> T) -> Option<T> {
-        self.job.lock().expect("no panic while locked").as_ref().map(read)
+        self.job.lock().expect("no panic while locked").as_ref().map(|(job, _)| read(job))
     }
 
     fn fail_with(&self, py: Python<'_>, failure: Failure) -> PyResult<Option<Self>> {
@@ -164,14 +164,13 @@ impl Job {
                 request.get().refuse(error);
             }
         };
-        let job = self.take()?;
+        let (job, _) = self.take(None)?;
         Ok(Self::next(py, job.failed_after_saves(answer, failure)))
     }
 }
 
-/// Returns the function that completes an operation with the result of a save.
-fn stored(completion: ResultSink) -> impl FnOnce(quark_core::Result<()>) + Send + 'static {
-    move |stored| completion.complete(stored.map(|()| ReturnValue::Nothing))
+fn ended() -> PyErr {
+    PyRuntimeError::new_err("this step has ended")
 }
 
 #[pymethods]
@@ -248,10 +247,10 @@ impl Job {
     ) -> PyResult<Option<Self>> {
         let reply = reply.map(|reply| args::payload("reply", reply)).transpose()?.unwrap_or_default();
         let state = state.map(|state| state.to_vec().into());
-        let job = self.take()?;
+        let (job, changes) = self.take(end)?;
         let next = match (object, &self.reason) {
-            (Some(object), _) if self.is_start => job.started_with(object, state, self.take_changes(end)),
-            (_, Some(_)) => job.ended(state, self.take_changes(end)),
+            (Some(object), _) if self.is_start => job.started_with(object, state, changes),
+            (_, Some(_)) => job.ended(state, changes),
             _ => {
                 let request = self.request.as_ref().map(|request| request.clone_ref(py));
                 let answer = move |stored: quark_core::Result<()>| {
@@ -261,7 +260,7 @@ impl Job {
                         Err(error) => request.get().refuse(error),
                     }
                 };
-                job.done(answer, state, self.take_changes(end))
+                job.done(answer, state, changes)
             }
         };
         Ok(Self::next(py, next))
@@ -277,10 +276,11 @@ impl Job {
         state: Option<&[u8]>,
         end: Option<&str>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let (job, state) = (self.take()?, state.map(|state| state.to_vec().into()));
-        let changes = self.take_changes(end);
+        let ((job, changes), state) = (self.take(end)?, state.map(|state| state.to_vec().into()));
         begin(py, bridge, |completion| {
-            if let Some(next) = job.done(stored(completion), state, changes) {
+            let answer =
+                |stored: quark_core::Result<()>| completion.complete(stored.map(|()| ReturnValue::Nothing));
+            if let Some(next) = job.done(answer, state, changes) {
                 next.run();
             }
             CancelHandle::from_iter([])
@@ -295,20 +295,7 @@ impl Job {
         bridge: Option<&Bound<'py, Bridge>>,
         state: Option<&[u8]>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        begin(py, bridge, |completion| {
-            match &*self.job.lock().expect("no panic while locked") {
-                Some(job) => {
-                    let mut changes = self.changes.lock().expect("no panic while locked");
-                    job.save_changes(
-                        state.map(|state| state.to_vec().into()),
-                        &mut changes,
-                        stored(completion),
-                    );
-                }
-                None => completion.complete(Err(Error::new(ErrorKind::NotRunning, "this step has ended"))),
-            }
-            CancelHandle::from_iter([])
-        })
+        self.later(py, bridge, Command::Save(state.map(|state| state.to_vec().into())))
     }
 
     /// Ends a step that failed. `code` is the error code, by default `HANDLER_FAILED`.
@@ -333,7 +320,7 @@ impl Job {
         );
         let delivered = if has_stored_nothing { Delivered::Yes } else { Delivered::Unknown };
         let error = Error::new(kind, message).with_data(data.unwrap_or_default().to_vec());
-        let error = error.with_delivered(delivered).with_retryable(false);
+        let error = error.with_delivered(delivered).with_retryable(false).with_explicit_refusal(refusal);
         self.fail_with(py, Failure { error, changed, is_refusal: refusal })
     }
 
@@ -346,10 +333,10 @@ impl Job {
     fn set_timer(
         &self,
         py: Python<'_>,
-        method: String,
+        method: &str,
         every: &Bound<'_, PyAny>,
         keep_alive: &Bound<'_, PyAny>,
-    ) -> PyResult<()> {
+    ) -> PyResult<Py<PyAny>> {
         let Some(every) = args::timeout("every", every)? else {
             return Err(args::wrong_type("every", every, "a number of seconds"));
         };
@@ -357,24 +344,23 @@ impl Job {
         if args::flag("keep_alive", keep_alive)? {
             timer = timer.keep_alive();
         }
-        self.changes.lock().expect("no panic while locked").set_timer(method, timer).or_raise(py)
+        self.now(py, Command::SetTimer(method, timer))
     }
 
-    fn cancel_timer(&self, method: String) {
-        self.changes.lock().expect("no panic while locked").cancel_timer(method);
+    fn cancel_timer(&self, py: Python<'_>, method: &str) -> PyResult<Py<PyAny>> {
+        self.now(py, Command::CancelTimer(method))
     }
 
     /// Schedules a reminder, which is stored with the turn.
     fn remind(
         &self,
         py: Python<'_>,
-        method: String,
+        method: &str,
         after: Option<&Bound<'_, PyAny>>,
         every: Option<&Bound<'_, PyAny>>,
         arguments: &[u8],
         name: Option<&Bound<'_, PyAny>>,
-    ) -> PyResult<()> {
-        self.with(CoreJob::check_reminders).unwrap_or(Ok(())).or_raise(py)?;
+    ) -> PyResult<Py<PyAny>> {
         let after = after.map(|after| args::delay("after", after)).transpose()?;
         let every = every.map(|every| args::time_span("every", every)).transpose()?;
         let schedule = match (after, every) {
@@ -388,11 +374,11 @@ impl Job {
             Some(name) => schedule.name(args::text("name", name)?),
             None => schedule,
         };
-        self.changes.lock().expect("no panic while locked").remind(method, schedule).or_raise(py)
+        self.now(py, Command::Remind(method, schedule))
     }
 
-    fn cancel_reminder(&self, name: String) {
-        self.changes.lock().expect("no panic while locked").cancel_reminder(name);
+    fn cancel_reminder(&self, py: Python<'_>, name: &str) -> PyResult<Py<PyAny>> {
+        self.now(py, Command::CancelReminder(name))
     }
 
     /// Adds a message to the turn. With `instead_of`, it is sent only if that message is refused or given up.
@@ -402,29 +388,26 @@ impl Job {
         message: CallArguments<'py>,
         current: Option<CallOrigin<'py>>,
         instead_of: Option<&Bound<'py, Receipt>>,
-    ) -> PyResult<Option<Receipt>> {
+    ) -> PyResult<Py<PyAny>> {
         let letter = operations::letter(message, inherited_context::inherited(current.as_ref()))?;
-        self.change(py, |job, changes| match instead_of {
-            Some(first) => job.on_error(changes, first.get().0, letter).map(|()| None),
-            None => job.enqueue(changes, letter).map(|id| Some(Receipt(id))),
-        })
+        match instead_of {
+            Some(first) => self.now(py, Command::OnError(first.get().0, letter)),
+            None => self.now(py, Command::Enqueue(letter)),
+        }
     }
 
     /// Returns the actor's logs and maps.
-    fn collections(&self, py: Python<'_>) -> PyResult<Collections> {
-        self.change(py, |job, changes| Ok(Collections(job.collections(changes))))
+    fn collections(slf: Py<Self>) -> Collections {
+        Collections(slf)
     }
 
-    fn cancel_jobs(&self, py: Python<'_>) -> PyResult<()> {
-        self.change(py, |job, changes| {
-            job.cancel_jobs(changes);
-            Ok(())
-        })
+    fn cancel_jobs(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        self.now(py, Command::CancelJobs)
     }
 
     /// Makes this the last turn of the `quark.job` that takes it.
-    fn finish_job(&self, py: Python<'_>) -> PyResult<()> {
-        self.change(py, CoreJob::finish_job)
+    fn finish_job(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        self.now(py, Command::FinishJob)
     }
 
     /// Same as `ask_turn`, and blocks until the ticket calls the function that `prepare` is given. Another thread of the class

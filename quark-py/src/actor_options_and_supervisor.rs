@@ -5,22 +5,45 @@ use std::sync::Arc;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use quark_actors::OnFailure;
-use quark_actors::host::Options;
+use quark_actors::host::{SettingKind, SettingValue, Settings};
+use quark_actors::messages::Parameter;
 use quark_core::Text;
 
 use crate::args;
+use crate::errors::OrRaise as _;
 use crate::interpreter_state::call_python;
 use crate::shared_callable::SharedCallable;
 
-/// Converts the settings that `quark._host.registration` passes.
-pub(crate) fn options(settings: &Bound<'_, PyDict>) -> PyResult<Options> {
-    let mut options = Options::default();
-    for (name, value) in settings.iter() {
+/// Returns the table of settings: name, kind and, for a count, its largest value.
+#[pyfunction]
+pub(crate) fn actor_settings() -> Vec<(&'static str, &'static str, usize)> {
+    let row = |(name, kind)| match kind {
+        SettingKind::Count(most) => (name, "count", most),
+        SettingKind::Flag => (name, "flag", 0),
+        SettingKind::OptionalTime => (name, "optional time", 0),
+        _ => (name, "time", 0),
+    };
+    Settings::names().map(row).collect()
+}
+
+/// Converts the settings of a class, and the description of its methods.
+pub(crate) fn settings(given: &Bound<'_, PyDict>) -> PyResult<Settings> {
+    /// Name, default, and the places of sets.
+    type Parameters = Vec<(String, Option<String>, Option<Vec<Vec<String>>>)>;
+    let mut settings = Settings::default();
+    for (name, kind) in Settings::names() {
+        let Some(value) = given.get_item(name)?.filter(|value| !value.is_none()) else { continue };
+        let value = match kind {
+            SettingKind::Count(_) => SettingValue::Count(value.extract().unwrap_or(usize::MAX)),
+            SettingKind::Flag => SettingValue::Flag(value.extract()?),
+            _ => SettingValue::Time(Some(args::time_span(name, &value)?)),
+        };
+        settings.set(name, value).or_raise(given.py())?;
+    }
+    let Settings { options, operations, .. } = &mut settings;
+    for (name, value) in given.iter() {
+        let texts = || PyResult::Ok(value.extract::<Vec<String>>()?.into_iter().map(Text::from).collect());
         match name.extract::<String>()?.as_str() {
-            "idle" => options.idle = args::duration("idle", &value)?,
-            "mailbox" => options.mailbox = value.extract()?,
-            "start_timeout" => options.start_timeout = args::duration("start_timeout", &value)?,
-            "turn_timeout" => options.turn_timeout = args::duration("turn_timeout", &value)?,
             "on_failure" => {
                 options.on_failure = match value.extract::<String>()?.as_str() {
                     "restart" => OnFailure::Restart,
@@ -31,13 +54,24 @@ pub(crate) fn options(settings: &Bound<'_, PyDict>) -> PyResult<Options> {
             "encoding" => options.encoding = value.extract::<String>()?.into(),
             "schema" => options.schema = value.extract()?,
             "default_state" => options.default_state = value.extract::<Vec<u8>>()?.into(),
-            "save_every" if !value.is_none() => {
-                options.save_every = Some(args::duration("save_every", &value)?);
-            }
-            "interleaved" => {
-                options.interleaved = value.extract::<Vec<String>>()?.into_iter().map(Text::from).collect();
-            }
+            "interleaved" => options.interleaved = texts()?,
             "methods" => options.methods = value.extract()?,
+            "jobs" => operations.jobs = texts()?,
+            "has_collections" => operations.has_collections = value.extract()?,
+            "logs" => operations.logs = Some(texts()?),
+            "parameters" => {
+                for (method, given) in value.extract::<Vec<(String, Parameters)>>()? {
+                    let (sets, mut parameters) =
+                        (operations.sets.entry((&method).into()).or_default(), Vec::new());
+                    for (position, (name, default, places)) in given.into_iter().enumerate() {
+                        parameters.push(Parameter { name: name.into(), default, has_sets: places.is_some() });
+                        for place in places.into_iter().flatten() {
+                            sets.add(std::iter::once(position.to_string()).chain(place));
+                        }
+                    }
+                    operations.parameters.push((method.into(), parameters));
+                }
+            }
             "supervisor" if !value.is_none() => {
                 let find = SharedCallable::new(value.unbind());
                 options.supervisor = Some(Arc::new(move |id| supervisor(&find, id)));
@@ -45,7 +79,7 @@ pub(crate) fn options(settings: &Bound<'_, PyDict>) -> PyResult<Options> {
             _ => {}
         }
     }
-    Ok(options)
+    Ok(settings)
 }
 
 /// Asks the program for the supervisor of a failed actor.

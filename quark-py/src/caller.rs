@@ -79,9 +79,8 @@ impl Caller {
         self.id.lock().expect("no panic while locked").clone()
     }
 
-    /// Like `started`, but also fails on the thread that finalizes the interpreter, and in a job that was cancelled.
-    fn caller_for_calls(&self, py: Python<'_>, current: Option<&CallOrigin<'_>>) -> PyResult<CoreCaller> {
-        current.map_or(Ok(()), CallOrigin::check_may_call).or_raise(py)?;
+    /// Like `started`, but also fails on the thread that finalizes the interpreter.
+    fn caller_for_calls(&self, py: Python<'_>) -> PyResult<CoreCaller> {
         interpreter_state::check_exit().or_raise(py)?;
         self.started(py)
     }
@@ -128,7 +127,7 @@ impl Caller {
     ) -> PyResult<Bound<'py, PyAny>> {
         let key = idempotency_key.map(|key| args::text("idempotency_key", key)).transpose()?;
         let has_key = retry.map_or(Ok(false), |retry| args::flag("retry", retry))? || key.is_some();
-        let caller = self.caller_for_calls(py, current.as_ref())?;
+        let caller = self.caller_for_calls(py)?;
         let context = inherited_context::inherited(current.as_ref());
         let envelope = call_envelopes::envelope(message, context.as_ref())?;
         let timeout = args::timeout("timeout", timeout)?;
@@ -156,9 +155,10 @@ impl Caller {
         current: Option<CallOrigin<'py>>,
         idempotency_key: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let caller = self.caller_for_calls(py, current.as_ref())?;
+        let caller = self.caller_for_calls(py)?;
         let context = inherited_context::inherited(current.as_ref());
-        let mut enqueuing = messages::enqueue(&caller, operations::letter(message, context.clone())?);
+        let letter = operations::letter(message, context.clone())?;
+        let mut enqueuing = inherited_context::run_in(context.clone(), || messages::enqueue(&caller, letter));
         if let Some(key) = idempotency_key {
             enqueuing = enqueuing.idempotency_key(args::text("idempotency_key", key)?);
         }
@@ -179,7 +179,7 @@ impl Caller {
         last: u64,
         timeout: &Bound<'_, PyAny>,
     ) -> PyResult<Pages> {
-        let caller = self.caller_for_calls(timeout.py(), None)?;
+        let caller = self.caller_for_calls(timeout.py())?;
         let actor = ActorKey::new(args::text("actor_type", actor_type)?, args::text("actor_id", actor_id)?);
         let start = start.map_or(Start::Last(last), Start::At);
         Ok(Pages::new(Source::Log(Follower::new(
@@ -193,7 +193,7 @@ impl Caller {
 
     /// Lists the stored states of a type.
     fn states(&self, actor_type: &str, timeout: &Bound<'_, PyAny>) -> PyResult<Pages> {
-        let caller = self.caller_for_calls(timeout.py(), None)?;
+        let caller = self.caller_for_calls(timeout.py())?;
         Ok(Pages::new(Source::States(StateListing::new(
             &caller,
             actor_type,
@@ -211,7 +211,7 @@ impl Caller {
         current: Option<CallOrigin<'py>>,
         or_whole: bool,
     ) -> PyResult<Parts> {
-        let caller = self.caller_for_calls(py, current.as_ref())?;
+        let caller = self.caller_for_calls(py)?;
         let context = inherited_context::inherited(current.as_ref());
         let envelope = call_envelopes::envelope(message, context.as_ref())?;
         let timeout = args::timeout("timeout", timeout)?;
@@ -229,7 +229,7 @@ impl Caller {
         timeout: &Bound<'py, PyAny>,
         current: Option<CallOrigin<'py>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let caller = self.caller_for_calls(py, current.as_ref())?;
+        let caller = self.caller_for_calls(py)?;
         let context = inherited_context::inherited(current.as_ref());
         let envelopes = call_envelopes::envelopes(calls, context.as_ref())?;
         let timeout = args::timeout("timeout", timeout)?;
@@ -262,7 +262,7 @@ impl Caller {
         timeout: &Bound<'py, PyAny>,
         current: Option<CallOrigin<'py>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let caller = self.caller_for_calls(py, current.as_ref())?;
+        let caller = self.caller_for_calls(py)?;
         let context = inherited_context::inherited(current.as_ref());
         let envelope = call_envelopes::envelope(message, context.as_ref())?;
         let timeout = args::timeout("timeout", timeout)?;
@@ -282,7 +282,7 @@ impl Caller {
         timeout: &Bound<'py, PyAny>,
         current: Option<CallOrigin<'py>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let caller = self.caller_for_calls(py, current.as_ref())?;
+        let caller = self.caller_for_calls(py)?;
         let timeout = args::timeout("timeout", timeout)?;
         let envelope = Envelope::of("envelope", envelope)?;
         let blocking_calls = self.blocking_calls(bridge, [&envelope]);

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyString, PyTuple};
-use quark_actors::host::{self, Item, KeyPart, MapKey, MapRange, StateListing};
-use quark_core::{Error, Result};
+use quark_actors::host::{self, Command, Item, KeyPart, MapKey, MapRange, Reply, StateListing};
+use quark_core::Error;
 use tokio::sync::Mutex;
 
+use crate::actor_job::Job;
 use crate::async_or_blocking::{ReturnValue, run};
 use crate::asyncio_bridge::Bridge;
 use crate::errors::OrRaise as _;
+use crate::operations::Receipt;
 use crate::{args, interpreter_state};
 
 /// Schema and data.
@@ -44,38 +46,39 @@ fn from_key(py: Python<'_>, key: &MapKey) -> PyResult<Py<PyTuple>> {
     Ok(PyTuple::new(py, key.parts().into_iter().map(part).collect::<PyResult<Vec<_>>>()?)?.unbind())
 }
 
-/// Awaits a read, or blocks for it.
-fn read<'py, T: Send + 'static>(
-    py: Python<'py>,
-    bridge: Option<&Bound<'py, Bridge>>,
-    work: impl Future<Output = Result<T>> + Send + 'static,
-    convert: fn(Python<'_>, T) -> PyResult<Py<PyAny>>,
-) -> PyResult<Bound<'py, PyAny>> {
-    run(py, bridge, async move {
-        work.await.map(|found| ReturnValue::Other(Box::new(move |py| convert(py, found))))
-    })
-}
-
-fn items(py: Python<'_>, items: Vec<Item>) -> PyResult<Py<PyAny>> {
-    items.into_iter().map(|item| from_item(py, &item)).collect::<Vec<_>>().into_py_any(py)
+/// Converts the reply to a command.
+pub(crate) fn to_python(py: Python<'_>, reply: Reply) -> PyResult<Py<PyAny>> {
+    match reply {
+        Reply::Message(id) => Receipt(id).into_py_any(py),
+        Reply::Position(position) => position.into_py_any(py),
+        Reply::Positions(positions) => (positions.start, positions.end).into_py_any(py),
+        Reply::Items(items) => {
+            items.iter().map(|item| from_item(py, item)).collect::<Vec<_>>().into_py_any(py)
+        }
+        Reply::Pairs(pairs) => {
+            let pairs = pairs.iter().map(|(key, item)| Ok((from_key(py, key)?, from_item(py, item))));
+            pairs.collect::<PyResult<Vec<_>>>()?.into_py_any(py)
+        }
+        _ => Ok(py.None()),
+    }
 }
 
 /// The logs and maps of an actor, for one step.
 #[pyclass(frozen, module = "quark")]
-pub(crate) struct Collections(pub(crate) host::Collections);
+pub(crate) struct Collections(pub(crate) Py<Job>);
 
 #[pymethods]
 impl Collections {
-    fn append(&self, py: Python<'_>, log: &str, entry: PyItem) -> PyResult<u64> {
-        self.0.append(log, &to_item(py, &entry)).or_raise(py)
+    fn append(&self, py: Python<'_>, log: &str, entry: PyItem) -> PyResult<Py<PyAny>> {
+        self.0.get().now(py, Command::Append(log, to_item(py, &entry)))
     }
 
-    fn trim(&self, py: Python<'_>, log: &str, before: u64) -> PyResult<()> {
-        self.0.trim(log, before).or_raise(py)
+    fn trim(&self, py: Python<'_>, log: &str, before: u64) -> PyResult<Py<PyAny>> {
+        self.0.get().now(py, Command::Trim(log, before))
     }
 
-    fn positions(&self, py: Python<'_>, log: &str) -> PyResult<(u64, u64)> {
-        self.0.positions(log).map(|positions| (positions.start, positions.end)).or_raise(py)
+    fn positions(&self, py: Python<'_>, log: &str) -> PyResult<Py<PyAny>> {
+        self.0.get().now(py, Command::Positions(log))
     }
 
     fn read<'py>(
@@ -86,7 +89,7 @@ impl Collections {
         start: Option<u64>,
         limit: usize,
     ) -> PyResult<Bound<'py, PyAny>> {
-        read(py, bridge, self.0.read(log, start, limit), items)
+        self.0.get().later(py, bridge, Command::Read(log, start, limit))
     }
 
     fn last<'py>(
@@ -96,31 +99,30 @@ impl Collections {
         log: &str,
         count: usize,
     ) -> PyResult<Bound<'py, PyAny>> {
-        read(py, bridge, self.0.last(log, count), items)
+        self.0.get().later(py, bridge, Command::Last(log, count))
     }
 
     /// Without a value, removes the key.
-    fn set(&self, map: &str, key: &Bound<'_, PyTuple>, value: Option<PyItem>) -> PyResult<()> {
-        let py = key.py();
+    fn set(&self, map: &str, key: &Bound<'_, PyTuple>, value: Option<PyItem>) -> PyResult<Py<PyAny>> {
+        let (py, key) = (key.py(), to_key(key)?);
         match value {
-            Some(value) => self.0.set(map, &to_key(key)?, &to_item(py, &value)).or_raise(py),
-            None => self.0.remove(map, &to_key(key)?).or_raise(py),
+            Some(value) => self.0.get().now(py, Command::Set(map, key, to_item(py, &value))),
+            None => self.0.get().now(py, Command::Remove(map, key)),
         }
     }
 
-    fn clear(&self, py: Python<'_>, map: &str) -> PyResult<()> {
-        self.0.clear(map).or_raise(py)
+    fn clear(&self, py: Python<'_>, map: &str) -> PyResult<Py<PyAny>> {
+        self.0.get().now(py, Command::Clear(map))
     }
 
+    /// Reads a list with one value or none.
     fn get<'py>(
         &self,
         bridge: Option<&Bound<'py, Bridge>>,
         map: &str,
         key: &Bound<'py, PyTuple>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        read(key.py(), bridge, self.0.get(map, to_key(key)?), |py, item| {
-            item.map(|item| from_item(py, &item)).into_py_any(py)
-        })
+        self.0.get().later(key.py(), bridge, Command::Get(map, to_key(key)?))
     }
 
     /// `keys` are start and stop.
@@ -135,10 +137,7 @@ impl Collections {
     ) -> PyResult<Bound<'py, PyAny>> {
         let [start, stop] = keys.map(|key| key.as_ref().map(to_key).transpose());
         let range = MapRange { start: start?, stop: stop?, limit, is_reversed };
-        read(py, bridge, self.0.pairs(map, range), |py, pairs| {
-            let pairs = pairs.iter().map(|(key, item)| Ok((from_key(py, key)?, from_item(py, item))));
-            pairs.collect::<PyResult<Vec<_>>>()?.into_py_any(py)
-        })
+        self.0.get().later(py, bridge, Command::Pairs(map, range))
     }
 }
 

@@ -22,7 +22,11 @@ pub(crate) fn exception<'py>(py: Python<'py>, error: &Error) -> PyResult<Bound<'
     let data = (!error.data().is_empty()).then(|| PyBytes::new(py, error.data()));
     let arguments =
         (error.kind().number(), error.message(), delivered, retryable, error.view_version(), data);
-    make.bind(py).call1(arguments)
+    let exception = make.bind(py).call1(arguments)?;
+    if error.is_explicit_refusal() {
+        exception.getattr("__dict__")?.set_item("_quark_is_refusal", true)?;
+    }
+    Ok(exception)
 }
 
 /// Converts the core's `Result` to a `PyResult`.

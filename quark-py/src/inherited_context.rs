@@ -54,17 +54,6 @@ pub(crate) enum CallOrigin<'py> {
     Scope(Bound<'py, Scope>),
 }
 
-impl CallOrigin<'_> {
-    /// # Errors
-    /// `CANCELLED` in a `def` job that was cancelled.
-    pub(crate) fn check_may_call(&self) -> quark_core::Result<()> {
-        match self {
-            Self::Request(request) => request.get().check_may_call(),
-            Self::Scope(scope) => scope.get().request.as_ref().map_or(Ok(()), |it| it.get().check_may_call()),
-        }
-    }
-}
-
 /// Returns the context that calls inherit; `None` outside of handlers and actors.
 pub(crate) fn inherited(current: Option<&CallOrigin<'_>>) -> Option<RequestScope> {
     match current? {

@@ -84,6 +84,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(constructor_options::variable, module)?)?;
     module.add_function(wrap_pyfunction!(constructor_options::new_silo_id, module)?)?;
     module.add_function(wrap_pyfunction!(errors::error_kinds, module)?)?;
+    module.add_function(wrap_pyfunction!(actor_options_and_supervisor::actor_settings, module)?)?;
     module.add_function(wrap_pyfunction!(log::set_log, module)?)?;
     module.add_function(wrap_pyfunction!(log::set_log_level, module)?)?;
     module.add_function(wrap_pyfunction!(interpreter_state::after_fork_in_child, module)?)?;

@@ -1,12 +1,10 @@
 //! Converts what Python passes for keys, messages and jobs.
 
 use pyo3::prelude::*;
-use pyo3::types::PyDict;
-use quark_actors::messages::{Letter, MessageId, OperationOptions, Parameter};
+use quark_actors::messages::{Letter, MessageId};
 use quark_core::host::RequestScope;
-use quark_core::{Call, Caller, Envelope, Text};
+use quark_core::{Call, Caller, Envelope};
 
-use crate::args;
 use crate::call_envelopes::{self, CallArguments};
 use crate::errors::OrRaise as _;
 
@@ -40,32 +38,4 @@ pub(crate) fn keyed_call(caller: &Caller, envelope: Envelope, key: Option<String
         Some(key) => call.idempotency_key(key),
         None => call.retry(),
     }
-}
-
-/// Converts the settings that `quark._host.registration` passes.
-pub(crate) fn options(settings: &Bound<'_, PyDict>) -> PyResult<OperationOptions> {
-    /// Name, default, and whether it has sets.
-    type Parameters = Vec<(String, Option<String>, bool)>;
-    let parameter = |(name, default, has_sets)| Parameter { name: Text::from(name), default, has_sets };
-    let mut options = OperationOptions::default();
-    for (name, value) in settings.iter() {
-        match name.extract::<String>()?.as_str() {
-            "keep_keys" => options.keep_keys = args::time_span("keep_keys", &value)?,
-            "give_up_after" => options.give_up_after = args::time_span("give_up_after", &value)?,
-            "max_jobs" => options.max_jobs = value.extract().unwrap_or(usize::MAX),
-            "overlap_saves" => options.overlap_saves = value.extract()?,
-            "jobs" => options.jobs = value.extract::<Vec<String>>()?.into_iter().map(Text::from).collect(),
-            "has_collections" => options.has_collections = value.extract()?,
-            "logs" => {
-                options.logs = Some(value.extract::<Vec<String>>()?.into_iter().map(Text::from).collect());
-            }
-            "parameters" => {
-                for (method, parameters) in value.extract::<Vec<(String, Parameters)>>()? {
-                    options.parameters.push((method.into(), parameters.into_iter().map(parameter).collect()));
-                }
-            }
-            _ => {}
-        }
-    }
-    Ok(options)
 }

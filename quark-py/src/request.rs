@@ -1,7 +1,6 @@
 //! The class `quark.Request`.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -10,7 +9,7 @@ use pyo3::types::{PyBytes, PyMemoryView};
 use quark_actors::host::{DueCall, Host, Job};
 use quark_actors::messages::{Operation, OperationKind};
 use quark_core::host::{self, RequestScope};
-use quark_core::{Error, ErrorKind, Request as CoreRequest, Text};
+use quark_core::{Error, Request as CoreRequest, Text};
 
 use crate::args;
 use crate::async_or_blocking::{ReturnValue, run};
@@ -37,14 +36,12 @@ struct Purpose {
     id: Text,
     operation: Option<Operation>,
     due: Option<DueCall>,
-    /// Set for a job that runs on a thread, which nothing can interrupt.
-    is_cancelled: Arc<AtomicBool>,
 }
 
 impl Purpose {
     fn new(operation: Option<&Operation>, due: Option<&DueCall>) -> Box<Self> {
         let id = operation.map_or_else(Operation::new_id, |operation| operation.id.clone());
-        Box::new(Self { id, operation: operation.cloned(), due: due.cloned(), is_cancelled: Arc::default() })
+        Box::new(Self { id, operation: operation.cloned(), due: due.cloned() })
     }
 }
 
@@ -65,27 +62,6 @@ impl Request {
 
     fn operation(&self) -> Option<&Operation> {
         self.1.get()?.operation.as_ref()
-    }
-
-    /// Returns the function that marks the request's job as cancelled.
-    pub(crate) fn canceller(&self) -> impl FnOnce() + Send + use<> {
-        let is_cancelled = self.purpose().is_cancelled.clone();
-        move || is_cancelled.store(true, Ordering::Release)
-    }
-
-    fn is_cancelled(&self) -> bool {
-        let is_marked = self.1.get().is_some_and(|purpose| purpose.is_cancelled.load(Ordering::Acquire));
-        is_marked && !self.is_answered()
-    }
-
-    /// Stops a cancelled job at its next call, as a task is stopped at its next `await`.
-    pub(crate) fn check_may_call(&self) -> quark_core::Result<()> {
-        if !self.is_cancelled() {
-            return Ok(());
-        }
-        let message =
-            format!("the job {} was cancelled, or begins again on another silo", self.method_name());
-        Err(Error::new(ErrorKind::Cancelled, message).with_delivered(quark_core::Delivered::No))
     }
 
     /// Returns the context for the handler's calls. `turn` is the context of a turn taken by an interleaved
@@ -283,7 +259,7 @@ impl Request {
     /// ``def`` job that was cancelled.
     #[getter]
     fn is_abandoned(&self) -> bool {
-        self.is_cancelled() || self.with(CoreRequest::is_abandoned)
+        self.with(|request| host::are_calls_stopped(request) || request.is_abandoned())
     }
 
     /// The version of the view that the sender used to choose this silo.

@@ -1,9 +1,8 @@
-//! Generates the C header from quark-ffi with cbindgen. The settings are in `quark-ffi/cbindgen.toml`; the
-//! output is not post-processed.
+//! Generates the C header from quark-ffi with cbindgen. The settings are in `quark-ffi/cbindgen.toml`.
 
 use std::path::Path;
 
-use crate::{Generated, Result};
+use crate::{Generated, Result, sections};
 
 /// Hand-written text that is inserted after the includes, within the guard and before all declarations.
 const PREAMBLE: &str = "header_preamble.h";
@@ -25,7 +24,7 @@ pub(crate) fn generate(root: &Path) -> Result<Generated> {
     let mut content = Vec::new();
     bindings.write(&mut content);
     let content = String::from_utf8(content).map_err(|e| format!("cbindgen: {e}"))?;
-    Ok(Generated { path: "include/quark.h", content })
+    Ok(Generated { path: "include/quark.h", content: sections::arrange(&content, &folder.join("src"))? })
 }
 
 /// Prints the log of cbindgen, the only place where it reports items that it leaves out of the header.

@@ -4,6 +4,7 @@
 
 mod header;
 mod proto;
+mod sections;
 
 use std::fs;
 use std::path::{Path, PathBuf};

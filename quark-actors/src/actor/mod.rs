@@ -482,6 +482,7 @@ impl<O: Clone, T> Actor<O, T> {
         }
         self.step.take_back();
         if self.lifecycle.phase() == Phase::Ending {
+            let state = state.filter(|state| !self.is_outdated || Some(state) != self.writer.state());
             let mut change = self.change(state, changes);
             if let (false, Err(error)) = (change.is_empty(), self.check_up_to_date(cx)) {
                 cx.report(Report::LastChangeNotStored(error));

@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use super::Reader;
 use super::values::{Upgrade, Values};
 use crate::following::{Follower, Start};
+use crate::host::Command;
 use crate::rust_actors::turn::Turn;
 use crate::shelves::Item;
 use crate::storage::ActorKey;
@@ -35,17 +36,17 @@ impl<T> Log<T> {
     where
         T: Serialize,
     {
-        turn.__collections().append(self.0.name(), &self.0.encode(entry)?)
+        turn.door.ask(Command::Append(self.0.name(), self.0.encode(entry)?)).now().map(u64::from)
     }
 
     /// Drops the entries before a position, with the turn. The others keep their positions.
     pub fn trim<S>(&self, turn: &mut Turn<S>, before: u64) -> Result<()> {
-        turn.__collections().trim(self.0.name(), before)
+        turn.door.ask(Command::Trim(self.0.name(), before)).now().map(drop)
     }
 
     /// Returns the position of the first entry, and that of the next one.
     pub fn positions(&self, actor: &impl Reader) -> Result<Range<u64>> {
-        actor.__collections().positions(self.0.name())
+        actor.__door().ask(Command::Positions(self.0.name())).now().map(Range::from)
     }
 }
 
@@ -57,8 +58,7 @@ impl<T: DeserializeOwned> Log<T> {
         start: u64,
         limit: usize,
     ) -> impl Future<Output = Result<Vec<T>>> + Send + use<T, R> {
-        let (values, read) = (self.0, actor.__collections().read(self.0.name(), Some(start), limit));
-        async move { read.await?.iter().map(|item| values.decode(item)).collect() }
+        self.0.decode_all(actor.__door().ask(Command::Read(self.0.name(), Some(start), limit)))
     }
 
     /// Reads the last entries, at most 10,000, the oldest first.
@@ -67,8 +67,7 @@ impl<T: DeserializeOwned> Log<T> {
         actor: &R,
         count: usize,
     ) -> impl Future<Output = Result<Vec<T>>> + Send + use<T, R> {
-        let (values, read) = (self.0, actor.__collections().last(self.0.name(), count));
-        async move { read.await?.iter().map(|item| values.decode(item)).collect() }
+        self.0.decode_all(actor.__door().ask(Command::Last(self.0.name(), count)))
     }
 
     /// Follows the log of an actor, from any silo or client. The timeout of `actor` limits only the beginning.

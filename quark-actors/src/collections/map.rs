@@ -9,8 +9,9 @@ use serde::de::DeserializeOwned;
 
 use super::Reader;
 use super::values::{Upgrade, Values};
+use crate::host::Command;
 use crate::rust_actors::turn::Turn;
-use crate::shelves::{MapKey, MapRange};
+use crate::shelves::{Item, MapKey, MapRange};
 
 /// Names a map that each actor of a type has. Keys are strings, integers within `i64`, and tuples of them, of up to 1,024 bytes. The
 /// [module](super) lists the errors.
@@ -79,7 +80,10 @@ impl<K, V> Map<K, V> {
         K: Borrow<Q>,
         V: Serialize,
     {
-        turn.__collections().set(self.values.name(), &map_key(key)?, &self.values.encode(value)?)
+        turn.door
+            .ask(Command::Set(self.values.name(), map_key(key)?, self.values.encode(value)?))
+            .now()
+            .map(drop)
     }
 
     /// Removes a key with the turn, if it is there.
@@ -87,12 +91,12 @@ impl<K, V> Map<K, V> {
     where
         K: Borrow<Q>,
     {
-        turn.__collections().remove(self.values.name(), &map_key(key)?)
+        turn.door.ask(Command::Remove(self.values.name(), map_key(key)?)).now().map(drop)
     }
 
     /// Removes all keys, with the turn.
     pub fn clear<S>(&self, turn: &mut Turn<S>) -> Result<()> {
-        turn.__collections().clear(self.values.name())
+        turn.door.ask(Command::Clear(self.values.name())).now().map(drop)
     }
 
     /// Reads a copy of a value. [`insert`](Self::insert) stores a change of it.
@@ -106,8 +110,8 @@ impl<K, V> Map<K, V> {
         V: DeserializeOwned,
     {
         let values = self.values;
-        let read = map_key(key).map(|key| actor.__collections().get(values.name(), key));
-        async move { read?.await?.map(|item| values.decode(&item)).transpose() }
+        let read = map_key(key).map(|key| actor.__door().ask(Command::Get(values.name(), key)));
+        async move { Ok(values.decode_all(read?).await?.pop()) }
     }
 
     /// Reads pairs in the order of their keys.
@@ -121,10 +125,9 @@ impl<K, V> Map<K, V> {
         V: DeserializeOwned,
     {
         let values = self.values;
-        let read = range.0.map(|range| actor.__collections().pairs(values.name(), range));
+        let read = range.0.map(|range| actor.__door().ask(Command::Pairs(values.name(), range)));
         async move {
-            read?
-                .await?
+            Vec::<(MapKey, Item)>::from(read?.await?)
                 .iter()
                 .map(|(key, item)| Ok((typed_key(values.name(), key)?, values.decode(item)?)))
                 .collect()

@@ -6,6 +6,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::codec::encode;
+use crate::host::Pending;
 use crate::shelves::Item;
 use crate::typed_calls::JSON;
 
@@ -59,6 +60,13 @@ impl<T> Values<T> {
         T: DeserializeOwned,
     {
         self.decode_with(item, |data| serde_json::from_slice(data).map_err(|error| self.unreadable(&error)))
+    }
+
+    pub(super) async fn decode_all(self, items: Pending) -> Result<Vec<T>>
+    where
+        T: DeserializeOwned,
+    {
+        Vec::<Item>::from(items.await?).iter().map(|item| self.decode(item)).collect()
     }
 
     /// `current` reads data that has the own schema.

@@ -11,6 +11,7 @@ mod msgpack;
 mod notice;
 mod reader;
 mod retries;
+mod spelling;
 mod suspects;
 
 pub use self::due::DueCall;

@@ -1,4 +1,4 @@
-//! Writes arguments in MessagePack as JSON, so that [`keys`](super::keys) compares them by their values. Frozen, like its
+//! Writes arguments in MessagePack as JSON, so that [`spelling`](super::spelling) compares them by their values. Frozen, like its
 //! spelling of arguments.
 
 use std::fmt::Write as _;

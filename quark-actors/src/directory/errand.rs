@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use quark_core::{Error, ErrorKind, Request, Result};
+use quark_core::{Delivered, Error, ErrorKind, Request, Result, host};
 use tokio::sync::{Notify, watch};
 
 use crate::actor::{Answer, Cancel, Failure};
@@ -127,6 +127,12 @@ impl Errand {
         if self.is_cancelled() {
             self.cancel();
         }
+    }
+
+    /// Returns the way to cancel a job that cannot be interrupted: its further calls fail.
+    pub(super) fn call_stopper(&self, request: &Request) -> Cancel {
+        let (stop, error) = (host::call_stopper(request), self.cancelled_error());
+        Box::new(move || stop(error.with_delivered(Delivered::No)))
     }
 
     pub(super) fn is_cancelled(&self) -> bool {

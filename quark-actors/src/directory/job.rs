@@ -22,13 +22,11 @@ use super::visit::{Asked, Purpose, Visit, Wish};
 use crate::actor::{Answer, Duty, EndReason, Failure, Step, Success};
 use crate::delivery::{self, DueCall};
 use crate::letter::Letter;
-use crate::operation::{Operation, OperationOptions};
+use crate::operation::Operation;
 use crate::persist::{StoreLink, StoredState};
+use crate::settings::{OperationOptions, SILENCE_TIMEOUT};
 use crate::storage::queues::MessageId;
 use crate::turn_changes::{Then, TurnChanges};
-
-/// The default of [`Host::silence_timeout`].
-pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs the actors of one type.
 pub trait Host: Sized + Send + Sync + 'static {
@@ -87,7 +85,8 @@ pub enum Work<H: Host> {
     End(EndReason),
 }
 
-/// One step in the life of an actor. Dropping an unfinished job fails it.
+/// One step in the life of an actor. Dropping an unfinished job fails it. What its method asks of Quark goes through a
+/// [`Door`](crate::host::Door); the methods here that take [`TurnChanges`] do the same work without the door's rules.
 pub struct Job<H: Host> {
     slot: Arc<Slot<H>>,
     number: u64,
@@ -140,6 +139,7 @@ impl<H: Host> Job<H> {
             Duty::Granted { ticket, is_loan } => {
                 let (ticket, own, wish) = ticket.method.into_parts();
                 object = Some(own);
+                wish.hold(number);
                 if is_loan {
                     wish.visit().show(state.clone());
                 }
@@ -158,6 +158,7 @@ impl<H: Host> Job<H> {
     pub(super) fn borrowed(asked: Asked<H>, loan: Arc<Loan<H>>, state: Option<StoredState>) -> Self {
         let (ticket, object, wish) = asked.into_parts();
         let (slot, number) = (wish.visit().slot().clone(), loan.step());
+        wish.hold(number);
         wish.visit().show(state.clone());
         Self {
             scope: Some(RequestScope::of_hook(None, slot.turn(number))),
@@ -180,7 +181,7 @@ impl<H: Host> Job<H> {
         self.number
     }
 
-    pub(super) fn is_interleaved(&self) -> bool {
+    pub(crate) fn is_interleaved(&self) -> bool {
         matches!(self.role, Role::Interleaved(_))
     }
 
@@ -433,6 +434,7 @@ impl<H: Host> Job<H> {
 
     /// Sets the function that cancels the running step when it takes too long. A step without one is given up together with its
     /// object. Of interleaved work, only the [job of an actor](crate::messages::OperationKind::Job) is ever cancelled, also just after its end.
+    /// Without this function, its further calls fail instead.
     pub fn on_cancel(&self, cancel: impl FnOnce() + Send + 'static) {
         match &self.role {
             Role::Interleaved(visit) => visit

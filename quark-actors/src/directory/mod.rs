@@ -39,7 +39,7 @@ use self::deadlines::Deadlines;
 use self::details::Details;
 use self::insight::LoopWatch;
 pub use self::insight::{Blocker, Insight, Stack};
-pub use self::job::{Host, Job, SILENCE_TIMEOUT, Turns, Work};
+pub use self::job::{Host, Job, Turns, Work};
 use self::key_reader::KeyReader;
 use self::last_errors::LastErrors;
 use self::loans::Borrowings;
@@ -57,14 +57,15 @@ use crate::delivery::{self, REMIND};
 use crate::following::{self, Feeds};
 use crate::handover::{self, Handover, Residents, RingKey};
 use crate::letter::Body;
-use crate::operation::OperationOptions;
 use crate::options::Options;
 use crate::persist::{Moment, Policy, Signature, StoreLink};
+use crate::settings::OperationOptions;
 use crate::storage::health::StoreHealth;
 use crate::storage::measured::MeasuredStore;
 use crate::storage::queues::Queue;
 use crate::storage::{Committer, Store, no_items, no_queues};
 use crate::turn_changes::TurnChanges;
+use crate::typed_calls::{JSON, check_arguments};
 
 /// The prefix of Quark's own methods.
 const SYSTEM: &str = "quark.";
@@ -301,7 +302,12 @@ impl<H: Host> Directory<H> {
                 ));
             }
         }
-        Ok(is_job || self.options.interleaved.iter().any(|name| name == method))
+        Ok(self.runs_beside(method))
+    }
+
+    /// Returns true for an interleaved method or a job.
+    fn runs_beside(&self, method: &str) -> bool {
+        self.operations.is_job(method) || self.options.interleaved.iter().any(|name| name == method)
     }
 
     fn check_encoding(&self, given: &str) -> Result<()> {
@@ -320,10 +326,14 @@ impl<H: Host> Directory<H> {
     fn queue_for(&self, body: &Body) -> Result<Queue> {
         self.check_encoding(&body.encoding)?;
         let method = &*body.method;
+        // A host that describes no parameters may read its arguments in any way.
+        if self.options.encoding == JSON && !self.operations.parameters_of(method).is_empty() {
+            check_arguments(&body.arguments)?;
+        }
         if self.operations.is_job(method) {
             return Ok(Queue::JOBS);
         }
-        if method.starts_with(SYSTEM) || self.options.interleaved.iter().any(|name| name == method) {
+        if method.starts_with(SYSTEM) || self.runs_beside(method) {
             return Err(Error::invalid(
                 "method",
                 method,
@@ -507,11 +517,10 @@ impl<H: Host> Directory<H> {
             method: request.method_name(),
             arguments: request.payload(),
             encoding: &self.options.encoding,
-            parameters: self.operations.parameters_of(request.method_name()),
+            options: &self.operations,
             is_message: false,
             time_left: request.time_left(),
             may_take: self.options.turn_timeout,
-            keep_keys: self.operations.keep_keys,
         };
         KeyedAttempt::new(key, &usage, now)
     }

@@ -125,7 +125,7 @@ impl Subject {
             }
             match answer {
                 Ok(reply) => drop(request.reply(reply)),
-                Err(error) => request.refuse(error.marked_as_refusal()),
+                Err(error) => request.refuse(error.marked_as_refusal().with_explicit_refusal(true)),
             }
         })
     }

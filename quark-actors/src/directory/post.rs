@@ -454,8 +454,7 @@ impl<H: Host> Round<'_, H> {
             }
             return Ok(if errand.is_cancelled() { Ending::Changed } else { Ending::Interrupted });
         }
-        let retry =
-            attempt.failed(&error, self.link.now().await?.shown, self.directory.operations.give_up_after);
+        let retry = attempt.failed(&error, self.link.now().await?.shown, &self.directory.operations);
         let (number, pause) =
             (attempt.attempts().saturating_add(1), retry.as_ref().map(|_| attempt.next_pause()));
         host::report_failure(self.caller, &work_of(attempt), &error, Some(number), pause);

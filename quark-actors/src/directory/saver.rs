@@ -18,7 +18,7 @@ use crate::storage::queues::{MessageId, Queue};
 use crate::storage::{ActorKey, Committer};
 use crate::turn_changes::TurnChanges;
 
-/// Its methods are those of [`Job`](super::Job) with the same names.
+/// Does the work of the commands of a `Door`, and of the methods of [`Job`](super::Job) with the same names.
 pub(crate) struct Saver {
     target: Arc<dyn SaveTarget>,
     number: u64,
@@ -58,6 +58,38 @@ impl Saver {
         Collections::of_turn(self.target.clone(), changes.edits(|| self.target.index()))
     }
 
+    /// Same as [`collections`](Self::collections), unless the step was given up before it got its index, which is then not its own.
+    pub(crate) fn collections_in_time(&self, changes: &TurnChanges) -> Result<Collections> {
+        let is_first_use = changes.used_edits().is_none();
+        let collections = self.collections(changes);
+        if is_first_use {
+            self.check_in_time()?;
+        }
+        Ok(collections)
+    }
+
+    /// # Errors
+    /// `HANDLER_FAILED` if the step was given up.
+    pub(crate) fn check_in_time(&self) -> Result<()> {
+        if self.target.is_with_host(self.number) {
+            return Ok(());
+        }
+        let ActorKey { actor_type, actor_id } = self.target.place().key();
+        let message = format!("{actor_type}/{actor_id} took too long and was given up; nothing is stored");
+        Err(Error::new(ErrorKind::HandlerFailed, message))
+    }
+
+    /// # Errors
+    /// `INVALID_ARGUMENT` for an interleaved method or a job.
+    pub(crate) fn check_is_turn(&self, method: &str) -> Result<()> {
+        let problem = "is interleaved or a job, and timers and reminders call only methods that take turns";
+        if self.target.place().runs_beside(method) {
+            Err(Error::invalid("method", method, problem))
+        } else {
+            Ok(())
+        }
+    }
+
     pub(crate) fn check_reminders(&self) -> Result<()> {
         self.target.place().check_reminders()
     }
@@ -94,6 +126,7 @@ impl Saver {
 pub(super) trait SaveTarget: Send + Sync {
     fn save(self: Arc<Self>, number: u64, state: Option<Bytes>, changes: TurnChanges, answer: Answer);
     fn check_may_save(&self) -> Result<()>;
+    fn is_with_host(&self, number: u64) -> bool;
     fn place(&self) -> &dyn Place;
     /// Returns the index of the collections as the turn finds it.
     fn index(&self) -> Index;
@@ -107,6 +140,7 @@ pub(super) trait SaveTarget: Send + Sync {
 pub(super) trait Place {
     fn check_reminders(&self) -> Result<()>;
     fn has_queues(&self) -> bool;
+    fn runs_beside(&self, method: &str) -> bool;
     fn key(&self) -> ActorKey;
     fn item_store(&self) -> Result<Committer>;
     fn max_state(&self) -> usize;
@@ -121,6 +155,10 @@ impl<H: Host> Place for Slot<H> {
 
     fn has_queues(&self) -> bool {
         self.directory().check_queues().is_ok()
+    }
+
+    fn runs_beside(&self, method: &str) -> bool {
+        self.directory().runs_beside(method)
     }
 
     fn key(&self) -> ActorKey {
@@ -157,6 +195,10 @@ impl<H: Host> SaveTarget for Slot<H> {
         self.read(ActorOf::<H>::check_may_save)
     }
 
+    fn is_with_host(&self, number: u64) -> bool {
+        self.read(|actor| actor.is_with_host(number))
+    }
+
     fn place(&self) -> &dyn Place {
         self
     }
@@ -181,6 +223,11 @@ impl<H: Host> SaveTarget for Loan<H> {
 
     fn check_may_save(&self) -> Result<()> {
         Ok(())
+    }
+
+    /// Only the owner knows. The loan has its own index, so its reads stay right.
+    fn is_with_host(&self, _number: u64) -> bool {
+        true
     }
 
     fn place(&self) -> &dyn Place {

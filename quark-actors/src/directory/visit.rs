@@ -1,7 +1,7 @@
 //! Running interleaved methods: their requests for turns, and the end of answers that have fallen silent.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use quark_core::host::{CallKey, RequestScope};
@@ -32,6 +32,8 @@ pub(super) struct Visit<H: Host> {
     parts: Option<PartSender>,
     /// The number of turns that the method waits for or holds.
     turns: AtomicU32,
+    /// The number of the turn that it holds, or 0.
+    held: AtomicU64,
     has_asked: AtomicBool,
     purpose: Purpose,
     /// The newest index of the collections that the method has seen.
@@ -66,10 +68,14 @@ impl<H: Host> Visit<H> {
             chain: chain.map(|chain| (chain.clone(), RequestScope::of_hook(Some(request), slot.turn(0)))),
             parts: quark_core::host::parts_of(request),
             turns: AtomicU32::new(0),
+            held: AtomicU64::new(0),
             has_asked: AtomicBool::new(false),
             purpose,
             index: Mutex::new(slot.read(ActorOf::<H>::index)),
         });
+        if let Some(errand) = this.errand() {
+            errand.set_cancel(errand.call_stopper(request));
+        }
         slot.directory().visits.add(&this);
         this
     }
@@ -139,10 +145,21 @@ impl<H: Host> Visit<H> {
         !self.slot.read(|actor| actor.serves(self.origin))
     }
 
+    /// Returns true in the code of the turn that the method holds, which a further turn would wait for.
+    fn is_in_own_turn(&self) -> bool {
+        let held = self.held.load(Ordering::Acquire);
+        held != 0 && RequestScope::current().is_some_and(|scope| scope.turn_number() == Some(held))
+    }
+
     /// Asks for a turn, wherever the actor is now.
     pub(super) fn ask(self: &Arc<Self>, ticket: H::Ticket) {
         let directory = self.slot.directory();
         let allowed = match &self.purpose {
+            _ if self.is_in_own_turn() => {
+                let message =
+                    format!("{} asks for a turn within its own, and turns do not nest", self.method);
+                Err(Error::new(ErrorKind::Reentrant, message))
+            }
             Purpose::Plain => Ok(()),
             Purpose::Keyed(_) => {
                 let message = "an interleaved method that was called with a key can take no turn, because it may run again";
@@ -215,6 +232,11 @@ impl<H: Host> Asked<H> {
 pub(super) struct Wish<H: Host>(Arc<Visit<H>>);
 
 impl<H: Host> Wish<H> {
+    /// Records the number of the turn that was given.
+    pub(super) fn hold(&self, number: u64) {
+        self.0.held.store(number, Ordering::Release);
+    }
+
     pub(super) fn visit(&self) -> &Arc<Visit<H>> {
         &self.0
     }
@@ -222,7 +244,9 @@ impl<H: Host> Wish<H> {
 
 impl<H: Host> Drop for Wish<H> {
     fn drop(&mut self) {
-        self.0.turns.fetch_sub(1, Ordering::Relaxed);
+        if self.0.turns.fetch_sub(1, Ordering::Relaxed) == 1 {
+            self.hold(0);
+        }
     }
 }
 

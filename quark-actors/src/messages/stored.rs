@@ -58,7 +58,7 @@ impl StoredMessages {
         Listing { store, selection, queues, last: None, has_more_queues: true, cursor: None, left_out: 0 }
     }
 
-    /// Makes messages due that have failed, with a new `give_up_after`. One that was set aside goes to the end of its sender's
+    /// Makes messages due that have failed, and gives them their whole time again. One that was set aside goes to the end of its sender's
     /// queue. Leaves alone those that have not failed, are known to run, or have changed since they were listed.
     ///
     /// A job that is older than its keys needs `force`, because the calls that it repeats can take effect again.

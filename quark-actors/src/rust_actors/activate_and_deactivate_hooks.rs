@@ -36,7 +36,7 @@ pub(super) async fn activate<A: Actor>(shared: &Shared<A>, mut job: RustJob) -> 
     };
     let state = Mutex::new(Some((turn.state, changed.clone().unwrap_or(turn.saves.before))));
     let live = Live { actor, state, unknown_fields: turn.unknown_fields };
-    job.started_with(Box::new(live), changed, turn.changes)
+    job.started_with(Box::new(live), changed, turn.door.into_changes())
 }
 
 pub(super) async fn deactivate<A: Actor>(
@@ -60,7 +60,7 @@ pub(super) async fn deactivate<A: Actor>(
     };
     let ended = until_cancelled(&mut job, pin!(scope.wrap(end))).await;
     match ended.map_err(MethodError::into_inner).and_then(|()| changed_state(&turn)) {
-        Ok(changed) => job.ended(changed, turn.changes),
+        Ok(changed) => job.ended(changed, turn.door.into_changes()),
         Err(error) => {
             tracing::warn!(target: quark_core::HANDLER, actor_type = A::NAME, actor_id = %job.actor_id(), %error, "on_deactivate failed, and its changes are not stored");
             job.ended(None, TurnChanges::default())

@@ -9,7 +9,7 @@ use super::interleaved_methods::Beside;
 use super::method_errors::MethodError;
 use super::turn::Turn;
 use crate::actor::EndReason;
-use crate::operation::OperationOptions;
+use crate::settings::OperationOptions;
 
 /// An actor type. Implemented by the attribute [`actor`](crate::actor).
 pub trait Actor: Send + Sync + 'static {

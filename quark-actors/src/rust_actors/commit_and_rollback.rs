@@ -8,7 +8,6 @@ use super::method_errors::{MethodError, caller_error};
 use super::turn::Turn;
 use super::{Live, RustJob, decode};
 use crate::host::Failure;
-use crate::operation::OperationKind;
 
 pub(super) fn end_turn<A: Actor>(
     job: RustJob,
@@ -24,22 +23,18 @@ pub(super) fn end_turn<A: Actor>(
             let error = Error::from("the turn returned `Err`");
             // A reminder is repeated after an error.
             value = turn.reminder.is_none().then(|| (error.clone(), reply));
-            (
-                error,
-                turn.operation.as_ref().is_some_and(|operation| operation.kind == OperationKind::Message),
-                encoded.ok(),
-            )
+            (error, false, encoded.ok())
         }
         (Ok(reply), Ok(encoded)) => {
             let changed = turn.saves.changed(encoded);
             live.keep(turn.state, changed.clone().unwrap_or(turn.saves.before));
-            return job.done(|stored| answer(stored.map(|()| reply)), changed, turn.changes);
+            return job.done(|stored| answer(stored.map(|()| reply)), changed, turn.door.into_changes());
         }
         (Ok(_), Err(error)) => (error, true, None),
         (Err(error), encoded) => {
-            let is_failure = error.is_failure(turn.operation.as_deref());
+            let is_failure = error.is_failure(&turn.door);
             (
-                caller_error(error, turn.saves.error.as_ref().or(turn.changes.read_error().as_ref())),
+                caller_error(error, turn.saves.error.as_ref().or(turn.door.read_error().as_ref())),
                 is_failure,
                 encoded.ok(),
             )

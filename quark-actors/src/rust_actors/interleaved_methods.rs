@@ -12,11 +12,12 @@ use serde::Serialize;
 use tokio::sync::oneshot;
 
 use super::actor_trait::Actor;
+use super::async_turns::Given;
 use super::method_errors::{MethodError, caller_error, panicked};
 use super::turn::Turn;
 use super::{Live, RustHost, RustJob, Shared, answer};
 use crate::codec::encode;
-use crate::host::{Collections, Failure, TurnChanges, Turns};
+use crate::host::{Door, Failure, TurnChanges, Turns};
 use crate::operation::{Operation, OperationKind};
 
 /// The context of an interleaved method: a copy of the last stored state, and a way to request turns.
@@ -30,19 +31,40 @@ pub struct Beside<S> {
     /// The sender for a streamed reply; an error if the caller expects a single reply.
     pub(crate) parts: Result<PartSender>,
     pub(crate) operation: Option<Operation>,
-    pub(crate) collections: Collections,
+    pub(crate) door: Door,
 }
 
 /// Lets an interleaved method request turns of its actor.
 pub(crate) trait TakeTurn<S>: Send + Sync {
-    /// Queues a change, which runs as a turn and reports its own result.
-    fn take(&self, change: TurnFn<S>);
+    /// Queues a request for a turn.
+    fn take(&self, ticket: Ticket<S>);
 }
 
-impl<S: 'static> TakeTurn<S> for Turns<RustHost> {
-    fn take(&self, change: TurnFn<S>) {
-        self.ask(Box::new(change));
+impl<S: Send + 'static> TakeTurn<S> for Turns<RustHost> {
+    fn take(&self, ticket: Ticket<S>) {
+        self.ask(Box::new(ticket));
     }
+}
+
+/// What waits for a turn.
+pub(crate) enum Ticket<S> {
+    /// It runs as the turn, and reports its own result.
+    Closure(TurnFn<S>),
+    /// The method's own task, which gives the turn back.
+    Async(oneshot::Sender<Result<Given<S>>>),
+}
+
+impl<S> Ticket<S> {
+    pub(super) fn deny(self, error: Error) {
+        match self {
+            Self::Closure(change) => change(Err(error.clone()))(Err(error)),
+            Self::Async(method) => drop(method.send(Err(error))),
+        }
+    }
+}
+
+pub(super) fn no_turn() -> Error {
+    Error::new(ErrorKind::ActivationFailed, "the actor gave no turn")
 }
 
 /// A closure that an interleaved method runs as a turn. It receives an error if the turn is denied, and returns the callback
@@ -72,7 +94,7 @@ impl<S: Send + 'static> Beside<S> {
     }
 
     /// Waits for a turn and changes the state in it. Returns what `change` returns, after the new state is stored. If
-    /// that is an `Err`, the turn is refused and stores nothing.
+    /// that is an `Err`, the turn is refused and stores nothing. The function [`in_turn`](crate::in_turn) takes a closure that awaits.
     ///
     /// # Errors
     /// `ACTIVATION_FAILED` if the turn is denied; `HANDLER_FAILED` if `change` panics; the error of the save if the new state
@@ -82,7 +104,7 @@ impl<S: Send + 'static> Beside<S> {
         change: impl FnOnce(&mut Turn<S>) -> T + Send + 'static,
     ) -> Result<T> {
         let ((sender, receiver), not_stored) = (oneshot::channel(), self.not_stored.clone());
-        self.turns.take(Box::new(move |turn| {
+        self.turns.take(Ticket::Closure(Box::new(move |turn| {
             let change = |turn: &mut Turn<S>| {
                 let value = change(&mut *turn);
                 turn.__returned(&value);
@@ -102,10 +124,15 @@ impl<S: Send + 'static> Beside<S> {
                 }
                 let _ = sender.send(changed.and_then(|changed| stored.map(|()| changed)));
             })
-        }));
-        receiver
-            .await
-            .unwrap_or_else(|_| Err(Error::new(ErrorKind::ActivationFailed, "the actor gave no turn")))
+        })));
+        receiver.await.unwrap_or_else(|_| Err(no_turn()))
+    }
+
+    /// Returns true in a job.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn __has_no_caller(&self) -> bool {
+        self.operation.as_ref().is_some_and(|operation| operation.kind == OperationKind::Job)
     }
 }
 
@@ -120,7 +147,7 @@ pub(super) async fn run_interleaved<A: Actor>(
     shared: &Shared<A>,
     job: RustJob,
     live: &Live<A>,
-    request: Request,
+    mut request: Request,
 ) -> Option<RustJob> {
     let (id, caller) = (job.actor_id().clone(), shared.caller.get()?.clone());
     let stored = match shared.read(&live.actor, job.state()) {
@@ -141,11 +168,17 @@ pub(super) async fn run_interleaved<A: Actor>(
         not_stored: not_stored.clone(),
         parts,
         operation: job.operation().cloned(),
-        collections: job.collections(&TurnChanges::default()),
+        door: Door::of(&job),
     };
     let (cancel, cancelled) = oneshot::channel();
+    let cancelled_error = || Error::new(ErrorKind::Cancelled, "the job was cancelled");
     if job.operation().is_some_and(|operation| operation.kind == OperationKind::Job) {
-        job.on_cancel(move || cancel.send(()).unwrap_or(()));
+        // Its future is dropped only at an await, and it may make a call before that.
+        let stop_calls = quark_core::host::call_stopper(&request);
+        job.on_cancel(move || {
+            stop_calls(cancelled_error().with_delivered(Delivered::No));
+            let _ = cancel.send(());
+        });
     }
     let scope = RequestScope::of(&request);
     let method = live.actor.interleaved(beside, request.method_name(), request.payload());
@@ -157,16 +190,17 @@ pub(super) async fn run_interleaved<A: Actor>(
     };
     let ended = tokio::select! {
         ended = AssertUnwindSafe(scope.wrap(method)).catch_unwind() => ended,
-        Ok(()) = cancelled => Ok(Err(MethodError::Failed(Error::new(ErrorKind::Cancelled, "the job was cancelled")))),
+        Ok(()) = cancelled => Ok(Err(MethodError::Failed(cancelled_error()))),
         () = left => Ok(Ok(Bytes::new())),
     };
+    quark_core::host::end_turn(&mut request);
     match ended.unwrap_or_else(|panic| Err(panicked(&*panic))) {
         Ok(reply) => job.done(|done| answer(request, done.map(|()| reply)), None, TurnChanges::default()),
         Err(error) => {
             // The method has run, and its earlier turns may be stored. So a turn that was denied is its own failure.
             let own = not_stored.lock().expect("no panic while locked").take();
             let own = own.filter(|error| error.delivered() != Delivered::No);
-            let is_refusal = !error.is_failure(job.operation());
+            let is_refusal = !error.is_failure(&Door::of(&job));
             let failure = Failure { error: caller_error(error, own.as_ref()), changed: false, is_refusal };
             job.failed(|error| answer(request, Err(error)), failure)
         }

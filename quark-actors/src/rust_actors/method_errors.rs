@@ -9,9 +9,7 @@ use std::task::Poll;
 use futures_util::FutureExt as _;
 use quark_core::{Error, ErrorKind, Result};
 
-use crate::host::{Host, Job};
-use crate::operation::Operation;
-use crate::refusal::is_refusal;
+use crate::host::{Door, Host, Job};
 
 /// The reason why a method gave no reply. A method may return it, to choose between a refusal and a failure.
 #[derive(Debug)]
@@ -25,13 +23,10 @@ pub enum MethodError {
 }
 
 impl MethodError {
-    /// For messages, jobs and keys, only a [`Refusal`](crate::Refusal) declines: any other error may be over by the next attempt.
-    pub(super) fn is_failure(&self, operation: Option<&Operation>) -> bool {
+    pub(super) fn is_failure(&self, door: &Door) -> bool {
         match self {
             Self::Rejected(_) => false,
-            Self::Refused(error) => {
-                operation.is_some_and(Operation::needs_explicit_refusal) && !is_refusal(error)
-            }
+            Self::Refused(error) => !door.is_refused_by(error),
             Self::Failed(_) => true,
         }
     }
@@ -83,6 +78,47 @@ pub(super) fn is_err<T>(value: &T) -> bool {
         && hasher.hash_one(discriminant(value)) == hasher.hash_one(discriminant(&Err::<(), ()>(())))
 }
 
+/// Finds the error in a value that may be a `Result` under another name, for messages and jobs, whose values nobody reads. In
+/// `(&Returned(&value)).check()`, the compiler prefers the first trait where it applies.
+#[doc(hidden)]
+pub mod returned {
+    use serde::Serialize;
+
+    use super::{MethodError, is_err};
+    use crate::refusal::Refusal;
+
+    /// The value that a method has returned.
+    pub struct Returned<'a, T>(pub &'a T);
+
+    /// For a `Result` whose error is a refusal.
+    pub trait WithRefusal {
+        /// Returns the refusal.
+        fn check(&self) -> Result<(), MethodError>;
+    }
+
+    impl<T, E: Refusal> WithRefusal for Returned<'_, Result<T, E>> {
+        fn check(&self) -> Result<(), MethodError> {
+            self.0.as_ref().map(drop).map_err(|refusal| MethodError::Refused(refusal.to_error()))
+        }
+    }
+
+    /// For any other value.
+    pub trait WithoutRefusal {
+        /// Returns an error for any other `Err`.
+        fn check(&self) -> Result<(), MethodError>;
+    }
+
+    impl<T: Serialize> WithoutRefusal for &Returned<'_, T> {
+        fn check(&self) -> Result<(), MethodError> {
+            if !is_err(self.0) {
+                return Ok(());
+            }
+            let shown = serde_json::to_string(self.0).unwrap_or_default();
+            Err(MethodError::Refused(format!("the method returned `Err`: {shown}").into()))
+        }
+    }
+}
+
 /// Runs a method until the silo cancels its job. A panic is a failure.
 pub(super) async fn until_cancelled<H: Host, T>(
     job: &mut Job<H>,
@@ -98,14 +134,16 @@ pub(super) async fn until_cancelled<H: Host, T>(
             tokio::select! {
                 biased;
                 ended = method => ended,
-                Ok(()) = cancelled => {
-                    let message = "the method was cancelled, because its silo stops or it took too long";
-                    return Err(MethodError::Failed(Error::new(ErrorKind::HandlerFailed, message)));
-                }
+                Ok(()) = cancelled => return Err(interrupted()),
             }
         }
     };
     ended.unwrap_or_else(|panic| Err(panicked(&*panic)))
+}
+
+pub(super) fn interrupted() -> MethodError {
+    let message = "the method was cancelled, because its silo stops or it took too long";
+    MethodError::Failed(Error::new(ErrorKind::HandlerFailed, message))
 }
 
 pub(super) fn panicked(panic: &(dyn std::any::Any + Send)) -> MethodError {

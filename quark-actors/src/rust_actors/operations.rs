@@ -4,6 +4,7 @@ use quark_core::{Result, Text};
 
 use super::interleaved_methods::Beside;
 use super::turn::Turn;
+use crate::host::Command;
 use crate::letter::Letter;
 use crate::operation::Operation;
 
@@ -31,7 +32,7 @@ pub trait Enqueue {
     /// Makes this the last turn of its job, which ends in the same commit.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` outside of a job.
+    /// `INVALID_ARGUMENT` outside of a job, and in a turn that has saved.
     fn finish_job(&mut self) -> Result<()>;
 }
 
@@ -43,15 +44,15 @@ pub trait InOperation {
 
 impl<S> Enqueue for Turn<S> {
     fn enqueue(&mut self, letter: Letter) -> Result<()> {
-        self.saves.saver.enqueue(&mut self.changes, letter).map(drop)
+        self.door.ask(Command::Enqueue(letter)).now().map(drop)
     }
 
     fn cancel_jobs(&mut self) {
-        self.saves.saver.cancel_jobs(&mut self.changes);
+        self.door.tell(Command::CancelJobs);
     }
 
     fn finish_job(&mut self) -> Result<()> {
-        self.saves.saver.finish_job(&mut self.changes)
+        self.door.ask(Command::FinishJob).now().map(drop)
     }
 }
 

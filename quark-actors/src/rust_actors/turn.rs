@@ -3,17 +3,15 @@
 use std::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
-use quark_core::{Caller, Delivered, Error, ErrorKind, Result, Text};
+use quark_core::{Caller, Delivered, Error, Result, Text};
 use serde::Serialize;
-use tokio::sync::oneshot;
 
 use super::method_errors::is_err;
 use super::unknown_fields::UnknownFields;
-use crate::directory::Saver;
-use crate::host::{DueCall, Then};
-use crate::operation::Operation;
+use crate::host::{Command, Door, DueCall, Then};
+use crate::operation::{Operation, OperationKind};
 use crate::schedule::Schedule;
-use crate::turn_changes::{Timer, TurnChanges};
+use crate::turn_changes::Timer;
 
 /// The turn of an actor. It gives access to the state, which is stored when the method returns `Ok` and rolled back when it
 /// fails.
@@ -22,7 +20,7 @@ pub struct Turn<S> {
     pub(crate) unknown_fields: UnknownFields,
     pub(crate) id: Text,
     pub(crate) caller: Caller,
-    pub(crate) changes: TurnChanges,
+    pub(crate) door: Door,
     pub(crate) saves: Saves,
     /// Returns true for a method that timers and reminders can call.
     pub(crate) is_turn: fn(&str) -> bool,
@@ -32,9 +30,8 @@ pub struct Turn<S> {
     pub(crate) is_refused: bool,
 }
 
-/// Lets a turn save its state before it ends.
+/// What a turn knows about its stored state.
 pub(crate) struct Saves {
-    pub(crate) saver: Saver,
     /// The encoded state at the turn's start or last save.
     pub(crate) before: Bytes,
     /// The store may have another state than `before`.
@@ -67,19 +64,16 @@ impl<S> Turn<S> {
     ///
     /// # Errors
     /// `CONFLICT` if another silo has stored a newer state, `STORAGE_UNAVAILABLE` if the store does not answer. The actor is
-    /// then deactivated after the turn.
+    /// then deactivated after the turn. `INVALID_ARGUMENT` in a message, a call with a key and the last turn of a job.
     pub async fn save(&mut self) -> Result<()>
     where
         S: Serialize,
     {
         let state = self.unknown_fields.add_to(crate::codec::encode("the state", &self.state)?)?;
-        let (sender, receiver) = oneshot::channel();
         let changed = self.saves.changed(state.clone());
         // Stays set if this future is dropped.
         let was_unsure = std::mem::replace(&mut self.saves.is_unsure, true);
-        self.saves.saver.save(changed, &mut self.changes, |saved| drop(sender.send(saved)));
-        let gone = || Error::new(ErrorKind::NotRunning, "the silo ended during the save");
-        let saved = receiver.await.unwrap_or_else(|_| Err(gone()));
+        let saved = self.door.ask(Command::Save(changed)).await.map(drop);
         match &saved {
             Ok(()) => (self.saves.before, self.saves.is_unsure) = (state, false),
             Err(error) => self.saves.is_unsure = was_unsure || error.delivered() == Delivered::Unknown,
@@ -98,12 +92,12 @@ impl<S> Turn<S> {
     /// `INVALID_ARGUMENT` for an unknown or interleaved method, and for an interval of zero.
     pub fn set_timer(&mut self, method: &str, timer: impl Into<Timer>) -> Result<()> {
         self.check_turn(method)?;
-        self.changes.set_timer(method, timer)
+        self.door.ask(Command::SetTimer(method, timer.into())).now().map(drop)
     }
 
     /// Cancels the timer of a method, if there is one.
     pub fn cancel_timer(&mut self, method: &str) {
-        self.changes.cancel_timer(method);
+        self.door.tell(Command::CancelTimer(method));
     }
 
     /// Calls a method later, as a turn, even if the actor or its silo has ended by then: `turn.remind("close", delay)?`, or with
@@ -116,14 +110,13 @@ impl<S> Turn<S> {
     /// # Errors
     /// `INVALID_ARGUMENT` without a store, for an unknown or interleaved method, and for an interval shorter than 1 s.
     pub fn remind(&mut self, method: &str, schedule: impl Into<Schedule>) -> Result<()> {
-        self.saves.saver.check_reminders()?;
         self.check_turn(method)?;
-        self.changes.remind(method, schedule)
+        self.door.ask(Command::Remind(method, schedule.into())).now().map(drop)
     }
 
     /// Cancels the reminder with this name, if there is one.
     pub fn cancel_reminder(&mut self, name: &str) {
-        self.changes.cancel_reminder(name);
+        self.door.tell(Command::CancelReminder(name));
     }
 
     /// Returns the reminder that triggered this turn, if any.
@@ -138,6 +131,13 @@ impl<S> Turn<S> {
         self.is_refused = is_err(value);
     }
 
+    /// Returns true in a message.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn __has_no_caller(&self) -> bool {
+        self.operation.as_ref().is_some_and(|operation| operation.kind == OperationKind::Message)
+    }
+
     fn check_turn(&self, method: &str) -> Result<()> {
         let problem = "the actor has no such method that takes turns";
         if (self.is_turn)(method) { Ok(()) } else { Err(Error::invalid("method", method, problem)) }
@@ -145,12 +145,12 @@ impl<S> Turn<S> {
 
     /// Deactivates the actor after this turn. Its next request activates it again.
     pub fn deactivate(&mut self) {
-        self.changes.end(Then::Deactivate);
+        self.door.tell(Command::End(Then::Deactivate));
     }
 
     /// Deactivates the actor after this turn and deletes its state.
     pub fn delete(&mut self) {
-        self.changes.end(Then::Delete);
+        self.door.tell(Command::End(Then::Delete));
     }
 }
 

@@ -1,5 +1,6 @@
 //! Actors written in Rust, in silos. One program, because each further one would compile and link the same code again.
 
+mod async_turns;
 mod calls;
 mod moves;
 mod overlaps;

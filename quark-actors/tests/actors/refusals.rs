@@ -1,7 +1,12 @@
 //! Refusals of Rust actors store nothing, however they are spelt, and a store is set by its URL.
 
-use quark_actors::storage::{ActorKey, open};
-use quark_actors::{Beside, Silo, SiloBuilder, Turn, WithActors as _, actor};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quark_actors::host::Options;
+use quark_actors::messages::{self, Addressee as _, InOperation as _, Letter};
+use quark_actors::storage::{ActorKey, MemoryStore, open};
+use quark_actors::{Beside, Clock, Refusal, Schedule, Silo, SiloBuilder, Turn, WithActors as _, actor};
 
 type Outcome = Result<i64, String>;
 
@@ -52,6 +57,67 @@ async fn a_store_that_would_not_be_used_as_meant_is_refused() {
     ] {
         let error = silo.start().await.err().unwrap();
         assert!(error.message().contains(said), "{error}");
+    }
+}
+
+#[derive(Debug, Refusal, serde::Serialize, serde::Deserialize)]
+struct Closed;
+
+type Refusable = Result<(), Closed>;
+
+struct Shop;
+
+#[actor(state = Vec<String>)]
+impl Shop {
+    async fn buy(&self, _: &mut Turn<Vec<String>>) -> Refusable {
+        Err(Closed)
+    }
+
+    #[job]
+    async fn ship(&self, _: Beside<Vec<String>>) -> Refusable {
+        Err(Closed)
+    }
+
+    #[job]
+    async fn count(&self, _: Beside<Vec<String>>) -> Outcome {
+        Err("no answer".to_owned())
+    }
+
+    async fn note_cause(&self, causes: &mut Turn<Vec<String>>) -> Vec<String> {
+        let cause = causes.operation().and_then(|operation| operation.cause.clone());
+        causes.extend(cause.map(|cause| cause.message().to_owned()));
+        causes.to_vec()
+    }
+
+    async fn remind_without_tuple(&self, turn: &mut Turn<Vec<String>>) -> quark_actors::Result<()> {
+        turn.remind("buy", Schedule::after(Duration::ZERO).arguments(5))
+    }
+}
+
+#[tokio::test]
+async fn an_err_under_another_name_ends_a_message_or_a_job_at_once_only_if_it_is_a_refusal() {
+    let (clock, store) = (Clock::for_tests(), MemoryStore::new());
+    let options =
+        Options { clock: clock.clone(), store: Some(Arc::new(store.clone())), ..Options::default() };
+    let silo = builder("aliases").actor_with(options, |_| Shop).start().await.unwrap();
+    for letter in [Shop::to("1").buy(), Shop::to("2").ship(), Shop::to("3").count()] {
+        messages::enqueue(&silo, letter.on_error(Shop::to("notes").note_cause())).await.unwrap();
+    }
+    let causes_after = async |hours: u64| {
+        clock.advance(Duration::from_secs(hours * 3600)).await;
+        messages::settle(&silo, &store, &clock, Duration::from_secs(20)).await.unwrap();
+        Shop::at(&silo, "notes").note_cause().await.unwrap()
+    };
+    assert_eq!(causes_after(0).await, ["Closed", "Closed"]);
+    assert!(causes_after(25).await[2].contains("no answer"));
+}
+
+#[tokio::test]
+async fn arguments_that_are_no_tuple_are_refused_before_they_are_stored() {
+    let silo = builder("tuples").storage("memory://tuples").actor(|_| Shop).start().await.unwrap();
+    let letter = messages::enqueue(&silo, Letter::new(("Shop", "1"), "buy", 5)).await;
+    for refused in [letter, Shop::at(&silo, "1").remind_without_tuple().await] {
+        assert!(refused.unwrap_err().message().contains("a tuple, such as `(5,)`"));
     }
 }
 

@@ -13,6 +13,18 @@ pub fn end_turn(request: &mut crate::Request) {
     request.end_turn();
 }
 
+/// Returns the function that has all further calls of a request's method fail with an error, until [`end_turn`].
+pub fn call_stopper(request: &crate::Request) -> impl FnOnce(crate::Error) + Send + use<> {
+    let run = request.method_run().cloned();
+    move |error| run.into_iter().for_each(|run| run.cancel(error.clone()))
+}
+
+/// Returns true while a [`call_stopper`] has the calls of a request's method fail.
+#[must_use]
+pub fn are_calls_stopped(request: &crate::Request) -> bool {
+    request.method_run().is_some_and(|run| run.cancellation().is_some())
+}
+
 /// Logs and counts a failure that has no request, such as a timer's, like that of a one-way request.
 pub fn report_unawaited(
     caller: &crate::Caller,

@@ -70,6 +70,12 @@ impl RequestScope {
         self.0.is_in_turn()
     }
 
+    /// Returns the number of the turn in which this context was made.
+    #[must_use]
+    pub fn turn_number(&self) -> Option<u64> {
+        self.0.turn_number()
+    }
+
     /// Runs a future in this context; calls that it makes inherit it.
     pub fn wrap<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
         self.0.scope(future)

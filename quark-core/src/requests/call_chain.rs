@@ -2,10 +2,11 @@
 //! envelope carries it as text, a line for each turn.
 
 use std::fmt::{self, Write as _};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use crate::types::envelope::Text;
+use crate::types::error::Error;
 
 /// Maximum number of turns in a chain. Longer cycles are not detected.
 const MAX_TURNS: usize = 32;
@@ -55,11 +56,12 @@ pub(crate) struct MethodRun {
     /// The number of its turn; 0 for an interleaved method.
     turn: u64,
     has_ended: AtomicBool,
+    cancellation: OnceLock<Error>,
 }
 
 impl MethodRun {
     pub(crate) fn new(turn: u64) -> Arc<Self> {
-        Arc::new(Self { turn, has_ended: AtomicBool::new(false) })
+        Arc::new(Self { turn, has_ended: AtomicBool::new(false), cancellation: OnceLock::new() })
     }
 
     pub(crate) fn turn(&self) -> u64 {
@@ -68,6 +70,15 @@ impl MethodRun {
 
     pub(crate) fn end(&self) {
         self.has_ended.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn cancel(&self, error: Error) {
+        let _ = self.cancellation.set(error);
+    }
+
+    /// Returns the error for the calls of a run that was cancelled and goes on.
+    pub(crate) fn cancellation(&self) -> Option<&Error> {
+        self.cancellation.get().filter(|_| !self.has_ended())
     }
 
     pub(crate) fn has_ended(&self) -> bool {

@@ -44,7 +44,8 @@ impl RequestContext {
     pub(crate) fn of(request: &Request) -> Self {
         let awaited = !request.is_one_way() && !request.is_answered();
         let (envelope, turn) = (request.envelope(), request.turn());
-        let has_lineage = turn.is_some() || !envelope.chain.is_empty() || !envelope.traceparent.is_empty();
+        let has_lineage =
+            request.method_run().is_some() || !envelope.chain.is_empty() || !envelope.traceparent.is_empty();
         let lineage = has_lineage.then(|| {
             Box::new(Lineage {
                 traceparent: request.traceparent().into(),
@@ -106,6 +107,10 @@ impl RequestContext {
         [&self.correlation_id, traceparent, tracestate]
     }
 
+    pub(crate) fn turn_number(&self) -> Option<u64> {
+        Some(self.lineage.as_ref()?.turn.as_ref()?.number)
+    }
+
     pub(crate) fn is_in_turn(&self) -> bool {
         self.lineage.as_ref().is_some_and(|lineage| {
             let has_returned = lineage.method_run.as_ref().is_some_and(|run| run.has_ended());
@@ -126,13 +131,19 @@ impl RequestContext {
 
 /// Gives an outgoing call the chain of the request being handled and, unless set, its correlation id and trace.
 /// Returns that request's deadline, for [`earlier_deadline`].
-pub(crate) fn inherit(envelope: &mut Envelope) -> Option<Instant> {
+///
+/// # Errors
+/// That with which the run of the calling method was cancelled.
+pub(crate) fn inherit(envelope: &mut Envelope) -> Result<Option<Instant>> {
     CURRENT
         .try_with(|current| {
             if envelope.correlation_id.is_empty() {
                 envelope.correlation_id.clone_from(&current.correlation_id);
             }
-            let Some(lineage) = &current.lineage else { return current.deadline };
+            let Some(lineage) = &current.lineage else { return Ok(current.deadline) };
+            if let Some(error) = lineage.method_run.as_ref().and_then(|run| run.cancellation()) {
+                return Err(error.clone());
+            }
             if envelope.traceparent.is_empty() {
                 envelope.traceparent.clone_from(&lineage.traceparent);
                 envelope.tracestate.clone_from(&lineage.tracestate);
@@ -148,10 +159,9 @@ pub(crate) fn inherit(envelope: &mut Envelope) -> Option<Instant> {
                     turn.append_to(&mut envelope.chain);
                 }
             }
-            current.deadline
+            Ok(current.deadline)
         })
-        .ok()
-        .flatten()
+        .unwrap_or(Ok(None))
 }
 
 /// Returns the deadline of a call: never later than the `inherited` one.

@@ -16,7 +16,7 @@ use crate::types::{names, trace_context};
 /// Validates a caller's request, fills in its defaults and returns it with its deadline.
 ///
 /// # Errors
-/// `INVALID_ARGUMENT`, `PAYLOAD_TOO_LARGE`; `TIMEOUT` if the inherited deadline has passed.
+/// `INVALID_ARGUMENT`, `PAYLOAD_TOO_LARGE`; `TIMEOUT` if the inherited deadline has passed; `CANCELLED` in a job that was cancelled.
 pub(crate) fn prepare_request(
     mut envelope: PooledEnvelope,
     timeout: Duration,
@@ -24,7 +24,7 @@ pub(crate) fn prepare_request(
     max_payload: usize,
 ) -> Result<(PooledEnvelope, Instant)> {
     argument_checks::check_timeout("timeout", timeout)?;
-    let inherited = inherited_context::inherit(&mut envelope);
+    let inherited = inherited_context::inherit(&mut envelope)?;
     let envelope = check_outgoing(envelope, max_payload)?;
     let deadline = inherited_context::earlier_deadline(now + timeout.min(MAX_TIMEOUT), inherited, now)?;
     Ok((envelope, deadline))

@@ -100,6 +100,8 @@ pub struct Envelope {
     pub encoding: Text,
     /// True for an error response that returns the request, which its caller may send again.
     pub(crate) returned: bool,
+    /// True for an error response with which an actor declines the request on purpose.
+    pub(crate) refused: bool,
     /// The silo that the caller chose, overriding placement. Not sent over the wire.
     pub(crate) target: Option<Box<SiloId>>,
     /// Payload bytes that the link transferred in separate parts before this message. For an oversized message from a
@@ -201,6 +203,7 @@ impl Envelope {
         self.chain.clear();
         self.encoding.clear();
         self.returned = false;
+        self.refused = false;
         self.target = None;
         self.view_version = 0;
         self.anywhere = false;
@@ -226,6 +229,7 @@ impl Envelope {
                 self.error_code = error.kind().number().unsigned_abs();
                 self.delivered = Some(error.delivered());
                 self.retryable = error.is_retryable();
+                self.refused = error.is_explicit_refusal();
                 self.view_version = error.view_version().unwrap_or(0);
             }
         }
@@ -252,7 +256,8 @@ impl Envelope {
         };
         let error =
             Error::new(kind, std::mem::take(&mut self.error_message)).with_view_version(self.view_version);
-        let error = error.with_data(std::mem::take(&mut self.response_payload));
+        let error =
+            error.with_data(std::mem::take(&mut self.response_payload)).with_explicit_refusal(self.refused);
         match self.delivered {
             Some(delivered) => Err(error.with_delivered(delivered).with_retryable(self.retryable)),
             None => Err(error),
@@ -327,6 +332,7 @@ mod tests {
             chain: "h".into(),
             encoding: "json".into(),
             returned: true,
+            refused: true,
             target: Some(Box::new("a".parse().unwrap())),
             view_version: 4,
             anywhere: true,

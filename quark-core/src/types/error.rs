@@ -172,10 +172,11 @@ struct ErrorInner {
     view_version: Option<NonZero<u64>>,
     data: Bytes,
     is_refusal: bool,
+    is_explicit_refusal: bool,
 }
 
 impl PartialEq for ErrorInner {
-    /// Compares what a caller gets. The mark of a refusal stays in its silo.
+    /// Compares what a caller can read, which the marks of a refusal are not.
     fn eq(&self, other: &Self) -> bool {
         (self.kind, self.delivered, self.retryable, self.view_version)
             == (other.kind, other.delivered, other.retryable, other.view_version)
@@ -196,6 +197,7 @@ impl Error {
             view_version: None,
             data: Bytes::new(),
             is_refusal: false,
+            is_explicit_refusal: false,
         }))
     }
 
@@ -244,6 +246,21 @@ impl Error {
 
     pub(crate) fn is_refusal(&self) -> bool {
         self.0.is_refusal
+    }
+
+    /// Marks a refusal that no repetition would change. This mark reaches the caller, also on another silo.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_explicit_refusal(mut self, is_explicit: bool) -> Self {
+        self.0.is_explicit_refusal = is_explicit && self.kind() == ErrorKind::HandlerFailed;
+        self
+    }
+
+    /// See [`with_explicit_refusal`](Self::with_explicit_refusal).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_explicit_refusal(&self) -> bool {
+        self.0.is_explicit_refusal
     }
 
     /// Returns the machine-readable data; usually empty.

@@ -68,6 +68,10 @@ static void work_between_actors_takes_effect_once() {
     CHECK(quark::try_settle(silo) && network.advance(1min) && quark::try_settle(silo) && balance("eve") == 7);
     says(quark::try_enqueue(silo, earn.on_error(quark::letter<Cart>("ann", &Cart::peek, "x"))), QUARK_INVALID_ARGUMENT, "takes no turn");
     says(quark::try_enqueue(silo, quark::letter<Account>("ann", &Account::pay, "\xff", 1)), QUARK_INVALID_ARGUMENT, "must be UTF-8");
+    says(quark::try_enqueue(silo, quark::letter<Account>("eve", &Account::earn, 5'000'000'000)), QUARK_INVALID_ARGUMENT, "argument 1=5000000000: must fit");
+    says(at("ann").try_call(&Account::pay, "bob", 2.5), QUARK_INVALID_ARGUMENT, "argument 2=2.5");
+    says(at("ann").try_call(&Account::pay, "bob", 1u << 31), QUARK_INVALID_ARGUMENT, "must fit an integer of 32 bits");
+    CHECK(fine(at("eve").try_call(&Account::deposit, std::size_t(0), std::nullopt)) == 7);
 
     // Arguments that do not fit fail until the message is given up; the refusal of a job's turn ends the job.
     const quark::Letter paid = quark::letter<Account>("bob", &Account::deposit, 1, std::nullopt);

@@ -21,8 +21,10 @@ pub(crate) fn functions(header: &str) -> Vec<Function> {
     let mut functions = Vec::new();
     while let Some((_, after)) = rest.split_once("/**") {
         let (comment, after) = after.split_once("*/").expect("the end of a comment");
-        let (declaration, after) = after.split_once(';').expect("the end of a declaration");
-        functions.push(function(declaration, comment));
+        let (declaration, after) = after.split_once("\n\n").expect("the end of a declaration");
+        if !declaration.trim_start().starts_with("typedef") && !declaration.trim_start().starts_with('#') {
+            functions.push(function(declaration.trim_end_matches(';'), comment));
+        }
         rest = after;
     }
     functions

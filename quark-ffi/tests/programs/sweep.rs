@@ -410,6 +410,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
             "silo_id" | "target" => "quark_silo_id(lend_silo())",
             "endpoint" if setter.is_empty() => "quark_silo_endpoint(lend_silo())",
             "endpoint" => "\"127.0.0.1:0\"",
+            "place" => "\"/0/tags\"",
             "url" => "\"memory://sweep\"",
             "traceparent" => "\"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01\"",
             "tracestate" => "\"vendor=value\"",

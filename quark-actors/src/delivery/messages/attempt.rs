@@ -12,6 +12,7 @@ use crate::delivery::retries::{LATE, MAX_CRASHES, pause};
 use crate::letter::{Body, StoredError};
 use crate::operation::{Operation, OperationKind};
 use crate::rows::Rows;
+use crate::settings::OperationOptions;
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::queues::{MessageId, Progress, Queue, StoredMessage};
 use crate::storage::{ActorKey, from_millis, to_millis, whole_millis};
@@ -227,9 +228,9 @@ impl Attempt {
     }
 
     /// Returns the rows that have it repeated later; `None` if it is to be given up.
-    pub(crate) fn failed(&self, error: &Error, now: SystemTime, give_up_after: Duration) -> Option<Rows> {
+    pub(crate) fn failed(&self, error: &Error, now: SystemTime, options: &OperationOptions) -> Option<Rows> {
         let mut note = self.note_of(error);
-        if from_millis(*note.first_failure.get_or_insert(to_millis(now))) + give_up_after <= now {
+        if from_millis(*note.first_failure.get_or_insert(to_millis(now))) + options.give_up_after <= now {
             return None;
         }
         let progress = progress(&note, whole_millis(now + self.next_pause()));

@@ -14,8 +14,8 @@ use super::{Wakeup, reader};
 use crate::clock::WorkGuard;
 use crate::delivery::keys::{KeyUse, KeyedAttempt};
 use crate::letter::{Addressed, Body};
-use crate::operation::OperationOptions;
 use crate::persist::StoreLink;
+use crate::settings::OperationOptions;
 use crate::storage::queues::Queue;
 
 pub(crate) const ENQUEUE: &str = "quark.enqueue";
@@ -85,11 +85,10 @@ pub(crate) async fn take_in(
         method: &body.method,
         arguments: &body.arguments,
         encoding: &body.encoding,
-        parameters: options.parameters_of(&body.method),
+        options,
         is_message: true,
         time_left: request.time_left(),
         may_take: Duration::ZERO,
-        keep_keys: options.keep_keys,
     };
     let attempt = KeyedAttempt::new(key, &usage, link.now().await?);
     let mut rows = attempt.remember(&Ok(Bytes::new()));

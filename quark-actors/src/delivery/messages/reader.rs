@@ -16,8 +16,8 @@ use tokio::runtime::Handle;
 use super::intake::{self, ENQUEUE};
 use super::{WAKE, Wakeup};
 use crate::clock::{Alarm, Clock, ReminderPoller};
-use crate::operation::OperationOptions;
 use crate::persist::StoreLink;
+use crate::settings::OperationOptions;
 use crate::storage::queues::{Queue, QueueSummary};
 use crate::storage::{ActorKey, PARTITIONS};
 

@@ -63,6 +63,7 @@ pub(super) fn encode(envelope: &Envelope, buffer: &mut impl BufMut) {
     put_bytes(buffer, 25, envelope.encoding.as_bytes());
     put_bytes(buffer, 26, envelope.tracestate.as_bytes());
     put_number(buffer, 28, envelope.returned.into());
+    put_number(buffer, 29, envelope.refused.into());
 }
 
 /// Appends a field of text or bytes; nothing if it is empty.
@@ -173,6 +174,7 @@ fn merge(
             25 => text(tag, wire, rest, &mut envelope.encoding)?,
             26 => text(tag, wire, rest, &mut envelope.tracestate)?,
             28 => envelope.returned = number(wire, rest)? != 0,
+            29 => envelope.refused = number(wire, rest)? != 0,
             _ => skip_field(wire, tag, rest, DecodeContext::default())?,
         }
     }
@@ -391,6 +393,7 @@ mod tests {
             encoding: envelope.encoding.into(),
             tracestate: envelope.tracestate.into(),
             returned: envelope.returned,
+            refused: envelope.refused,
         }
     }
 
@@ -431,6 +434,7 @@ mod tests {
             encoding: text(25),
             tracestate: text(26),
             returned: true,
+            refused: true,
             target: None,
         }
     }

@@ -83,6 +83,9 @@ pub struct EnvelopeMessage {
     /// and its caller may send it again. Only to peers that announced quark-returns.
     #[prost(bool, tag = "28")]
     pub returned: bool,
+    /// Of an error: an actor has declined the request on purpose, so a message or a job that passes it on is not repeated.
+    #[prost(bool, tag = "29")]
+    pub refused: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -2,10 +2,12 @@
 
 import inspect
 import math
+import sys
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, ClassVar, Dict, Generic
 from typing import List, Optional, Sequence, Tuple, Type, Union, overload
 
+from .. import _quark
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import Done
 from .._runtime.types import Seconds
@@ -65,6 +67,8 @@ class Actor(Generic[StateT]):
     Arguments, results and the state are converted according to their annotations; see ``exact_values``. The type of
     the state must be optional, or constructible without arguments. Methods cannot have ``*args`` or ``**kwargs``.
     Wherever seconds are given, a ``timedelta`` works too.
+
+    Besides the settings below, ``threads = 4`` limits the ``def`` methods of a class that run at once; the default is 32.
     """
 
     __slots__ = (
@@ -200,7 +204,8 @@ class Actor(Generic[StateT]):
 
         Raises :class:`quark.ConflictError` if another silo has stored a newer state, and
         :class:`quark.StorageUnavailableError` if the store does not answer. The actor is then deactivated after the
-        turn. In a message or a call with a key it raises :class:`quark.InvalidArgumentError`, because these have one commit.
+        turn. In a message, a call with a key and the last turn of a job it raises :class:`quark.InvalidArgumentError`,
+        because these have one commit.
         """
         self._quark_require_turn("save() works")
         return self._quark_runner.save(self)
@@ -357,33 +362,40 @@ def _is_positive(value: object) -> bool:
     return isinstance(value, (int, float)) and not isinstance(value, bool) and 0 < value < math.inf
 
 
-#: For each class attribute, its validator and a description of the valid values.
-_ATTRIBUTES: Dict[str, Tuple[Callable[[Any], bool], str]] = {
+#: A validator, and a description of the valid values.
+_Check = Tuple[Callable[[Any], bool], str]
+
+
+def _check_for(kind: str, most: int) -> _Check:
+    """Returns the check for a kind of setting. `most` is the largest value of a count."""
+    if kind == "count" and most < sys.maxsize:
+        return (lambda value: type(value) is int and 1 <= value <= most), f"an int from 1 to {most}"
+    checks: Dict[str, _Check] = {
+        "count": (lambda value: _is_positive(value) and isinstance(value, int), "a positive int"),
+        "time": (_is_time, "a positive number of seconds"),
+        "optional time": (lambda value: value is None or _is_time(value), "None or a positive number of seconds"),
+        "flag": (lambda value: isinstance(value, bool), "True or False"),
+    }
+    return checks[kind]
+
+
+#: The settings that all languages share.
+SETTINGS = {name: _check_for(kind, most) for name, kind, most in _quark.actor_settings()}
+#: The class attributes that belong to ``Actor``. No name is added here, because a program may have it for something else.
+_ATTRIBUTES: Dict[str, _Check] = {
     "type_name": (lambda value: isinstance(value, str) and value != "", "a name"),
-    "idle": (_is_time, "a positive number of seconds"),
-    "mailbox": (lambda value: _is_positive(value) and isinstance(value, int), "a positive int"),
+    **{name: SETTINGS[name] for name in ("idle", "mailbox", "save_every", "turn_timeout", "start_timeout", "silence_timeout")},
     "on_failure": (lambda value: value in ("resume", "restart", "stop"), "resume, restart or stop"),
     "supervisor": (lambda value: value is None or callable(value), "None or a function of the id"),
     "encoding": (lambda value: value in ("json", "msgpack", "raw"), "json, msgpack or raw"),
     "schema": (lambda value: type(value) is int and 0 <= value < 2**32, "an int from 0 on"),
     "upgrade": (lambda value: callable(value) and not inspect.iscoroutinefunction(value), "a `def` method"),
-    "save_every": (lambda value: value is None or _is_time(value), "None or a positive number of seconds"),
-    "turn_timeout": (_is_time, "a positive number of seconds"),
-    "start_timeout": (_is_time, "a positive number of seconds"),
-    "silence_timeout": (_is_time, "a positive number of seconds"),
-    "exact_values": (lambda value: isinstance(value, bool), "True or False"),
+    "exact_values": _check_for("flag", 0),
     "on_activate": (callable, "a method"),
     "on_deactivate": (callable, "a method"),
 }
 #: Attributes that a mixin after ``Actor`` cannot set: states that are stored without them would become unreadable.
 _FORMAT = {"type_name", "encoding", "schema"}
-#: Like `_ATTRIBUTES`, for the settings whose names a class may use for something else.
-OPERATION_SETTINGS = {
-    "keep_keys": _ATTRIBUTES["idle"],
-    "give_up_after": _ATTRIBUTES["idle"],
-    "max_jobs": _ATTRIBUTES["mailbox"],
-    "overlap_saves": _ATTRIBUTES["exact_values"],
-}
 #: Members of ``Actor`` that give way to those of any other class, because programs had these names first.
-FREE_NAMES = {"enqueue", "cancel_jobs", *OPERATION_SETTINGS}
+FREE_NAMES = {"enqueue", "cancel_jobs", *(SETTINGS.keys() - _ATTRIBUTES.keys())}
 _OWN_NAMES = {name for name in vars(Actor) if not name.startswith("_")} - set(_ATTRIBUTES) - FREE_NAMES

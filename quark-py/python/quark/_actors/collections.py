@@ -446,8 +446,8 @@ class Map(_Collection, Generic[K, T]):
         step, parts = self._step(), self._keys().parts(key)
         held = self._held(step)
 
-        def convert(item: Optional[_Item]) -> Any:
-            value = self._hold(step, held, parts, item)
+        def convert(items: List[_Item]) -> Any:
+            value = self._hold(step, held, parts, items[0] if items else None)
             return default if value is _ABSENT else value
 
         return (lambda bridge: step.native.get(bridge, self._name, parts)), convert

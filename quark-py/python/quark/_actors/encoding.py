@@ -15,6 +15,7 @@ from .._values.annotations import resolved, substituted, type_arguments
 from .._values.codecs import CODECS as CODECS
 from .._values.codecs import Codec, RawCodec
 from .._values.converter import Converter, Role
+from .._values.forms import Place
 from .._values.forms import NOTE, NOTE_BYTES
 from .._values.messages import cut, name_of, problem
 from .._values.messages import shortened as shortened
@@ -127,11 +128,11 @@ class Method:
             found.append(_Parameter(name, annotation, parameter.default, takes_position, takes_name, converter))
         return found
 
-    def spellings(self) -> List[Tuple[str, Optional[str], bool]]:
-        """Returns the name of each parameter, its default as JSON, and whether it has sets. With these, the silo
+    def spellings(self) -> List[Tuple[str, Optional[str], Optional[List[Place]]]]:
+        """Returns the name of each parameter, its default as JSON, and the places of its sets. With these, the silo
         recognises the arguments of a key in another spelling.
         """
-        return [(one.name, self._default_as_json(one), one.converter.has_sets) for one in self._parameters]
+        return [(one.name, self._default_as_json(one), one.converter.set_places()) for one in self._parameters]
 
     def _default_as_json(self, parameter: _Parameter) -> Optional[str]:
         if parameter.default is EMPTY or isinstance(self.codec, RawCodec):

@@ -215,12 +215,14 @@ class Turn:
             job.check_granted()
         except (ActivationFailedError, NotRunningError) as error:
             raise NotRunningError(f"{actor!r} gives no turn: {error.message}") from None
-        if job.is_loan:
-            try:
+        try:
+            if self._is_last:
+                job.finish_job()
+            if job.is_loan:
                 actor._quark_runner.load(job, actor)
-            except Exception as error:
-                self._proceed(job.fail(requests.describe(error), None, False, True))
-                raise
+        except Exception as error:
+            self._proceed(job.fail(requests.describe(error), None, False, True))
+            raise
         actor._quark_turn = job
         running.set(job)
         requests.current.set(job.scope(self._view.job.request))
@@ -238,8 +240,6 @@ class Turn:
             self._undo(job, actor, error)
             return None
         try:
-            if self._is_last:
-                job.finish_job()
             state, end = actor._quark_runner.leave_turn(actor)
         except Exception as problem:  # The state cannot be encoded.
             self._undo(job, actor, problem)

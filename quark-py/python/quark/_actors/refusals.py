@@ -123,6 +123,8 @@ def is_own(error: QuarkError) -> bool:
 def failure(error: BaseException) -> Tuple[str, Optional[bytes], bool]:
     """Returns the message and data of an exception for callers, and whether it is a refusal."""
     if not isinstance(error, ActorError):
+        if isinstance(error, HandlerFailedError) and "_quark_is_refusal" in vars(error):  # One without fields, from C or C++.
+            return error.message, None, True
         return requests.describe(error), _cause_data(error), False
     sent: Optional[Tuple[str, bytes]] = vars(error).get("_quark_sent")
     if sent is not None:  # Passed on unchanged, even if this program does not have its class.

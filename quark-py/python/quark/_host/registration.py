@@ -6,7 +6,7 @@ import sys
 import weakref
 from typing import Any, Callable, Dict, Iterable, List, Optional, Tuple, Type
 
-from .._actors.base import OPERATION_SETTINGS, Actor, hidden_by_actor
+from .._actors.base import FREE_NAMES, SETTINGS, Actor, hidden_by_actor
 from .._actors.collections import check_collections
 from .._actors.encoding import Method, State, methods_of, own_method
 from .._actors.functions import functions_of, member_of
@@ -18,11 +18,6 @@ from .lifecycle import Hook, Runner, run_on_loop
 
 #: Type name, function that runs jobs, whether it also takes the bridge of its event loop, and options.
 NativeActor = Tuple[str, Callable[..., None], bool, Dict[str, Any]]
-
-#: The class attributes that the silo applies.
-_SETTINGS = (
-    "idle", "mailbox", "on_failure", "turn_timeout", "start_timeout", "silence_timeout", "encoding", "schema", "save_every"
-)
 
 
 def native_actors(
@@ -83,12 +78,12 @@ def _native_actor(
     ]
     state = State(kind)
     runner = Runner(create, methods, (hooks[0], hooks[1]), state, handler_context, silo, coroutine is not None)
-    options = {name: getattr(kind, name) for name in _SETTINGS}
+    options = {name: getattr(kind, name) for name in ("on_failure", "encoding", "schema")}
     jobs = [runner.runnable(own_method(kind, name)) for name, member in functions_of(kind).items() if member.is_job]
     for job in jobs:
         if job.name not in methods:
             job.check_types()
-    options.update(_operation_settings(kind, bool(jobs)))
+    options.update(_settings(kind, bool(jobs)))
     options["jobs"] = [job.name for job in jobs]
     options["parameters"] = [(method.name, method.spellings()) for method in methods.values()]
     options["has_collections"], options["logs"] = check_collections(kind)
@@ -101,20 +96,21 @@ def _native_actor(
     return kind.type_name, start, coroutine is not None, options
 
 
-def _operation_settings(kind: Any, has_jobs: bool) -> Dict[str, Any]:
-    """Returns the valid settings for keys, messages, jobs and overlapping saves. A class without jobs may be older than their
-    names, and mean something else by them, so an invalid one does not stop it.
+def _settings(kind: Any, has_jobs: bool) -> Dict[str, Any]:
+    """Returns the valid settings of a class. It may be older than their names and mean something else by them, so an invalid
+    one stops only a class with jobs, and only if ``Actor`` declares it.
     """
     settings = {}
-    for name, (is_valid, expected) in OPERATION_SETTINGS.items():
-        value = inspect.getattr_static(kind, name)
+    for name, (is_valid, expected) in SETTINGS.items():
+        value = inspect.getattr_static(kind, name, None) if name in FREE_NAMES else getattr(kind, name)
+        is_declared = hasattr(Actor, name)
         if is_valid(value):
             settings[name] = value
-        elif not hasattr(value, "__get__"):
+        elif not hasattr(value, "__get__") and (is_declared or isinstance(value, (int, float))):
             problem = f"{kind.__name__}.{name}={value!r}: must be {expected}"
-            if has_jobs:
+            if has_jobs and is_declared:
                 raise InvalidArgumentError(problem)
-            logging.logger("quark.handler").warning("%s to be a setting; Quark uses %s", problem, getattr(Actor, name))
+            logging.logger("quark.handler").warning("%s to be a setting; Quark uses %s", problem, getattr(Actor, name, "its default"))
     return settings
 
 

@@ -3,12 +3,13 @@
 import datetime
 from collections import Counter, defaultdict, deque
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Optional, Sequence
+from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Optional, Sequence, Tuple
 
 import msgspec
 
-from .forms import Code, Converted, Form, Time, Writing, Zones, indented, require, unwrapped
+from .forms import Code, Converted, Form, Place, Time, Writing, Zones, indented, require, unwrapped
 from .messages import Unfit, shortened, within
+from .records import Record
 
 if TYPE_CHECKING:
     from .catalog import Catalog
@@ -34,6 +35,9 @@ class Items(Form):
 
     def parts(self) -> Iterable[Form]:
         return [self._item]
+
+    def placed_parts(self) -> Iterable[Tuple[Place, Form]]:
+        return [(("*",), self._item)]
 
     def own_checks(self, value: str, code: Code) -> List[str]:
         item = code.name()
@@ -99,6 +103,9 @@ class Positions(Form):
     def parts(self) -> Iterable[Form]:
         return self._forms
 
+    def placed_parts(self) -> Iterable[Tuple[Place, Form]]:
+        return [((str(index),), form) for index, form in enumerate(self._forms)]
+
     def own_checks(self, value: str, code: Code) -> List[str]:
         lines = require(f"type({value}) is {code.name(self.cls)} and len({value}) == {len(self._forms)}")
         for index, form in enumerate(self._forms):
@@ -140,6 +147,14 @@ class Entries(Form):
 
     def parts(self) -> Iterable[Form]:
         return [self._key, self._item]
+
+    @property
+    def is_unordered(self) -> bool:
+        """True if the keys have parts, so that the entries are an array of pairs."""
+        return self.codec.is_json and isinstance(unwrapped(self._key), (Items, Positions, Record))
+
+    def placed_parts(self) -> Iterable[Tuple[Place, Form]]:
+        return [(("*", "0"), self._key), (("*", "1"), self._item)] if self.is_unordered else [(("*",), self._item)]
 
     def own_checks(self, value: str, code: Code) -> List[str]:
         # msgspec ignores the order of an OrderedDict.

@@ -8,7 +8,7 @@ from .._runtime import logging
 from .catalog import Catalog
 from .codecs import Codec, Decode, RawCodec
 from .comparison import Difference, differences
-from .forms import NOTE_BYTES, Writing, unwrapped
+from .forms import NOTE_BYTES, Place, Writing, unwrapped
 from .messages import Unfit, as_unfit, problem
 from .records import Record
 from .unions import Union
@@ -46,8 +46,6 @@ class Converter:
         within = form.reachable()
         #: True if encoded values must not appear in messages.
         self.has_secrets = any(part.is_secret for part in within)
-        #: True if the order within some of the encoded lists means nothing.
-        self.has_sets = any(isinstance(part.cls, type) and issubclass(part.cls, (set, frozenset)) for part in within)
         self._has_models = any(part.is_opaque for part in within)
         self._trusts_equality = all(part.has_full_equality for part in within)
         #: msgspec's decoder, if it is right for data without notes.
@@ -59,6 +57,10 @@ class Converter:
         self.simple = form.cls if form.cls in (int, str, bool) else type(None) if form is form.catalog.anything else None
         #: Tests whether msgspec alone encodes a value rightly. May raise.
         self.is_plain: Callable[[Any], bool] = (lambda value: False) if self._needs_care else self._fits
+
+    def set_places(self) -> Optional[List[Place]]:
+        """Returns the places of the encoded lists whose order means nothing; None if the annotation has no sets."""
+        return self._form.set_places() if self._form.has_sets else None
 
     def check_types(self) -> None:
         """Reports the types within the annotation that cannot be stored. If msgspec accepts such a type, programs may

@@ -3,7 +3,7 @@
 import datetime
 import math
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Optional
+from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Optional, Tuple
 
 from .codecs import Decode
 from .messages import Unfit, name_of
@@ -16,6 +16,10 @@ NOTE = "$quark"
 NOTE_BYTES = NOTE.encode()
 #: The zones of the times in one field, by the time as it is decoded.
 Zones = Optional[Dict[str, str]]
+#: The way to a part of an encoded value: names of members, positions in arrays, and "*" for all of them.
+Place = Tuple[str, ...]
+#: The number of places at which sets are sought, and their depth. A form that contains itself has places without end.
+_MAX_PLACES, _MAX_DEPTH = 2000, 32
 
 
 class Writing:
@@ -97,6 +101,27 @@ class Form:
 
     def parts(self) -> "Iterable[Form]":
         return ()
+
+    def placed_parts(self) -> "Iterable[Tuple[Place, Form]]":
+        """Returns the parts with their places in the encoded value."""
+        return [((), part) for part in self.parts()]
+
+    @property
+    def is_unordered(self) -> bool:
+        """True if the value is encoded as an array whose order means nothing."""
+        return isinstance(self.cls, type) and issubclass(self.cls, (set, frozenset))
+
+    @cached_property
+    def has_sets(self) -> bool:
+        return any(isinstance(form.cls, type) and issubclass(form.cls, (set, frozenset)) for form in self.reachable())
+
+    def set_places(self) -> List[Place]:
+        """Returns the places of the unordered arrays, the outermost first."""
+        found: "List[Tuple[Place, Form]]" = [((), self)]
+        for place, form in found:
+            if len(found) < _MAX_PLACES and len(place) < _MAX_DEPTH:
+                found += [(place + steps, part) for steps, part in form.placed_parts() if part.has_sets]
+        return [place for place, form in found if form.is_unordered]
 
     def reachable(self, enters_opaque: bool = True) -> "List[Form]":
         """Returns this form and those of all values within it."""

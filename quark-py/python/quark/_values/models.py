@@ -5,7 +5,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, Dict, Iterable, List, Tuple
 
 from .codecs import validated
-from .forms import Code, Converted, Form, Writing, Zones, require
+from .forms import Code, Converted, Form, Place, Writing, Zones, require
 from .messages import Unfit
 from .records import Field, Members, Record
 
@@ -37,6 +37,12 @@ class Model(Record):
             key = next((alias for alias in aliases if isinstance(alias, str)), name)
             default = info.default_factory or info.get_default
             yield Field(name, key, self.catalog.form(info.annotation, default), default)
+
+    def placed_parts(self) -> Iterable[Tuple[Place, Form]]:
+        if self._is_root:
+            return [((), self.fields[0].form)]
+        shown = [((self._shown_as[field.key],), field.form) for field in self.fields if field.key in self._shown_as]
+        return [*super().placed_parts(), *shown]
 
     @cached_property
     def _shown_as(self) -> Dict[str, str]:

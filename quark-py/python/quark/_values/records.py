@@ -9,7 +9,7 @@ import msgspec
 
 from .annotations import field_hints
 from .comparison import differences, other_slots
-from .forms import NOTE, Choice, Code, Form, Writing, Zones, indented, require, unsupported, unwrapped
+from .forms import NOTE, Choice, Code, Form, Place, Writing, Zones, indented, require, unsupported, unwrapped
 from .messages import Unfit, within
 
 if TYPE_CHECKING:
@@ -93,6 +93,9 @@ class Record(Form):
 
     def parts(self) -> Iterable[Form]:
         return [field.form for field in self.fields]
+
+    def placed_parts(self) -> Iterable[Tuple[Place, Form]]:
+        return [((field.key,), field.form) for field in self.fields]
 
     def own_checks(self, value: str, code: Code) -> List[str]:
         lines = require(f"type({value}) is {code.name(self.cls)}")
@@ -336,6 +339,11 @@ class Struct(Record):
         for name, key, given in zip(names, self.cls.__struct_encode_fields__, defaults):
             default = given.factory if type(given).__name__ == "Factory" else constant(given)
             yield self.field(name, None if given is msgspec.NODEFAULT else default, key)
+
+    def placed_parts(self) -> Iterable[Tuple[Place, Form]]:
+        if self._config.array_like:
+            return [((str(index),), field.form) for index, field in enumerate(self.fields, len(self._tag))]
+        return super().placed_parts()
 
     def members(self, value: Any, writing: Writing) -> Tuple[Any, Members]:
         members, note = super().members(value, writing)

@@ -1,9 +1,9 @@
 """The form of unions."""
 
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Dict, Iterable, List, Optional
+from typing import TYPE_CHECKING, Any, Dict, Iterable, List, Optional, Tuple
 
-from .forms import NOTE, Code, Form, Unsupported, Writing, Zones, indented, require, unwrapped
+from .forms import NOTE, Code, Form, Place, Unsupported, Writing, Zones, indented, require, unwrapped
 from .messages import Unfit, name_of, problem
 from .records import Record
 
@@ -31,6 +31,10 @@ class Union(Form):
 
     def parts(self) -> Iterable[Form]:
         return self.members
+
+    def placed_parts(self) -> Iterable[Tuple[Place, Form]]:
+        places: List[Place] = [()] if self._is_clear else [(), ("value",)]
+        return [(place, member) for place in places for member in self.members]
 
     def own_checks(self, value: str, code: Code) -> List[str]:
         if len(self.members) == 1:
