@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 /// The maximum number of questions in a batch.
 pub(super) const MAX_BATCH: usize = 256;
 /// A batch ends early after this many bytes.
-const MAX_BATCH_BYTES: usize = 4 << 20;
+pub(super) const MAX_BATCH_BYTES: usize = 4 << 20;
 
 /// Questions that wait for a sender, each with the way of its answer.
 pub(super) struct Batches<Q, A> {

@@ -17,11 +17,14 @@ pub struct StoreOptions {
     pub redis_credentials: Option<RedisCredentials>,
     /// Supplies the credentials for PostgreSQL if the URL has no password. Default none.
     pub postgres_credentials: Option<PostgresCredentials>,
+    /// Lets [`Store::id`](super::Store::id) and writes update a PostgreSQL that has an earlier format. Otherwise they fail there.
+    /// Default true.
+    pub may_update: bool,
 }
 
 impl Default for StoreOptions {
     fn default() -> Self {
-        Self { max_state: 1 << 20, redis_credentials: None, postgres_credentials: None }
+        Self { max_state: 1 << 20, redis_credentials: None, postgres_credentials: None, may_update: true }
     }
 }
 

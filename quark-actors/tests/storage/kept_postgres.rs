@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use quark_actors::Silo;
 use quark_actors::storage::commit::Found;
-use quark_actors::storage::{Store, open, postgres_schema};
+use quark_actors::storage::{Store, StoreOptions, open, open_with, postgres_schema};
 use quark_testbed::Postgres;
 
 use crate::formats::{self, testdata};
 use crate::messages::poll;
 use crate::support::eventually;
-use crate::{kept_collections, kept_messages, store};
+use crate::{kept_collections, kept_messages, refusal, store};
 
-const NEWEST: &str = "format-3.postgres.sql";
+const NEWEST: &str = "format-4.postgres.sql";
 
 fn store_of_records(server: &Postgres) -> std::sync::Arc<dyn Store> {
     open(&server.url().parse().unwrap(), "records").unwrap()
@@ -49,6 +49,60 @@ async fn a_database_of_format_2_is_read_as_it_is_and_updated_by_its_first_writer
 }
 
 #[tokio::test]
+async fn a_database_of_format_3_is_read_as_it_is_and_updated_by_its_first_writer() {
+    goes_on("format-3.postgres.sql", false).await;
+}
+
+#[tokio::test]
+async fn silos_of_format_3_find_their_number_and_all_their_definitions_in_a_new_database() {
+    let server = Postgres::start("").unwrap();
+    server.sql(&postgres_schema()).unwrap();
+    let formats = "SELECT part, format FROM quark.format WHERE part IN ('membership', 'store') ORDER BY part";
+    assert_eq!(server.sql(formats).unwrap(), "membership|1\nstore|3");
+    let (new, old) =
+        (server.dump().unwrap(), std::fs::read_to_string(testdata("format-3.postgres.sql")).unwrap());
+    let new = definitions(&new).join("\n");
+    for definition in definitions(&old).join("\n").split("\nCREATE ").skip(1) {
+        let definition = definition.split("\nALTER ").next().unwrap();
+        assert!(new.contains(definition), "{definition}");
+    }
+}
+
+#[tokio::test]
+async fn a_later_format_is_used_unless_it_needs_a_later_release() {
+    let server = Postgres::start("").unwrap();
+    server.sql(&postgres_schema()).unwrap();
+    let set = |part, format| {
+        server.sql(&format!("UPDATE quark.format SET format = {format} WHERE part = '{part}'"))
+    };
+    set("store newest", 9).and(set("store", 4)).unwrap();
+    let before = server.dump().unwrap();
+    server.sql(&postgres_schema()).unwrap();
+    assert_eq!(server.dump().unwrap(), before);
+    formats::write_records(&*store_of_records(&server)).await;
+    set("store", 5).unwrap();
+    assert!(refusal(&*store_of_records(&server)).await.contains("the format 5 of a later release"));
+}
+
+#[tokio::test]
+async fn a_command_creates_a_store_but_updates_none() {
+    let server = Postgres::start("").unwrap();
+    let mut options = StoreOptions::default();
+    options.may_update = false;
+    let command = || open_with(&server.url().parse().unwrap(), "records", options.clone()).unwrap();
+    formats::write_records(&*command()).await;
+
+    server.sql("DROP SCHEMA quark CASCADE").unwrap();
+    server.sql(&std::fs::read_to_string(testdata("format-3.postgres.sql")).unwrap()).unwrap();
+    let before = server.dump().unwrap();
+    assert!(!command().list(None, None, 10).await.unwrap().is_empty());
+    assert!(refusal(&*command()).await.contains("has the format 3, and this command writes 4"));
+    let error = crate::commit(&*command(), vec![crate::postgres::someone()]).await.remove(0).unwrap_err();
+    assert!(error.message().contains("commands update no schema"), "{error}");
+    assert_eq!(server.dump().unwrap(), before);
+}
+
+#[tokio::test]
 async fn a_database_of_the_newest_format_goes_on_and_a_new_one_has_the_same_definitions() {
     goes_on(NEWEST, true).await;
 }
@@ -59,7 +113,11 @@ async fn goes_on(dump: &str, is_newest: bool) {
     let new = server.dump().unwrap();
     server.sql("DROP SCHEMA quark CASCADE").unwrap();
     server.sql(&std::fs::read_to_string(testdata(dump)).unwrap()).unwrap();
-    let ids = || server.sql("SELECT part, id FROM quark.format ORDER BY part").unwrap();
+    let ids = || {
+        server
+            .sql("SELECT part, id FROM quark.format WHERE part IN ('membership', 'store') ORDER BY part")
+            .unwrap()
+    };
     let kept_ids = ids();
 
     let records = store_of_records(&server);

@@ -10,6 +10,8 @@ mod kept_postgres;
 mod killed;
 mod messages;
 mod postgres;
+mod postgres_answers;
+mod postgres_beside_others;
 mod redis_faults;
 mod redis_forms;
 mod redis_relay;

@@ -17,10 +17,10 @@ use quark_testbed::{PgBouncer, Postgres, free_port};
 
 use crate::{ann, commit, fence, left_out, record, refusal, store, unavailable};
 
-const LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 const PASSWORD: &str = "canary-s3cret";
 
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let waiting = async {
         while !holds().await {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -29,7 +29,7 @@ async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     tokio::time::timeout(LIMIT, waiting).await.unwrap_or_else(|_| panic!("not in time: {what}"));
 }
 
-fn someone() -> Commit {
+pub(crate) fn someone() -> Commit {
     fence(ActorKey::new("Cart", MessageId::random().to_string()), Tag::random())
 }
 
@@ -56,7 +56,7 @@ async fn recovers(store: &dyn Store, expected: &Record) {
 }
 
 /// Opens a store, and saves a record of Ann.
-async fn with_ann(url: &str) -> (Arc<dyn Store>, Record) {
+pub(crate) async fn with_ann(url: &str) -> (Arc<dyn Store>, Record) {
     let (store, record) = (store(url), record("{}"));
     assert!(store.save(ann(), None, record.clone()).await.unwrap());
     (store, record)
@@ -73,7 +73,7 @@ async fn set(server: &Postgres, name: &str, value: &str) {
 }
 
 /// Runs statements in a transaction that stays open until the standard input of the result is closed.
-fn open_transaction(server: &Postgres, statements: &str) -> Child {
+pub(crate) fn open_transaction(server: &Postgres, statements: &str) -> Child {
     let mut psql = server.psql().stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     writeln!(
         psql.stdin.as_ref().unwrap(),
@@ -94,7 +94,7 @@ impl Counter {
     }
 }
 
-async fn silo(id: &str, url: &str) -> quark_actors::Result<Silo> {
+pub(crate) async fn silo(id: &str, url: &str) -> quark_actors::Result<Silo> {
     let silo = Silo::builder(id).membership(url.parse()?).listen("127.0.0.1:0".parse()?);
     silo.configure(|config| config.timing.start_timeout = LIMIT).storage(url).actor(|_| Counter).start().await
 }
@@ -132,9 +132,9 @@ async fn a_server_in_trouble_is_named_and_loses_nothing() {
             "ALTER ROLE ann VALID UNTIL 'infinity'",
         ),
         (
-            "UPDATE quark.format SET format = 4",
-            "the format 4 of a later release",
-            "UPDATE quark.format SET format = CASE part WHEN 'store' THEN 3 ELSE 1 END",
+            "UPDATE quark.format SET format = 5 WHERE part = 'store'",
+            "the format 5 of a later release",
+            "UPDATE quark.format SET format = 3 WHERE part = 'store'",
         ),
         (
             "UPDATE quark.format SET id = reverse(id)",
@@ -199,8 +199,16 @@ async fn a_full_disk_is_named() {
 
 #[tokio::test]
 async fn a_commit_counts_only_once_the_standby_has_it_and_the_store_follows_a_failover() {
-    // Quark overrides the second setting.
-    let mut primary = Postgres::start("synchronous_standby_names = '*'\nsynchronous_commit = off").unwrap();
+    waits_for_the_standby("synchronous_commit = off").await;
+}
+
+#[tokio::test]
+async fn a_commit_waits_for_the_standby_also_if_the_server_skips_it_and_hides_its_warnings() {
+    waits_for_the_standby("synchronous_commit = local\nclient_min_messages = error").await;
+}
+
+async fn waits_for_the_standby(settings: &str) {
+    let mut primary = Postgres::start(&format!("synchronous_standby_names = '*'\n{settings}")).unwrap();
     let mut standby = primary.standby(free_port()).unwrap();
     assert!(refusal(&*store(&standby.url())).await.contains("is a read-only standby"));
     let (store, record) =
@@ -229,6 +237,7 @@ async fn a_commit_counts_only_once_the_standby_has_it_and_the_store_follows_a_fa
 async fn a_role_without_the_right_to_create_uses_the_tables_of_an_administrator() {
     let server = Postgres::start("").unwrap();
     server.sql(&format!("CREATE ROLE shop LOGIN PASSWORD '{PASSWORD}'")).unwrap();
+    server.sql("ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC").unwrap();
     let url = url_of(&server, &format!("shop:{PASSWORD}"));
     let error = silo("a", &url).await.err().unwrap();
     assert!(error.message().contains("how an administrator creates the tables"), "{error}");
@@ -241,6 +250,7 @@ async fn a_role_without_the_right_to_create_uses_the_tables_of_an_administrator(
     for grant in grants {
         let error = silo("a", &url).await.err().unwrap();
         assert!(error.message().contains("lists the rights"), "before {grant} {error}");
+        assert!(!grant.contains("EXECUTE") || error.message().contains("lacks the right EXECUTE"), "{error}");
         server.sql(grant).unwrap();
     }
     let silo = silo("a", &url).await.unwrap();
@@ -421,7 +431,7 @@ async fn readers_create_nothing_and_the_view_survives_any_state() {
     );
 }
 
-fn letter(to: &ActorKey, queue: &Queue) -> RowChange {
+pub(crate) fn letter(to: &ActorKey, queue: &Queue) -> RowChange {
     let (id, sent) = (MessageId::random(), SystemTime::UNIX_EPOCH);
     let message =
         StoredMessage { id, sender: queue.clone(), sent, body: "x".into(), progress: Progress::default() };

@@ -1,22 +1,18 @@
-//! Turns commits into the arguments of `quark.commit_3`, and its result into outcomes. `commit.sql` explains the numbers. No I/O.
+//! Turns commits into the arguments of `quark.commit_4`, and its verdicts into outcomes. `formats/4_commit.sql` declares the types
+//! whose fields are listed here. No I/O.
 
 use std::collections::{BTreeMap, HashSet};
-use std::sync::LazyLock;
-use std::time::SystemTime;
 
 use quark_core::Result;
-use quark_core::postgres::{Parameter, Row};
+use quark_core::postgres::{Parameter, PostgresError, Records, Row};
 
 use super::rows::{field, reminder_body, text};
 use crate::storage::commit::{Commit, Condition, Head, Outcome, RowChange, StateChange, expired};
-use crate::storage::queues::{MessageId, Progress, Queue};
+use crate::storage::items::{ItemWrite, Life};
+use crate::storage::queues::{Queue, StoredKey};
 use crate::storage::{ActorKey, ReminderChange, Tag, to_millis};
 
-pub(super) static COMMIT: LazyLock<String> = LazyLock::new(|| {
-    let places: Vec<_> =
-        (1..=Arguments::default().values(&"", &0).len()).map(|at| format!("${at}")).collect();
-    format!("SELECT * FROM quark.commit_3({})", places.join(","))
-});
+pub(super) const COMMIT: &str = "SELECT * FROM quark.commit_4($1, $2, $3, $4, $5, $6, $7, $8, $9)";
 
 /// What of an actor a commit compares or changes.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -29,7 +25,7 @@ enum Part<'a> {
 
 /// Returns the number of leading commits that one call can decide. The function checks all of them before it changes anything, so
 /// one that depends on an earlier one needs another call.
-pub(super) fn decidable(commits: &[Commit]) -> usize {
+pub(super) fn decidable(commits: &[&Commit]) -> usize {
     let mut changed = HashSet::new();
     for (at, commit) in commits.iter().enumerate() {
         let compared = commit.conditions.iter().filter_map(|condition| match condition {
@@ -55,35 +51,6 @@ pub(super) fn decidable(commits: &[Commit]) -> usize {
     commits.len()
 }
 
-/// Returns the time up to which the changes of a commit can check its conditions themselves; `None` if they cannot.
-fn hasty_until(commit: &Commit) -> Option<i64> {
-    commit.record.as_ref().filter(|change| change.state != StateChange::Delete)?.expects?;
-    let (mut keys, mut removed, mut appended) = (Vec::new(), Vec::new(), Vec::new());
-    for row in &commit.rows {
-        match row {
-            RowChange::Key(key) => keys.push(&key.name),
-            RowChange::Remove { queue, id } => removed.push((queue, id)),
-            RowChange::Append { to, message, .. } if *to == commit.actor => appended.push(&message.id),
-            RowChange::Update { .. } | RowChange::Clear { .. } | RowChange::Items(_) => return None,
-            RowChange::Append { .. } | RowChange::Reminder(_) => {}
-        }
-    }
-    let mut until = i64::MAX;
-    for condition in &commit.conditions {
-        // Each row checks one condition.
-        match condition {
-            Condition::Before(end) => until = until.min(to_millis(*end)),
-            Condition::KeyIsFree { name, .. } => _ = keys.remove(keys.iter().position(|key| *key == name)?),
-            Condition::Message { queue, id, .. } if !appended.contains(&id) => {
-                removed.remove(removed.iter().position(|row| *row == (queue, id))?);
-            }
-            Condition::Message { .. } | Condition::ReminderDue { .. } => return None,
-        }
-    }
-    // A key without a condition is expected to be there.
-    (keys.is_empty() && removed.is_empty()).then_some(until)
-}
-
 fn queue_of<'a>(commit: &'a Commit, row: &'a RowChange) -> Option<(&'a ActorKey, &'a Queue)> {
     match row {
         RowChange::Append { to, queue, .. } => Some((to, queue)),
@@ -94,236 +61,248 @@ fn queue_of<'a>(commit: &'a Commit, row: &'a RowChange) -> Option<(&'a ActorKey,
     }
 }
 
-/// Declares the arrays, in the order of the function's arguments.
-macro_rules! arguments {
-    ($($name:ident: $element:ty,)+) => {
-        #[derive(Default)]
-        pub(super) struct Arguments<'a> {
-            /// The place in the batch of each commit of the call.
-            order: Vec<usize>,
-            hasty_until: Option<i64>,
-            $($name: Vec<$element>,)+
-        }
+fn only_sends(commit: &Commit) -> bool {
+    commit.record.is_none()
+        && commit.conditions.is_empty()
+        && commit.rows.iter().all(|row| matches!(row, RowChange::Append { .. }))
+}
 
-        impl Arguments<'_> {
-            pub(super) fn values<'b>(&'b self, cluster: &'b &str, expires: &'b i64) -> Vec<&'b dyn Parameter> {
-                vec![cluster, expires, &self.hasty_until, $(&self.$name,)+]
+/// An actor that a batch locks. Of commits that are [`decidable`] together, one at most changes its record or its life.
+#[derive(Default)]
+struct Locked<'a> {
+    /// The place of the commit that changes its record.
+    commit: Option<usize>,
+    life: Option<&'a Life>,
+}
+
+/// Commits for one call.
+#[derive(Default)]
+pub(super) struct Batch<'a> {
+    commits: &'a [&'a Commit],
+    may_be_new: bool,
+    actors: Records,
+    conditions: Records,
+    keys: Records,
+    reminders: Records,
+    items: Records,
+    queues: Records,
+    /// For each actor, the place of the commit that changes its record.
+    commit_of_actor: Vec<Option<usize>>,
+    /// For each condition, the place of its commit, and its own place there.
+    origin_of_condition: Vec<(usize, usize)>,
+    /// For each queue, the places of the commits that append to it.
+    senders_of_queue: Vec<Vec<usize>>,
+}
+
+impl<'a> Batch<'a> {
+    /// The commits must be [`decidable`] together.
+    pub(super) fn new(commits: &'a [&'a Commit]) -> Self {
+        let mut batch = Self { commits, ..Self::default() };
+        // Sorted, because the server locks actors and queues in their order.
+        let mut actors = BTreeMap::<&ActorKey, Locked<'_>>::new();
+        let mut queues = BTreeMap::<_, (Records, Vec<usize>)>::new();
+        // A statement can set a row only once, so the last key of each name counts.
+        let mut keys = BTreeMap::new();
+        for (at, commit) in commits.iter().enumerate() {
+            let actor = &commit.actor;
+            if !only_sends(commit) {
+                let locked = actors.entry(actor).or_default();
+                locked.commit = commit.record.as_ref().map(|_| at).or(locked.commit);
             }
-        }
-    };
-}
-
-arguments! {
-    c_op: i32, c_locks: bool, c_type: &'a str, c_id: &'a str, c_part: i32, c_old: Option<i64>, c_tag: i64, c_silo: &'a str,
-    c_written: i64, c_encoding: Option<&'a str>, c_schema: Option<i64>, c_data: Option<&'a [u8]>, c_life: Option<i64>,
-    c_collections: Option<&'a [u8]>,
-    k_commit: i32, k_op: i32, k_name: &'a [u8], k_id: Option<Vec<u8>>, k_number: i64,
-    a_commit: i32, a_name: &'a [u8], a_ends: i64, a_body: &'a [u8],
-    r_commit: i32, r_op: i32, r_name: &'a [u8], r_time: i64, r_body: Vec<u8>,
-    q_type: &'a str, q_id: &'a str, q_part: i32, q_name: &'a [u8], q_for_turns: bool, q_changes: i32, q_only: Option<i32>,
-    m_commit: i32, m_op: i32, m_id: Option<Vec<u8>>, m_sender: Option<&'a [u8]>, m_sent: i64, m_version: i64, m_due: i64,
-    m_note: &'a [u8], m_body: &'a [u8], m_is_first: Option<bool>,
-}
-
-impl<'a> Arguments<'a> {
-    pub(super) fn new(commits: &'a [Commit]) -> Self {
-        let mut order: Vec<_> = (0..commits.len()).collect();
-        order.sort_by_key(|at| &commits[*at].actor);
-        let (mut all, mut places) = (Self::default(), vec![0; commits.len()]);
-        let mut locked = None;
-        for at in &order {
-            let commit = &commits[*at];
-            all.add_commit(commit);
-            let needs_lock = all.c_op.last() != Some(&0);
-            all.c_locks.push(needs_lock && locked.replace(&commit.actor) != Some(&commit.actor));
-            places[*at] = count(&all.c_op);
-        }
-        let mut queues = BTreeMap::<_, Vec<_>>::new();
-        for (commit, place) in commits.iter().zip(places) {
+            for (place, condition) in commit.conditions.iter().enumerate() {
+                batch.add_condition(actor, condition);
+                batch.origin_of_condition.push((at, place));
+            }
             for row in &commit.rows {
-                queue_of(commit, row)
-                    .into_iter()
-                    .for_each(|queue| queues.entry(queue).or_default().push((place, commit, row)));
+                match row {
+                    RowChange::Key(key) => drop(keys.insert((actor, &key.name), key)),
+                    RowChange::Reminder(change) => batch.add_reminder(actor, change),
+                    RowChange::Items(write) => {
+                        actors.entry(actor).or_default().life = Some(&write.life);
+                        batch.add_items(actor, write);
+                    }
+                    _ => {}
+                }
+                if let Some(queue) = queue_of(commit, row) {
+                    let (changes, senders) = queues.entry(queue).or_default();
+                    add_message_change(changes, row);
+                    senders.extend(matches!(row, RowChange::Append { .. }).then_some(at));
+                }
             }
         }
-        for ((actor, queue), changes) in queues {
-            changes.iter().for_each(|(place, commit, row)| all.add_queue_change(*place, commit, row));
-            all.q_only.push((changes.len() == 1).then(|| count(&all.m_op)));
-            all.q_type.push(&actor.actor_type);
-            all.q_id.push(&actor.actor_id);
-            all.q_part.push(actor.partition().into());
-            all.q_name.push(queue.name().as_bytes());
-            all.q_for_turns.push(queue.is_for_turns());
-            all.q_changes.push(count(&all.m_op));
+        actors.into_iter().for_each(|(actor, locked)| batch.add_actor(actor, &locked));
+        keys.into_iter().for_each(|((actor, _), key)| batch.add_key(actor, key));
+        for ((actor, queue), (changes, senders)) in queues {
+            batch.senders_of_queue.push(senders);
+            batch.add_queue(actor, queue, &changes);
         }
-        let hasty_until = commits.iter().map(hasty_until).min().flatten();
-        Self { order, hasty_until, ..all }
+        batch
     }
 
-    fn add_commit(&mut self, commit: &'a Commit) {
-        let record = commit.record.as_ref();
-        let only_sends = || {
-            commit.conditions.is_empty()
-                && commit.rows.iter().all(|row| matches!(row, RowChange::Append { .. }))
-        };
-        let (op, state) = match record.map(|change| &change.state) {
-            None => (i32::from(!only_sends()), None),
-            Some(StateChange::Keep) => (2, None),
-            Some(StateChange::Set { encoding, schema, data }) => (3, Some((encoding, schema, data))),
-            Some(StateChange::Delete) => (4, None),
-        };
-        self.c_op.push(op);
-        self.c_type.push(&commit.actor.actor_type);
-        self.c_id.push(&commit.actor.actor_id);
-        self.c_part.push(commit.actor.partition().into());
-        self.c_old.push(record.and_then(|change| change.expects).map(|tag| tag.0.cast_signed()));
-        self.c_tag.push(record.map_or(0, |change| change.tag.0.cast_signed()));
-        self.c_silo.push(record.map_or("", |change| &change.silo));
-        self.c_written.push(record.map_or(0, |change| to_millis(change.written)));
-        self.c_encoding.push(state.map(|(encoding, ..)| encoding.as_str()));
-        self.c_schema.push(state.map(|(_, schema, _)| (*schema).into()));
-        self.c_data.push(state.map(|(.., data)| &data[..]));
-        commit.conditions.iter().for_each(|condition| self.add_condition(condition));
-        commit.rows.iter().for_each(|row| self.add_row(row));
-        self.add_keys(commit);
-        let life = commit
-            .rows
-            .iter()
-            .find_map(|row| if let RowChange::Items(write) = row { Some(&write.life) } else { None });
-        self.c_life.push(life.map(|life| life.id.cast_signed()));
-        self.c_collections.push(life.map(|life| &life.index[..]));
+    /// Returns the values for [`COMMIT`].
+    pub(super) fn values<'b>(&'b self, cluster: &'b &str, expires: &'b i64) -> [&'b dyn Parameter; 9] {
+        let Self { may_be_new, actors, conditions, keys, reminders, items, queues, .. } = self;
+        [cluster, expires, may_be_new, actors, conditions, keys, reminders, items, queues]
     }
 
-    fn add_condition(&mut self, condition: &'a Condition) {
-        let (op, name, id, number) = match condition {
-            Condition::ReminderDue { name, due } => (0, name.as_str(), None, to_millis(*due)),
-            Condition::KeyIsFree { name, now } => (1, name.as_str(), None, to_millis(*now)),
-            Condition::Before(end) => (2, "", None, to_millis(*end)),
+    fn add_actor(&mut self, actor: &ActorKey, locked: &Locked<'_>) {
+        let record = locked.commit.and_then(|at| self.commits[at].record.as_ref());
+        let (action, state) = match record.map(|change| &change.state) {
+            None => ("lock", None),
+            Some(StateChange::Keep) => ("keep", None),
+            Some(StateChange::Set { encoding, schema, data }) => ("set", Some((encoding, schema, data))),
+            Some(StateChange::Delete) => ("delete", None),
+        };
+        let expected = record.and_then(|change| change.expects);
+        self.may_be_new |= expected.is_none();
+        self.commit_of_actor.push(locked.commit);
+        self.actors.push(&[
+            &actor.actor_type.as_str(),
+            &actor.actor_id.as_str(),
+            &action,
+            &expected.map(|tag| tag.0.cast_signed()),
+            &record.map(|change| change.tag.0.cast_signed()),
+            &record.map(|change| change.silo.as_str()),
+            &record.map(|change| to_millis(change.written)),
+            &state.map(|(encoding, ..)| encoding.as_str()),
+            &state.map(|(_, schema, _)| i64::from(*schema)),
+            &state.map(|(.., data)| &data[..]),
+            &locked.life.map(|life| life.id.cast_signed()),
+            &locked.life.map(|life| &life.index[..]),
+        ]);
+    }
+
+    fn add_condition(&mut self, actor: &ActorKey, condition: &Condition) {
+        let (kind, name, at, message) = match condition {
+            Condition::Before(end) => ("before", "", Some(*end), None),
+            Condition::ReminderDue { name, due } => ("reminder is due", name.as_str(), Some(*due), None),
+            Condition::KeyIsFree { name, now } => ("key is free", name.as_str(), Some(*now), None),
             Condition::Message { queue, id, version, is_first } => {
-                (3 + i32::from(*is_first), queue.name(), Some(bytes_of(id)), version.cast_signed())
+                let kind = if *is_first { "message is first" } else { "message is there" };
+                (kind, queue.name(), None, Some((id.0.to_be_bytes(), version.cast_signed())))
             }
         };
-        self.k_commit.push(count(&self.c_op));
-        self.k_op.push(op);
-        self.k_name.push(name.as_bytes());
-        self.k_id.push(id);
-        self.k_number.push(number);
+        self.conditions.push(&[
+            &actor.actor_type.as_str(),
+            &actor.actor_id.as_str(),
+            &i32::from(actor.partition()),
+            &kind,
+            &name.as_bytes(),
+            &at.map(to_millis),
+            &message.as_ref().map(|(id, _)| &id[..]),
+            &message.map(|(_, version)| version),
+        ]);
     }
 
-    /// Adds the last key of each name, because a statement can set a row only once.
-    fn add_keys(&mut self, commit: &'a Commit) {
-        let keys = commit.rows.iter().filter_map(|row| match row {
-            RowChange::Key(key) => Some((&key.name, key)),
-            _ => None,
-        });
-        for (name, key) in keys.collect::<BTreeMap<_, _>>() {
-            self.a_commit.push(count(&self.c_op));
-            self.a_name.push(name.as_bytes());
-            self.a_ends.push(to_millis(key.until));
-            self.a_body.push(&key.body);
+    fn add_key(&mut self, actor: &ActorKey, key: &StoredKey) {
+        let (of, id) = (actor.actor_type.as_str(), actor.actor_id.as_str());
+        self.keys.push(&[&of, &id, &key.name.as_bytes(), &to_millis(key.until), &&key.body[..]]);
+    }
+
+    fn add_reminder(&mut self, actor: &ActorKey, change: &ReminderChange) {
+        let (name, reminder) = match change {
+            ReminderChange::Set(reminder) => (&reminder.name, Some(reminder)),
+            ReminderChange::Cancel(name) => (name, None),
+        };
+        self.reminders.push(&[
+            &actor.actor_type.as_str(),
+            &actor.actor_id.as_str(),
+            &i32::from(actor.partition()),
+            &name.as_bytes(),
+            &reminder.map(|reminder| to_millis(reminder.due)),
+            &reminder.map(|reminder| !reminder.problem.is_empty()),
+            &reminder.map(reminder_body).as_deref(),
+        ]);
+    }
+
+    fn add_items(&mut self, actor: &ActorKey, write: &ItemWrite) {
+        let (of, id) = (actor.actor_type.as_str(), actor.actor_id.as_str());
+        let mut add = |action: &str, key: &[u8], value: Option<&[u8]>, high: Option<&[u8]>| {
+            self.items.push(&[&of, &id, &action, &key, &value, &high]);
+        };
+        for (key, value) in &write.items {
+            add(if value.is_some() { "put" } else { "remove" }, key, value.as_deref(), None);
+        }
+        for keys in &write.discards {
+            add("discard", &keys.start, None, Some(&keys.end));
         }
     }
 
-    fn add_row(&mut self, row: &'a RowChange) {
-        let mut add = |op, name: &'a [u8], time: Option<SystemTime>, body| {
-            self.r_commit.push(count(&self.c_op));
-            self.r_op.push(op);
-            self.r_name.push(name);
-            self.r_time.push(time.map_or(0, to_millis));
-            self.r_body.push(body);
-        };
-        match row {
-            RowChange::Reminder(ReminderChange::Set(reminder)) => {
-                let is_aside = !reminder.problem.is_empty();
-                add(
-                    i32::from(is_aside),
-                    reminder.name.as_bytes(),
-                    Some(reminder.due),
-                    reminder_body(reminder),
-                );
-            }
-            RowChange::Reminder(ReminderChange::Cancel(name)) => add(2, name.as_bytes(), None, Vec::new()),
-            RowChange::Items(write) => {
-                for (key, value) in &write.items {
-                    add(
-                        if value.is_some() { 4 } else { 5 },
-                        key,
-                        None,
-                        value.as_deref().unwrap_or_default().to_vec(),
-                    );
-                }
-                write.discards.iter().for_each(|keys| add(6, &keys.start, None, keys.end.to_vec()));
-            }
-            RowChange::Key(_)
-            | RowChange::Append { .. }
-            | RowChange::Update { .. }
-            | RowChange::Remove { .. }
-            | RowChange::Clear { .. } => {}
-        }
+    fn add_queue(&mut self, actor: &ActorKey, queue: &Queue, changes: &Records) {
+        self.queues.push(&[
+            &(self.senders_of_queue.len() as i32),
+            &actor.actor_type.as_str(),
+            &actor.actor_id.as_str(),
+            &i32::from(actor.partition()),
+            &queue.name().as_bytes(),
+            &queue.is_for_turns(),
+            changes,
+        ]);
     }
 
-    fn add_queue_change(&mut self, place: i32, commit: &Commit, row: &'a RowChange) {
-        let (op, id, sender, progress, message): (_, _, _, Option<&Progress>, _) = match row {
-            RowChange::Append { message, .. } => {
-                (0, Some(&message.id), Some(&message.sender), Some(&message.progress), Some(message))
-            }
-            RowChange::Update { id, progress, .. } => (1, Some(id), None, Some(progress), None),
-            RowChange::Remove { id, .. } => (2, Some(id), None, None, None),
-            RowChange::Clear { sender, .. } => (3, None, sender.as_ref(), None, None),
-            _ => return,
-        };
-        let needs = commit.conditions.iter().find_map(|condition| match (condition, row) {
-            (
-                Condition::Message { queue, id, version, is_first },
-                RowChange::Remove { queue: of, id: removed },
-            ) => (queue == of && id == removed).then_some((*version, *is_first)),
-            _ => None,
-        });
-        let version = progress.map(|progress| progress.version).or(needs.map(|(version, _)| version));
-        self.m_commit.push(place);
-        self.m_is_first.push(needs.map(|(_, is_first)| is_first));
-        self.m_op.push(op);
-        self.m_id.push(id.map(bytes_of));
-        self.m_sender.push(sender.map(|sender| sender.name().as_bytes()));
-        self.m_sent.push(message.map_or(0, |message| to_millis(message.sent)));
-        self.m_version.push(version.unwrap_or(0).cast_signed());
-        self.m_due.push(progress.map_or(0, |progress| to_millis(progress.due)));
-        self.m_note.push(progress.map_or(&[], |progress| &progress.note));
-        self.m_body.push(message.map_or(&[], |message| &message.body));
-    }
-
-    /// Returns the outcomes in the order of the batch.
-    pub(super) fn outcomes(&self, commits: &[Commit], verdicts: &[Row]) -> Result<Vec<Outcome>> {
-        let mut outcomes: Vec<_> = commits.iter().map(|commit| commit.stored(false)).collect();
+    /// Returns the outcomes in the order of the batch, of which one at least is there. A commit without one was left out because of
+    /// another, and must be sent again.
+    pub(super) fn outcomes(&self, verdicts: &[Row]) -> Result<Vec<Option<Outcome>>> {
+        let unreadable = || PostgresError::unreadable("verdict");
+        let mut outcomes = vec![None; self.commits.len()];
+        let (mut is_behind, mut is_stored) = (vec![false; self.commits.len()], false);
         for row in verdicts {
-            let nth = field::<i32>(row, 0)?;
-            let outcome = match field::<i32>(row, 1)? {
-                -3 => return Err(expired()),
-                -2 => Outcome::OtherTag(match field::<Option<i64>>(row, 2)? {
-                    Some(tag) => Some(Head {
-                        tag: Tag(tag.cast_unsigned()),
-                        silo: text(row, 3)?,
-                        has_state: field(row, 4)?,
-                    }),
-                    None => None,
-                }),
-                -4 | -1 => Outcome::Stored,
-                condition => {
-                    Outcome::Unmet(condition as usize - 1 - self.k_commit.partition_point(|of| *of < nth))
+            let nth = (field::<Option<i32>>(row, 1)?.unwrap_or(0) as usize).wrapping_sub(1);
+            let of_actor = || self.commit_of_actor.get(nth).copied().flatten().ok_or_else(unreadable);
+            match field(row, 0)? {
+                "stored" => is_stored = true,
+                "behind" => {
+                    let senders = self.senders_of_queue.get(nth).ok_or_else(unreadable)?;
+                    senders.iter().for_each(|at| is_behind[*at] = true);
                 }
-            };
-            if let Some(at) = self.order.get((nth as usize).wrapping_sub(1)) {
-                outcomes[*at] = outcome;
+                "expired" => return Err(expired()),
+                "stored before" => outcomes[of_actor()?] = Some(Outcome::Stored),
+                "other tag" => outcomes[of_actor()?] = Some(Outcome::OtherTag(head(row)?)),
+                // These come after the verdicts about tags, which count more.
+                "unmet" => {
+                    let (at, place) = self.origin_of_condition.get(nth).ok_or_else(unreadable)?;
+                    outcomes[*at].get_or_insert(Outcome::Unmet(*place));
+                }
+                _ => return Err(unreadable().into()),
             }
         }
-        Ok(outcomes)
+        match (is_stored, outcomes.iter().any(Option::is_some)) {
+            (true, false) => Ok(self
+                .commits
+                .iter()
+                .zip(is_behind)
+                .map(|(commit, is_behind)| Some(commit.stored(is_behind)))
+                .collect()),
+            (false, true) => Ok(outcomes),
+            _ => Err(unreadable().into()),
+        }
     }
 }
 
-fn count<T>(array: &[T]) -> i32 {
-    array.len().try_into().unwrap_or(i32::MAX)
+fn add_message_change(changes: &mut Records, row: &RowChange) {
+    let (action, id, sender, progress, message) = match row {
+        RowChange::Append { message, .. } => {
+            ("append", Some(message.id), Some(&message.sender), Some(&message.progress), Some(message))
+        }
+        RowChange::Update { id, progress, .. } => ("update", Some(*id), None, Some(progress), None),
+        RowChange::Remove { id, .. } => ("remove", Some(*id), None, None, None),
+        RowChange::Clear { sender, .. } => ("clear", None, sender.as_ref(), None, None),
+        RowChange::Key(_) | RowChange::Reminder(_) | RowChange::Items(_) => return,
+    };
+    changes.push(&[
+        &action,
+        &id.map(|id| id.0.to_be_bytes()).as_ref().map(|id| &id[..]),
+        &sender.map(|sender| sender.name().as_bytes()),
+        &message.map(|message| to_millis(message.sent)),
+        &progress.map(|progress| progress.version.cast_signed()),
+        &progress.map(|progress| to_millis(progress.due)),
+        &progress.map(|progress| &progress.note[..]),
+        &message.map(|message| &message.body[..]),
+    ]);
 }
 
-fn bytes_of(id: &MessageId) -> Vec<u8> {
-    id.0.to_be_bytes().into()
+/// Reads the columns `found_tag, found_silo, has_state` of a verdict.
+fn head(row: &Row) -> Result<Option<Head>> {
+    let Some(tag) = field::<Option<i64>>(row, 2)? else { return Ok(None) };
+    Ok(Some(Head { tag: Tag(tag.cast_unsigned()), silo: text(row, 3)?, has_state: field(row, 4)? }))
 }

@@ -1,37 +1,55 @@
-//! The connections of a store: one for reads, which are pipelined, and up to two for commits, so that one batch is decided while
+//! The connections of a store: one for reads, and up to two for commits, so that one batch is decided while
 //! the other waits for the disk.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use quark_core::postgres::{Parameter, PostgresDatabase, PostgresError, PostgresLink, Row};
-use quark_core::{PostgresCredentials, PostgresUrl, Result};
+use quark_core::postgres::{
+    Access, Installation, Parameter, PostgresDatabase, PostgresError, PostgresLink, Row,
+};
+use quark_core::{Error, PostgresUrl, Result};
 
 use super::STORE_PART;
-use crate::storage::KnownId;
+use crate::storage::{KnownId, StoreOptions, unavailable};
 
 /// The time limit of a statement. Above the 4 s for which a commit waits for a lock, and so low that a commit can be sent twice.
 const ANSWER_LIMIT: Duration = Duration::from_secs(8);
+/// The number of connections for commits.
+pub(super) const WRITERS: usize = 2;
 const EMPTIED: &str = "has lost the schema quark, and with it the states of actors; bring it back, or restart all silos to begin anew";
 
 pub(super) struct Links {
     reads: PostgresLink,
     /// Each with the number of its statements under way.
-    writes: [(PostgresLink, AtomicUsize); 2],
+    writes: [(PostgresLink, AtomicUsize); WRITERS],
+    /// Without the password, for errors.
+    url: String,
 }
 
 impl Links {
-    pub(super) fn new(url: &PostgresUrl, credentials: Option<PostgresCredentials>) -> Result<Self> {
+    pub(super) fn new(url: &PostgresUrl, options: StoreOptions) -> Result<Self> {
         let known = KnownId::default();
         let check_id = Box::new(move |id: Option<&str>| match id {
             Some(id) => known.check(id),
             None => known.get().map_or(Ok(()), |_| Err(EMPTIED.to_owned())),
         });
-        let database =
-            PostgresDatabase::new("storage", url, credentials, &STORE_PART, ANSWER_LIMIT, check_id)?;
-        let writes = [(); 2].map(|()| (PostgresLink::new(Arc::clone(&database), true), AtomicUsize::new(0)));
-        Ok(Self { reads: PostgresLink::new(database, false), writes })
+        let installation = Installation::new(&STORE_PART, ANSWER_LIMIT, check_id, options.may_update);
+        let database = PostgresDatabase::new("storage", url, options.postgres_credentials, installation)?;
+        let writes =
+            [(); WRITERS].map(|()| (PostgresLink::new(Arc::clone(&database), true), AtomicUsize::new(0)));
+        Ok(Self { reads: PostgresLink::new(database, false), writes, url: url.to_string() })
+    }
+
+    /// Adds the URL to an error.
+    pub(super) fn named(&self, error: &Error) -> Error {
+        self.unavailable(error.message())
+            .with_delivered(error.delivered())
+            .with_retryable(error.is_retryable())
+    }
+
+    pub(super) fn unavailable(&self, problem: &str) -> Error {
+        unavailable(&self.url, problem)
     }
 
     pub(super) fn reads(&self) -> &PostgresLink {
@@ -46,6 +64,7 @@ impl Links {
     /// Sends a statement once, on the connection that has less to do.
     pub(super) async fn write(
         &self,
+        access: Access,
         sql: &str,
         values: &[&dyn Parameter],
     ) -> std::result::Result<Vec<Row>, PostgresError> {
@@ -54,9 +73,9 @@ impl Links {
         let ((link, busy), (other, _)) = (&self.writes[at], &self.writes[1 - at]);
         let _busy = Busy::new(busy);
         match link.connect().await {
-            Ok(()) => link.write(sql, values).await,
+            Ok(()) => link.write(access, sql, values).await,
             // The server may only be out of connections.
-            Err(_) if other.is_open() => other.write(sql, values).await,
+            Err(_) if other.is_open() => other.write(access, sql, values).await,
             Err(error) => Err(error),
         }
     }

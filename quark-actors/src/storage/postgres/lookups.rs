@@ -1,76 +1,134 @@
-//! Reads of one kind that share a statement, because a statement costs the server several times as much as a read.
+//! The reads about one actor. Those of a kind that wait at the same time share a statement, because a connection has one statement
+//! under way, and a statement costs the server several times as much as a read.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::SystemTime;
 
-use quark_core::postgres::{Parameter, Row};
+use quark_core::postgres::{Parameter, PostgresError, Row};
 use quark_core::{Error, ErrorKind, Result, Text};
 
 use super::links::Links;
-use super::rows::field;
 use super::signed;
 use crate::storage::batches::Batches;
-use crate::storage::queues::PageSize;
-use crate::storage::{ActorKey, to_millis};
+use crate::storage::items::{PAGE_BYTES, Span};
+use crate::storage::queues::{PageSize, Queue};
+use crate::storage::{ActorKey, MAX_LIST_BYTES, to_millis};
 
 /// An array with one value for each question of a batch.
 type Column<'a> = Box<dyn Parameter + Send + 'a>;
 
 /// A question about an actor.
 pub(super) trait Lookup: Send + Sync + Sized + 'static {
-    /// Takes the cluster, the types and the ids of the actors, and the [`columns`](Self::columns). The last value of each row is the
-    /// place of its question.
+    /// Takes the cluster, the types and the ids of the actors, and the [`columns`](Self::columns). The column `nth` of each row is
+    /// the place of its question.
     const SQL: &str;
+    /// What an answer counts towards the size of a batch. The default is for small ones.
+    const BYTES: usize = 0;
 
-    fn actor(&self) -> &ActorKey;
-
-    fn columns(batch: &[Self]) -> Vec<Column<'_>>;
+    fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>>;
 }
 
-pub(super) struct KeyLookup(pub(super) ActorKey, pub(super) Text);
+pub(super) struct ActorLookup;
+
+impl Lookup for ActorLookup {
+    const SQL: &str =
+        "SELECT a.type, a.id, tag, silo, data, encoding, schema, written, life, collections, nth::int4
+        FROM unnest($2, $3) WITH ORDINALITY q (type, id, nth), quark.read_actor_1($1, q.type, q.id) a";
+
+    fn columns(_: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
+        Vec::new()
+    }
+}
+
+pub(super) struct ItemLookup(pub(super) Span);
+
+impl Lookup for ItemLookup {
+    const SQL: &str = "SELECT page.*, nth::int4
+        FROM unnest($2, $3, $4, $5, $6, $7, $8) WITH ORDINALITY q (type, id, low, high, is_reversed, most, room, nth),
+        quark.read_items_1($1, type, id, low, high, is_reversed, most, room) page";
+    const BYTES: usize = PAGE_BYTES / 16;
+
+    fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
+        vec![
+            column(batch, |(_, Self(span))| &span.keys.start[..]),
+            column(batch, |(_, Self(span))| &span.keys.end[..]),
+            column(batch, |(_, Self(span))| span.is_reversed),
+            column(batch, |(_, Self(span))| signed(span.most)),
+            column(batch, |_| signed(PAGE_BYTES)),
+        ]
+    }
+}
+
+pub(super) struct ReminderLookup(pub(super) Text);
+
+impl Lookup for ReminderLookup {
+    const SQL: &str =
+        "SELECT found.*, nth::int4 FROM unnest($2, $3, $4) WITH ORDINALITY q (type, id, name, nth), LATERAL (
+        SELECT type, id, name, due, body FROM quark.reminder
+        WHERE cluster = $1 AND type = q.type AND id = q.id AND key = quark.key_1(q.name) OFFSET 0) found";
+
+    fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
+        vec![column(batch, |(_, Self(name))| name.as_bytes())]
+    }
+}
+
+pub(super) struct KeyLookup(pub(super) Text);
 
 impl Lookup for KeyLookup {
     const SQL: &str = "SELECT * FROM quark.read_keys_2($1, $2, $3, $4)";
 
-    fn actor(&self) -> &ActorKey {
-        &self.0
-    }
-
-    fn columns(batch: &[Self]) -> Vec<Column<'_>> {
-        vec![column(batch, |Self(_, name)| name.as_bytes())]
+    fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
+        vec![column(batch, |(_, Self(name))| name.as_bytes())]
     }
 }
 
-/// Asks for the names of some keys.
-pub(super) struct NamesLookup(pub(super) ActorKey, pub(super) usize);
+/// Asks for the names of so many keys.
+pub(super) struct NamesLookup(pub(super) usize);
 
 impl Lookup for NamesLookup {
     const SQL: &str = "SELECT * FROM quark.read_key_names_3($1, $2, $3, $4)";
 
-    fn actor(&self) -> &ActorKey {
-        &self.0
-    }
-
-    fn columns(batch: &[Self]) -> Vec<Column<'_>> {
-        vec![column(batch, |Self(_, most)| signed(*most))]
+    fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
+        vec![column(batch, |(_, Self(most))| signed(*most))]
     }
 }
 
-pub(super) struct DueLookup(pub(super) ActorKey, pub(super) SystemTime, pub(super) PageSize);
+pub(super) struct DueLookup(pub(super) SystemTime, pub(super) PageSize);
 
 impl Lookup for DueLookup {
     const SQL: &str = "SELECT * FROM quark.read_due_2($1, $2, $3, $4, $5, $6, $7)";
 
-    fn actor(&self) -> &ActorKey {
-        &self.0
-    }
-
-    fn columns(batch: &[Self]) -> Vec<Column<'_>> {
+    fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
         vec![
-            column(batch, |Self(_, now, _)| to_millis(*now)),
-            column(batch, |Self(.., size)| signed(size.queues)),
-            column(batch, |Self(.., size)| signed(size.each)),
-            column(batch, |Self(.., size)| signed(size.bytes)),
+            column(batch, |(_, Self(now, _))| to_millis(*now)),
+            column(batch, |(_, Self(_, size))| signed(size.queues)),
+            column(batch, |(_, Self(_, size))| signed(size.each)),
+            column(batch, |(_, Self(_, size))| signed(size.bytes)),
+        ]
+    }
+}
+
+pub(super) struct QueueLookup {
+    pub(super) queue: Queue,
+    pub(super) after: u64,
+    pub(super) most: usize,
+}
+
+impl Lookup for QueueLookup {
+    const SQL: &str = "SELECT page.*, nth::int4
+        FROM unnest($2, $3, $4, $5, $6, $7, $8) WITH ORDINALITY q (type, id, part, name, after, most, room, nth),
+        quark.read_queue_1($1, type, id, part, name, after, most, room) page";
+    const BYTES: usize = PAGE_BYTES / 16;
+
+    fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
+        // The pages share the room, and each has one message at least.
+        let room = signed(MAX_LIST_BYTES / batch.len());
+        vec![
+            column(batch, |(actor, _)| i32::from(actor.partition())),
+            column(batch, |(_, lookup)| lookup.queue.name().as_bytes()),
+            column(batch, |(_, lookup)| signed(lookup.after)),
+            column(batch, |(_, lookup)| signed(lookup.most)),
+            column(batch, |_| room),
         ]
     }
 }
@@ -85,7 +143,7 @@ where
 pub(super) struct Lookups<L> {
     links: Arc<Links>,
     cluster: String,
-    batches: Mutex<Batches<L, Result<Vec<Row>>>>,
+    batches: Mutex<Batches<(ActorKey, L), Result<Vec<Row>>>>,
 }
 
 impl<L: Lookup> Lookups<L> {
@@ -94,8 +152,12 @@ impl<L: Lookup> Lookups<L> {
     }
 
     /// Returns the rows of one lookup. Its statement begins after this call, so it sees all that was stored before.
-    pub(super) async fn read(self: &Arc<Self>, lookup: L) -> Result<Vec<Row>> {
-        let (answered, needs_sender) = self.batches().add(lookup, 1);
+    pub(super) async fn read(self: &Arc<Self>, actor: ActorKey, lookup: L) -> Result<Vec<Row>> {
+        // The server refuses such a text, and would fail the whole batch for it. So it has no rows of this actor.
+        if actor.actor_type.contains('\0') || actor.actor_id.contains('\0') {
+            return Ok(Vec::new());
+        }
+        let (answered, needs_sender) = self.batches().add((actor, lookup), 1);
         if needs_sender {
             tokio::spawn(self.clone().send_waiting());
         }
@@ -106,7 +168,7 @@ impl<L: Lookup> Lookups<L> {
 
     async fn send_waiting(self: Arc<Self>) {
         loop {
-            let Some((batch, answers)) = self.batches().take(|_| 0) else { return };
+            let Some((batch, answers)) = self.batches().take(|_| L::BYTES) else { return };
             match self.send(&batch).await {
                 Ok(rows) => {
                     answers.into_iter().zip(rows).for_each(|(answer, rows)| drop(answer.send(Ok(rows))));
@@ -116,25 +178,24 @@ impl<L: Lookup> Lookups<L> {
         }
     }
 
-    async fn send(&self, batch: &[L]) -> Result<Vec<Vec<Row>>> {
+    async fn send(&self, batch: &[(ActorKey, L)]) -> Result<Vec<Vec<Row>>> {
         let mut columns: Vec<Column<'_>> = vec![
             Box::new(self.cluster.as_str()),
-            column(batch, |one| one.actor().actor_type.as_str()),
-            column(batch, |one| one.actor().actor_id.as_str()),
+            column(batch, |(actor, _)| actor.actor_type.as_str()),
+            column(batch, |(actor, _)| actor.actor_id.as_str()),
         ];
         columns.extend(L::columns(batch));
         let values: Vec<&dyn Parameter> = columns.iter().map(|column| &**column as _).collect();
         let mut found: Vec<_> = batch.iter().map(|_| Vec::new()).collect();
         for row in self.links.reads().read(L::SQL, &values).await? {
-            let nth = field::<i32>(&row, row.len() - 1)?;
-            if let Some(rows) = found.get_mut((nth as usize).wrapping_sub(1)) {
-                rows.push(row);
-            }
+            let nth: i32 = row.try_get("nth").map_err(PostgresError::from)?;
+            let rows = found.get_mut((nth as usize).wrapping_sub(1));
+            rows.ok_or_else(|| PostgresError::unreadable("answer"))?.push(row);
         }
         Ok(found)
     }
 
-    fn batches(&self) -> MutexGuard<'_, Batches<L, Result<Vec<Row>>>> {
+    fn batches(&self) -> MutexGuard<'_, Batches<(ActorKey, L), Result<Vec<Row>>>> {
         self.batches.lock().expect("no panic while locked")
     }
 }

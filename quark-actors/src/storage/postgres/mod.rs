@@ -1,6 +1,8 @@
-//! The store in PostgreSQL. `store.sql` has the tables, and `commit.sql` the function that decides about a batch of commits in one round trip.
+//! The store in PostgreSQL. `formats/4_commit.sql` explains the tables, and has the function that stores a batch of commits in one
+//! round trip.
 
 mod batch;
+mod commits;
 mod links;
 mod lookups;
 mod rows;
@@ -10,43 +12,52 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use quark_core::postgres::{Parameter, PostgresPart, Row};
-use quark_core::{BoxFuture, Delivered, Error, PostgresUrl, Result, Text};
+use quark_core::{BoxFuture, Delivered, PostgresUrl, Result, Text};
 
-use self::batch::{Arguments, COMMIT};
-use self::links::Links;
-use self::lookups::{DueLookup, KeyLookup, Lookups, NamesLookup};
+use self::commits::Commits;
+use self::links::{Links, WRITERS};
+use self::lookups::{
+    ActorLookup, DueLookup, ItemLookup, KeyLookup, Lookups, NamesLookup, QueueLookup, ReminderLookup,
+};
 use self::upkeep::Upkeep;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
-use super::items::{ItemPage, ItemStore, PAGE_BYTES, Span};
+use super::items::{ItemPage, ItemStore, Span};
 use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
-    StoreOptions, Tag, single_writes, to_millis, unavailable,
+    StoreOptions, Tag, single_writes,
 };
 
-/// The tables and functions of the store. They are frozen: a change is a new format, and a changed function gets a new name.
+/// The tables and functions of the store. The files are frozen: a change is a new format. Silos of format 3 use the same tables, with
+/// the functions of their own format.
 pub(super) static STORE_PART: PostgresPart = PostgresPart {
     name: "store",
-    steps: &[include_str!("store.sql"), include_str!("reads.sql"), include_str!("commit.sql")],
+    steps: &[
+        include_str!("formats/1_tables.sql"),
+        include_str!("formats/2_reads.sql"),
+        include_str!("formats/3_commit.sql"),
+        concat!(include_str!("formats/4_commit.sql"), "\n", include_str!("formats/4_upkeep.sql")),
+    ],
+    oldest: 3,
+    oldest_server: 14,
 };
 
-// The first value of each statement is the cluster. An empty type in a listing stands for all.
-const READ: &str = "SELECT type, id, tag, silo, data, encoding, schema, written, life, collections FROM quark.read_actor_1($1, $2, $3)";
+// The first value of each statement is the cluster. An empty type in a listing stands for all. The type only ends the listing:
+// with an equality, the index could not begin at the row after which it goes on.
 const LIST: &str = "SELECT * FROM (
     SELECT type, id, tag, silo, data, encoding, schema, written, life, collections,
         sum(octet_length(data)) OVER (ORDER BY type, id ROWS UNBOUNDED PRECEDING) - octet_length(data) AS before
-    FROM quark.actor WHERE cluster = $1 AND $2 IN ('', type) AND (type, id) > ($3, $4) AND data IS NOT NULL
+    FROM quark.actor WHERE cluster = $1 AND (type, id) > ($3, $4) AND ($2 = '' OR type <= $2) AND data IS NOT NULL
     ORDER BY type, id LIMIT $5) page WHERE before < $6 ORDER BY type, id";
 const LIST_KEYS: &str = "SELECT * FROM (
     SELECT type, id, name, ends, body, key,
         sum(octet_length(body)) OVER (ORDER BY type, id, key ROWS UNBOUNDED PRECEDING) - octet_length(body) AS before
     FROM quark.answer WHERE cluster = $1 AND (type, id, key) > ($2, $3, quark.key_1($4))
     ORDER BY type, id, key LIMIT $5) page WHERE before < $6 ORDER BY type, id, key";
-const LOAD_REMINDER: &str = "SELECT type, id, name, due, body FROM quark.reminder
-    WHERE cluster = $1 AND type = $2 AND id = $3 AND key = quark.key_1($4)";
 const NEXT_REMINDERS: &str = "SELECT * FROM quark.next_reminders_1($1, $2, $3)";
 const LIST_REMINDERS: &str = "SELECT type, id, name, due, body FROM quark.reminder
-    WHERE cluster = $1 AND $2 IN ('', type) AND (type, id, key) > ($3, $4, quark.key_1($5)) ORDER BY type, id, key LIMIT $6";
+    WHERE cluster = $1 AND (type, id, key) > ($3, $4, quark.key_1($5)) AND ($2 = '' OR type <= $2)
+    ORDER BY type, id, key LIMIT $6";
 const LIST_QUEUES: &str =
     "SELECT type, id, name, length, sent, due FROM quark.list_queues_1($1, $2, $3, $4, $5, $6, $7)";
 
@@ -55,32 +66,35 @@ pub(super) struct PostgresStore(Arc<Inner>);
 
 struct Inner {
     links: Arc<Links>,
+    commits: Arc<Commits>,
+    actors: Arc<Lookups<ActorLookup>>,
+    items: Arc<Lookups<ItemLookup>>,
+    reminders: Arc<Lookups<ReminderLookup>>,
     keys: Arc<Lookups<KeyLookup>>,
     names: Arc<Lookups<NamesLookup>>,
     due: Arc<Lookups<DueLookup>>,
+    queues: Arc<Lookups<QueueLookup>>,
     upkeep: Arc<Upkeep>,
-    /// Without the password, for errors.
-    url: String,
     cluster: String,
     max_state: usize,
 }
 
 impl PostgresStore {
     pub(super) fn new(url: &PostgresUrl, cluster: &str, options: StoreOptions) -> Result<Self> {
-        let links = Arc::new(Links::new(url, options.postgres_credentials)?);
-        let (keys, due) = (Lookups::new(links.clone(), cluster), Lookups::new(links.clone(), cluster));
-        let names = Lookups::new(links.clone(), cluster);
-        let (upkeep, url, cluster) =
-            (Arc::new(Upkeep::new(links.clone())), url.to_string(), cluster.to_owned());
+        let (max_state, links) = (options.max_state, Arc::new(Links::new(url, options)?));
         Ok(Self(Arc::new(Inner {
+            commits: Commits::new(links.clone(), cluster),
+            actors: Lookups::new(links.clone(), cluster),
+            items: Lookups::new(links.clone(), cluster),
+            reminders: Lookups::new(links.clone(), cluster),
+            keys: Lookups::new(links.clone(), cluster),
+            names: Lookups::new(links.clone(), cluster),
+            due: Lookups::new(links.clone(), cluster),
+            queues: Lookups::new(links.clone(), cluster),
+            upkeep: Arc::new(Upkeep::new(links.clone())),
+            cluster: cluster.to_owned(),
             links,
-            keys,
-            names,
-            due,
-            upkeep,
-            url,
-            cluster,
-            max_state: options.max_state,
+            max_state,
         })))
     }
 
@@ -90,56 +104,17 @@ impl PostgresStore {
         operation: impl FnOnce(Arc<Inner>) -> F,
     ) -> BoxFuture<'static, Result<T>> {
         let (store, operation) = (self.0.clone(), operation(self.0.clone()));
-        Box::pin(
-            async move { operation.await.map_err(|error| store.named(&error).with_delivered(Delivered::No)) },
-        )
+        Box::pin(async move {
+            operation.await.map_err(|error| store.links.named(&error).with_delivered(Delivered::No))
+        })
     }
 }
 
 impl Inner {
-    fn named(&self, error: &Error) -> Error {
-        unavailable(&self.url, error.message())
-            .with_delivered(error.delivered())
-            .with_retryable(error.is_retryable())
-    }
-
     async fn read(&self, sql: &str, values: &[&dyn Parameter]) -> Result<Vec<Row>> {
         let cluster = self.cluster.as_str();
         let values = [&[&cluster as &dyn Parameter], values].concat();
         Ok(self.links.reads().read(sql, &values).await?)
-    }
-
-    /// Runs a statement whose next values are the type and the id of an actor.
-    async fn read_of(&self, actor: &ActorKey, sql: &str, values: &[&dyn Parameter]) -> Result<Vec<Row>> {
-        let (of, id) = (actor.actor_type.as_str(), actor.actor_id.as_str());
-        self.read(sql, &[&[&of as &dyn Parameter, &id], values].concat()).await
-    }
-
-    async fn commit(&self, batch: &[Commit], expires: SystemTime) -> Vec<Result<Outcome>> {
-        self.upkeep.allow();
-        let (mut results, mut most) = (Vec::with_capacity(batch.len()), usize::MAX);
-        while results.len() < batch.len() {
-            let rest = &batch[results.len()..];
-            let commits = &rest[..batch::decidable(&rest[..rest.len().min(most)])];
-            let (arguments, cluster, expires) =
-                (Arguments::new(commits), self.cluster.as_str(), to_millis(expires));
-            match self.links.write(&COMMIT, &arguments.values(&cluster, &expires)).await {
-                Ok(verdicts) => match arguments.outcomes(commits, &verdicts) {
-                    Ok(outcomes) => results.extend(outcomes.into_iter().map(Ok)),
-                    Err(error) => results.resize(results.len() + commits.len(), Err(error)),
-                },
-                // One commit's value must not fail the others.
-                Err(error) if error.is_about_data() && commits.len() > 1 => most = commits.len() / 2,
-                Err(error) => {
-                    let (is_own, error) = (error.is_about_data(), self.named(&error.into()));
-                    results.resize(results.len() + commits.len(), Err(error.clone()));
-                    if !is_own {
-                        results.resize(batch.len(), Err(error.with_delivered(Delivered::No)));
-                    }
-                }
-            }
-        }
-        results
     }
 }
 
@@ -157,19 +132,20 @@ fn listed<'a>(actor_type: Option<&'a Text>, after: Option<&'a ActorKey>) -> [&'a
 impl CommitStore for PostgresStore {
     fn read(&self, actor: ActorKey) -> BoxFuture<'static, Result<Found>> {
         self.run(|store| async move {
-            store.read_of(&actor, READ, &[]).await?.first().map_or(Ok(Found::Nothing), rows::found)
+            store.actors.read(actor, ActorLookup).await?.first().map_or(Ok(Found::Nothing), rows::found)
         })
     }
 
     fn commit(&self, batch: Vec<Commit>, expires: SystemTime) -> BoxFuture<'static, Vec<Result<Outcome>>> {
         let store = self.0.clone();
         Box::pin(within_limit(batch, store.max_state, move |batch| async move {
-            store.commit(&batch, expires).await
+            store.upkeep.allow();
+            store.commits.send(batch, expires).await
         }))
     }
 
     fn batches_at_once(&self) -> Option<usize> {
-        Some(2)
+        Some(WRITERS)
     }
 
     fn queues(&self) -> Option<&dyn QueueStore> {
@@ -185,19 +161,15 @@ impl CommitStore for PostgresStore {
     }
 
     fn problem(&self) -> Option<String> {
-        self.0.upkeep.problem().as_ref().map(|problem| unavailable(&self.0.url, problem).message().to_owned())
+        self.0.upkeep.problem().map(|problem| self.0.links.unavailable(&problem).message().to_owned())
     }
 }
 
 impl ItemStore for PostgresStore {
     fn read_items(&self, actor: ActorKey, span: Span) -> BoxFuture<'static, Result<ItemPage>> {
         self.run(|store| async move {
-            let (low, high, most) = (&span.keys.start[..], &span.keys.end[..], signed(span.most));
-            let sql = "SELECT * FROM quark.read_items_1($1, $2, $3, $4, $5, $6, $7, $8)";
-            let page = store
-                .read_of(&actor, sql, &[&low, &high, &span.is_reversed, &most, &signed(PAGE_BYTES)])
-                .await?;
-            rows::items(&page, span.most)
+            let most = span.most;
+            rows::items(&store.items.read(actor, ItemLookup(span)).await?, most)
         })
     }
 }
@@ -205,7 +177,7 @@ impl ItemStore for PostgresStore {
 impl QueueStore for PostgresStore {
     fn load_key(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<StoredKey>>> {
         self.run(|store| async move {
-            let found = store.keys.read(KeyLookup(actor, name.clone())).await?;
+            let found = store.keys.read(actor, KeyLookup(name.clone())).await?;
             let key = |row| Ok(StoredKey { name, until: rows::time(row, 0)?, body: rows::bytes(row, 1)? });
             found.first().map(key).transpose()
         })
@@ -213,7 +185,7 @@ impl QueueStore for PostgresStore {
 
     fn key_names(&self, actor: ActorKey, most: usize) -> BoxFuture<'static, Result<Option<Vec<Text>>>> {
         self.run(move |store| async move {
-            let found = store.names.read(NamesLookup(actor, most)).await?;
+            let found = store.names.read(actor, NamesLookup(most)).await?;
             found.iter().map(|row| rows::name(row, 0)).collect::<Result<_>>().map(Some)
         })
     }
@@ -249,7 +221,7 @@ impl QueueStore for PostgresStore {
         size: PageSize,
     ) -> BoxFuture<'static, Result<DueMessages>> {
         self.run(move |store| async move {
-            rows::due_messages(&store.due.read(DueLookup(actor, now, size)).await?, now, size.queues)
+            rows::due_messages(&store.due.read(actor, DueLookup(now, size)).await?, now, size.queues)
         })
     }
 
@@ -261,12 +233,8 @@ impl QueueStore for PostgresStore {
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<(u64, StoredMessage)>>> {
         self.run(move |store| async move {
-            let (part, name, after) =
-                (i32::from(actor.partition()), queue.name().as_bytes(), signed(after.unwrap_or(0)));
-            let sql = "SELECT * FROM quark.read_queue_1($1, $2, $3, $4, $5, $6, $7, $8)";
-            let page = store
-                .read_of(&actor, sql, &[&part, &name, &after, &signed(most), &signed(MAX_LIST_BYTES)])
-                .await?;
+            let lookup = QueueLookup { queue: queue.clone(), after: after.unwrap_or(0), most };
+            let page = store.queues.read(actor, lookup).await?;
             page.iter()
                 .map(|row| Ok((rows::field::<i64>(row, 0)?.unsigned_abs(), rows::message(row, &queue)?)))
                 .collect()
@@ -376,12 +344,7 @@ impl ReminderStore for PostgresStore {
 
     fn load_reminder(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<Reminder>>> {
         self.run(|store| async move {
-            store
-                .read_of(&actor, LOAD_REMINDER, &[&name.as_bytes()])
-                .await?
-                .first()
-                .map(rows::reminder)
-                .transpose()
+            store.reminders.read(actor, ReminderLookup(name)).await?.first().map(rows::reminder).transpose()
         })
     }
 

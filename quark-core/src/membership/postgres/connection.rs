@@ -1,59 +1,57 @@
-//! One connection to PostgreSQL, on which statements are pipelined.
+//! One connection to PostgreSQL.
 //!
-//! 1. Statements have no names, and leave nothing in the session, so that a pooler may give each to another server process.
-//! 2. A statement is never cancelled: a commit that waits for its standby would report success. The connection is closed instead.
+//! 1. One statement is under way at a time, also if its caller has gone. PgBouncer before 1.21 gives the server to another client
+//!    in the middle of a statement that was sent behind another.
+//! 2. Statements have no names, and leave nothing in the session, so that a pooler may give each to another server process.
+//! 3. A statement without an answer in time ends the connection. It is also cancelled, because a server process that waits for a
+//!    lock does not notice that end. A durable write is not: it may wait for a standby, and others would then see it too early.
 
 use std::future::poll_fn;
-use std::pin::pin;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::future::join3;
+use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Mutex;
 use tokio::task::AbortHandle;
-use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{AsyncMessage, Client, Row};
+use tokio::time::timeout;
+use tokio_postgres::{AsyncMessage, CancelToken, Client, Row};
 
 use super::error::{Cause, PostgresError};
+use super::parameter::Parameter;
+use super::statement::Statement;
 
-/// A value for a statement.
-pub trait Parameter: Sync {
-    /// Returns the value with its type in SQL.
-    fn typed(&self) -> (&(dyn ToSql + Sync), Type);
-}
+/// The time limit of a request to cancel.
+const CANCEL_LIMIT: Duration = Duration::from_secs(3);
 
-macro_rules! parameters {
-    ($($rust:ty: $one:ident $many:ident,)+) => {$(
-        parameters!($rust, $one);
-        parameters!(Option<$rust>, $one);
-        parameters!(Vec<$rust>, $many);
-        parameters!(Vec<Option<$rust>>, $many);
-    )+};
-    ($rust:ty, $sql:ident) => {
-        impl Parameter for $rust {
-            fn typed(&self) -> (&(dyn ToSql + Sync), Type) {
-                (self, Type::$sql)
-            }
-        }
-    };
-}
+/// Sends a request to cancel to the server of a connection.
+pub(super) type Canceller = Box<dyn Fn(CancelToken) -> BoxFuture<'static, ()> + Send + Sync>;
 
-parameters! {
-    bool: BOOL BOOL_ARRAY,
-    i32: INT4 INT4_ARRAY,
-    i64: INT8 INT8_ARRAY,
-    &str: TEXT TEXT_ARRAY,
-    &[u8]: BYTEA BYTEA_ARRAY,
-    Vec<u8>: BYTEA BYTEA_ARRAY,
+/// What a statement does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Access {
+    /// It changes nothing.
+    Read,
+    /// It writes, and waits neither for the disk nor for a standby.
+    Write,
+    /// It writes, and waits for both.
+    DurableWrite,
 }
 
 pub(super) struct Connection {
+    shared: Arc<Shared>,
+    /// Locked while a statement is under way.
+    turn: Arc<Mutex<()>>,
+    /// The server's default is another level than READ COMMITTED. A single read is the same at each.
+    overrides_isolation: bool,
+}
+
+struct Shared {
     client: Client,
     driver: AbortHandle,
     /// Why the connection has ended.
     end: Arc<OnceLock<PostgresError>>,
-    /// Set if each statement needs a transaction around it. Locked so that nothing is sent between the three.
-    transaction: Option<Mutex<()>>,
+    canceller: OnceLock<Canceller>,
 }
 
 impl Connection {
@@ -78,74 +76,108 @@ impl Connection {
             };
             let _ = reason.set(error);
         });
-        Self { client, driver: driver.abort_handle(), end, transaction: None }
+        let shared =
+            Arc::new(Shared { client, driver: driver.abort_handle(), end, canceller: OnceLock::new() });
+        Self { shared, turn: Arc::default(), overrides_isolation: false }
     }
 
-    /// Makes statements run at READ COMMITTED on a server with another default.
+    pub(super) fn cancel_with(&self, canceller: Canceller) {
+        let _ = self.shared.canceller.set(canceller);
+    }
+
+    /// Makes writes run at READ COMMITTED on a server with another default.
     pub(super) fn override_isolation(&mut self) {
-        self.transaction = Some(Mutex::new(()));
+        self.overrides_isolation = true;
     }
 
     pub(super) fn is_open(&self) -> bool {
-        self.end.get().is_none() && !self.client.is_closed()
+        self.shared.end.get().is_none() && !self.shared.client.is_closed()
     }
 
-    pub(super) fn close(&self, reason: &PostgresError) {
-        let _ = self.end.set(reason.clone());
-        self.driver.abort();
-    }
-
-    /// Runs a statement as a transaction.
+    /// Runs a `SELECT` as a transaction. The time limit begins when it is sent.
     pub(super) async fn query(
         &self,
-        sql: &str,
+        access: Access,
+        select: &str,
         values: &[&dyn Parameter],
         limit: Duration,
     ) -> Result<Vec<Row>, PostgresError> {
-        let values: Vec<_> = values.iter().map(|value| value.typed()).collect();
-        let statement = self.client.query_typed(sql, &values);
-        let Some(order) = &self.transaction else { return self.within(limit, statement).await };
-        let begin = self.client.batch_execute("BEGIN ISOLATION LEVEL READ COMMITTED");
-        let mut all = pin!(join3(begin, statement, self.client.batch_execute("COMMIT")));
-        let all = poll_fn(|cx| {
-            let _order = order.lock().expect("no panic while locked");
-            all.as_mut()
-                .poll(cx)
-                .map(|(begun, rows, ended)| begun.and(rows).and_then(|rows| ended.map(|()| rows)))
-        });
-        self.within(limit, all).await
+        let (shared, statement) = (self.shared.clone(), Statement::new(select, values));
+        let needs_transaction = self.overrides_isolation && access != Access::Read;
+        let answer = async move {
+            match needs_transaction {
+                true => statement.run_read_committed(&shared.client).await,
+                false => statement.run(&shared.client).await,
+            }
+        };
+        self.in_turn(access, limit, Box::pin(answer)).await
     }
 
     /// Runs several statements. After an error, their transaction may be open, so the connection is closed.
-    pub(super) async fn run_script(&self, script: &str, limit: Duration) -> Result<(), PostgresError> {
-        self.within(limit, self.client.batch_execute(script)).await.inspect_err(|error| self.close(error))
+    pub(super) async fn run_script(&self, script: String, limit: Duration) -> Result<(), PostgresError> {
+        let shared = self.shared.clone();
+        let answer = async move {
+            let ended = shared.client.batch_execute(&script).await;
+            ended.map(|()| Vec::new()).map_err(|error| PostgresError::from(error).ending_connection())
+        };
+        self.in_turn(Access::DurableWrite, limit, Box::pin(answer)).await.map(drop)
     }
 
-    async fn within<T>(
+    async fn in_turn(
         &self,
+        access: Access,
         limit: Duration,
-        answer: impl Future<Output = Result<T, tokio_postgres::Error>>,
-    ) -> Result<T, PostgresError> {
-        let error = match tokio::time::timeout(limit, answer).await {
-            Ok(Ok(answer)) => return Ok(answer),
-            Ok(Err(error)) => match self.end.get().filter(|_| error.is_closed()) {
-                Some(end) => end.clone().in_doubt(true),
-                None => error.into(),
-            },
-            Err(_) => {
-                let problem =
-                    format!("no answer within {limit:?}; the server is slow or away, or waits for a standby");
-                PostgresError::new(Cause::Outage, problem).in_doubt(true)
-            }
-        };
-        if !matches!(error.cause(), Cause::Obstacle | Cause::Data) {
-            self.close(&error);
+        answer: BoxFuture<'static, Result<Vec<Row>, PostgresError>>,
+    ) -> Result<Vec<Row>, PostgresError> {
+        let (turn, shared) = (self.turn.clone().lock_owned().await, self.shared.clone());
+        if let Some(end) = shared.end.get() {
+            return Err(end.clone().in_doubt(false));
         }
-        Err(error)
+        let running = tokio::spawn(async move {
+            let _turn = turn;
+            match timeout(limit, answer).await {
+                Ok(answer) => answer.map_err(|error| shared.fail(error)),
+                Err(_) => Err(shared.give_up(access, limit)),
+            }
+        });
+        let cut_off = |_| Err(PostgresError::new(Cause::Outage, "the statement was cut off").in_doubt(true));
+        running.await.unwrap_or_else(cut_off)
     }
 }
 
-impl Drop for Connection {
+impl Shared {
+    /// Ends the connection if the error requires it. Returns the first cause.
+    fn fail(&self, error: PostgresError) -> PostgresError {
+        if error.leaves_connection_good() {
+            return error;
+        }
+        self.driver.abort();
+        match self.end.set(error.clone()) {
+            Err(_) if error.cause() == Cause::Disconnect => {
+                self.end.get_or_init(|| error).clone().in_doubt(true)
+            }
+            _ => error,
+        }
+    }
+
+    fn give_up(self: Arc<Self>, access: Access, limit: Duration) -> PostgresError {
+        let problem = format!(
+            "no answer within {limit:?}; the server is slow or away, or waits for a lock or a standby"
+        );
+        let error = PostgresError::new(Cause::Outage, problem).in_doubt(true);
+        let _ = self.end.set(error.clone());
+        tokio::spawn(async move {
+            if let Some(cancel) = self.canceller.get().filter(|_| access != Access::DurableWrite) {
+                // First, because a pooler forgets the server process of a client that has gone.
+                let _ = timeout(CANCEL_LIMIT, cancel(self.client.cancel_token())).await;
+            }
+            self.driver.abort();
+        });
+        error
+    }
+}
+
+impl Drop for Shared {
     /// Leaves the driver a moment to take leave of the server, which otherwise logs a lost client.
     fn drop(&mut self) {
         let driver = self.driver.clone();

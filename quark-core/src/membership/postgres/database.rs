@@ -4,16 +4,17 @@
 //! 2. Reads never create the part or change its format; they find nothing without it.
 //! 3. All connections lead to the server that the newest one has found, so that no read goes to a former primary.
 
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime};
 
 use tokio_postgres::Row;
 
-use super::connection::{Connection, Parameter};
+use super::connection::{Access, Connection};
 use super::dialer::Dialer;
 use super::error::{Cause, PostgresError};
-use super::part::PostgresPart;
+use super::installation::Installation;
+use super::parameter::Parameter;
 use crate::membership::url::postgres::Server;
 use crate::membership::{PostgresCredentials, PostgresUrl};
 use crate::types::error::Error;
@@ -27,28 +28,16 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 const DESCRIBE: &str = "SELECT pg_is_in_recovery(), current_setting('transaction_read_only') = 'on',
     current_setting('transaction_isolation') = 'read committed', current_setting('server_encoding'),
-    (extract(epoch FROM pg_postmaster_start_time()) * 1e6)::int8";
+    (extract(epoch FROM pg_postmaster_start_time()) * 1e6)::int8, current_setting('server_version_num')::int4 / 10000";
 /// Finds commits that were given up, and still wait for a standby. More of them would only use up the connections.
 const STALLED: &str =
     "SELECT FROM pg_stat_activity WHERE usename = current_user AND datname = current_database()
     AND wait_event = 'SyncRep' AND query_start < now() - interval '5 s' LIMIT 1";
-const HAS_FORMATS: &str = "SELECT FROM pg_tables WHERE schemaname = 'quark' AND tablename = 'format'";
-const FORMAT: &str = "SELECT format, id FROM quark.format WHERE part = $1";
-const LACKING_RIGHTS: &str =
-    "SELECT r, t FROM unnest($1) t, unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) r
-    WHERE NOT has_table_privilege(t, r)
-    UNION ALL SELECT 'USAGE', s FROM unnest($2) s WHERE NOT has_sequence_privilege(s, 'USAGE') LIMIT 1";
-
-/// Checks the id of a part, which is `None` if it does not exist.
-type IdCheck = Box<dyn Fn(Option<&str>) -> std::result::Result<(), String> + Send + Sync>;
 
 /// What the connections to a part have in common.
 pub struct PostgresDatabase {
     dialer: Dialer,
-    part: &'static PostgresPart,
-    /// The time limit of a statement.
-    limit: Duration,
-    check_id: IdCheck,
+    installation: Installation,
     /// The place in the URL of the server that was found last. It is tried first.
     last_server: AtomicUsize,
     /// The time at which that server was started, which tells it from others at the same address.
@@ -64,9 +53,7 @@ impl PostgresDatabase {
         argument: &str,
         url: &PostgresUrl,
         credentials: Option<PostgresCredentials>,
-        part: &'static PostgresPart,
-        limit: Duration,
-        check_id: IdCheck,
+        installation: Installation,
     ) -> std::result::Result<Arc<Self>, Error> {
         if credentials.is_some() && url.get("password").is_some() {
             return Err(Error::invalid(
@@ -78,7 +65,7 @@ impl PostgresDatabase {
         let invalid = |problem: String| Error::invalid(argument, url.to_string(), &problem);
         let dialer = Dialer::new(url.clone(), credentials).map_err(invalid)?;
         let (last_server, started) = Default::default();
-        Ok(Arc::new(Self { dialer, part, limit, check_id, last_server, started }))
+        Ok(Arc::new(Self { dialer, installation, last_server, started }))
     }
 
     /// Tries the servers one after another. One that is set to be read-only comes last.
@@ -113,7 +100,8 @@ impl PostgresDatabase {
     /// Also returns whether the session is read-only.
     async fn open(&self, server: &Server, awaits_standbys: bool) -> Result<(Session, bool)> {
         let mut connection = self.dialer.dial(server).await?;
-        let rows = connection.query(DESCRIBE, &[], self.limit).await?;
+        let limit = self.installation.limit();
+        let rows = connection.query(Access::Read, DESCRIBE, &[], limit).await?;
         let row = rows.first().ok_or_else(|| PostgresError::unreadable("description"))?;
         if row.try_get(0)? {
             return Err(PostgresError::new(
@@ -128,56 +116,29 @@ impl PostgresDatabase {
                 format!("the database has the encoding {encoding}, and UTF8 is needed"),
             ));
         }
-        if awaits_standbys && !connection.query(STALLED, &[], self.limit).await?.is_empty() {
-            let problem =
-                "commits wait for a synchronous standby that does not answer; see synchronous_standby_names";
-            return Err(PostgresError::new(Cause::Outage, problem));
+        let (version, oldest): (i32, _) = (row.try_get(5)?, self.installation.part().oldest_server);
+        if version < oldest {
+            let problem = format!("is PostgreSQL {version}, and {oldest} or later is needed");
+            return Err(PostgresError::new(Cause::Setup, problem));
+        }
+        if awaits_standbys {
+            let stalled = connection.query(Access::Read, STALLED, &[], limit).await;
+            if !stalled.or_else(PostgresError::unless_forbidden)?.is_empty() {
+                let problem = "commits wait for a synchronous standby that does not answer; see synchronous_standby_names";
+                return Err(PostgresError::new(Cause::Outage, problem));
+            }
         }
         if !row.try_get::<_, bool>(2)? {
             connection.override_isolation();
         }
-        Ok((
-            Session { connection, started: row.try_get(4)?, has_part: AtomicBool::new(false) },
-            row.try_get(1)?,
-        ))
-    }
-
-    /// Returns the id of the part, if it exists.
-    async fn find(&self, session: &Session) -> Result<Option<String>> {
-        let (connection, newest) = (&session.connection, self.part.format());
-        let mut rows = connection.query(HAS_FORMATS, &[], self.limit).await?;
-        if !rows.is_empty() {
-            rows = connection.query(FORMAT, &[&self.part.name], self.limit).await?;
-        }
-        let found =
-            rows.first().map(|row| Ok::<(i32, String), PostgresError>((row.try_get(0)?, row.try_get(1)?)));
-        let found = found.transpose()?;
-        let checked = match &found {
-            Some((format, _)) if *format > newest => Err(format!(
-                "has the format {format} of a later release of Quark, and this one reads up to {newest}; update this program"
-            )),
-            found => (self.check_id)(found.as_ref().map(|(_, id)| id.as_str())),
-        };
-        let is_current = found.as_ref().is_some_and(|(format, _)| *format == newest);
-        session.has_part.store(checked.is_ok() && is_current, Ordering::Relaxed);
-        checked.map(|()| found.map(|(_, id)| id)).map_err(|problem| PostgresError::new(Cause::Setup, problem))
-    }
-
-    async fn find_or_create(&self, session: &Session) -> Result<String> {
-        if let Some(id) = self.find(session).await?
-            && session.has_part.load(Ordering::Relaxed)
-        {
-            return Ok(id);
-        }
-        session.connection.run_script(&self.part.script(), self.limit).await?;
-        self.find(session).await?.ok_or_else(|| PostgresError::unreadable("table quark.format"))
+        Ok((Session { connection, started: row.try_get(4)?, format: AtomicI32::new(0) }, row.try_get(1)?))
     }
 }
 
 /// Joins the errors of several servers. The result is permanent only if all are.
 fn joined(mut errors: Vec<(usize, PostgresError)>, servers: &[Server]) -> PostgresError {
     errors.sort_by_key(|(at, _)| *at);
-    let is_permanent = errors.iter().all(|(_, error)| error.cause() == Cause::Setup);
+    let is_permanent = errors.iter().all(|(_, error)| error.is_permanent());
     let named = |(at, error): &(usize, PostgresError)| match servers {
         [_] => error.to_string(),
         _ => format!("{}: {error}", servers[*at]),
@@ -190,8 +151,28 @@ struct Session {
     connection: Connection,
     /// When its server was started.
     started: i64,
-    /// The part was found in the newest format, and has passed the checks.
-    has_part: AtomicBool,
+    /// The format in which the part has passed the checks, or 0.
+    format: AtomicI32,
+}
+
+impl Session {
+    fn format(&self) -> i32 {
+        self.format.load(Ordering::Relaxed)
+    }
+
+    async fn find(&self, installation: &Installation) -> Result<()> {
+        let found = installation.find(&self.connection).await;
+        let format = found.as_ref().ok().and_then(Option::as_ref).map_or(0, |found| found.format);
+        self.format.store(format, Ordering::Relaxed);
+        found.map(drop)
+    }
+
+    /// Returns the id of the part.
+    async fn find_or_create(&self, installation: &Installation) -> Result<String> {
+        let found = installation.find_or_create(&self.connection).await;
+        self.format.store(found.as_ref().map_or(0, |found| found.format), Ordering::Relaxed);
+        found.map(|found| found.id)
+    }
 }
 
 /// One connection to a part, which is opened again after it has failed.
@@ -229,7 +210,7 @@ impl PostgresLink {
     /// # Errors
     /// Those that the next statement will meet.
     pub async fn check(&self) -> Result<()> {
-        self.database.find(&*self.session().await?).await.map(drop)
+        self.session().await?.find(&self.database.installation).await
     }
 
     /// Creates or updates the part if necessary, checks the rights to write it, and returns its id.
@@ -238,20 +219,14 @@ impl PostgresLink {
     /// None is in doubt.
     pub async fn prepare(&self) -> Result<String> {
         let prepared = async {
-            let (session, PostgresDatabase { part, limit, .. }) = (self.session().await?, &*self.database);
-            let id = self.database.find_or_create(&session).await?;
-            let names = [part.names_of("TABLE"), part.names_of("SEQUENCE")];
-            let lacking = session.connection.query(LACKING_RIGHTS, &[&names[0], &names[1]], *limit).await?;
-            let Some(row) = lacking.first() else { return Ok(id) };
-            let (right, table): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);
-            let problem =
-                format!("the role lacks the right {right} on {table}; docs/POSTGRES.md lists the rights");
-            Err(PostgresError::new(Cause::Setup, problem))
+            let (session, installation) = (self.session().await?, &self.database.installation);
+            let id = session.find_or_create(installation).await?;
+            installation.check_rights(&session.connection).await.map(|()| id)
         };
         prepared.await.map_err(|error| error.in_doubt(false))
     }
 
-    /// Runs a statement that only reads the part.
+    /// Runs a `SELECT` that only reads. It has no rows if the part does not exist.
     ///
     /// # Errors
     /// None is in doubt.
@@ -271,14 +246,14 @@ impl PostgresLink {
     /// Tries twice if the connection has ended.
     async fn ask(&self, sql: &str, values: &[&dyn Parameter], needs_part: bool) -> Result<Vec<Row>> {
         let attempt = || async {
-            let session = self.session().await?;
-            if needs_part
-                && !session.has_part.load(Ordering::Relaxed)
-                && self.database.find(&session).await?.is_none()
-            {
-                return Ok(Vec::new());
+            let (session, installation) = (self.session().await?, &self.database.installation);
+            if needs_part && session.format() == 0 {
+                session.find(installation).await?;
+                if session.format() == 0 {
+                    return Ok(Vec::new());
+                }
             }
-            session.connection.query(sql, values, self.database.limit).await
+            session.connection.query(Access::Read, sql, values, installation.limit()).await
         };
         let rows = match attempt().await {
             Err(error) if error.cause() == Cause::Disconnect => attempt().await,
@@ -287,16 +262,16 @@ impl PostgresLink {
         rows.map_err(|error| error.in_doubt(false))
     }
 
-    /// Sends a statement once. Creates or updates the part first if necessary.
+    /// Sends a `SELECT` that writes, once. Creates or updates the part first if necessary.
     ///
     /// # Errors
     /// In doubt if the statement may have taken effect.
-    pub async fn write(&self, sql: &str, values: &[&dyn Parameter]) -> Result<Vec<Row>> {
-        let session = self.session().await?;
-        if !session.has_part.load(Ordering::Relaxed) {
-            self.database.find_or_create(&session).await.map_err(|error| error.in_doubt(false))?;
+    pub async fn write(&self, access: Access, sql: &str, values: &[&dyn Parameter]) -> Result<Vec<Row>> {
+        let (session, installation) = (self.session().await?, &self.database.installation);
+        if session.format() < installation.part().format() {
+            Box::pin(session.find_or_create(installation)).await.map_err(|error| error.in_doubt(false))?;
         }
-        session.connection.query(sql, values, self.database.limit).await
+        session.connection.query(access, sql, values, installation.limit()).await
     }
 
     async fn session(&self) -> Result<Arc<Session>> {

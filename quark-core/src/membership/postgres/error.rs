@@ -28,7 +28,9 @@ pub(super) enum Cause {
     Obstacle,
     /// The statement has a value that the server refuses.
     Data,
-    /// The password, the certificates, the rights or the tables are wrong.
+    /// The role lacks a right for the statement, and the connection is good.
+    Forbidden,
+    /// The password, the certificates or the tables are wrong.
     Setup,
 }
 
@@ -51,6 +53,36 @@ impl PostgresError {
         self.cause
     }
 
+    pub(super) fn leaves_connection_good(&self) -> bool {
+        !self.is_in_doubt && matches!(self.cause, Cause::Obstacle | Cause::Data | Cause::Forbidden)
+    }
+
+    /// Returns the same error with a cause after which the connection is closed.
+    pub(super) fn ending_connection(self) -> Self {
+        match self.cause {
+            Cause::Obstacle => Self { cause: Cause::Outage, ..self },
+            Cause::Data | Cause::Forbidden => Self { cause: Cause::Setup, ..self },
+            _ => self,
+        }
+    }
+
+    /// Returns true if only a person can mend it.
+    #[must_use]
+    pub fn is_permanent(&self) -> bool {
+        matches!(self.cause, Cause::Setup | Cause::Forbidden)
+    }
+
+    /// Returns true if the role lacks a right.
+    #[must_use]
+    pub fn is_forbidden(&self) -> bool {
+        self.cause == Cause::Forbidden
+    }
+
+    /// For a look at the server's own views, which may be hidden from the role: then it finds nothing.
+    pub(super) fn unless_forbidden<T>(self) -> Result<Vec<T>, Self> {
+        if self.is_forbidden() { Ok(Vec::new()) } else { Err(self) }
+    }
+
     pub(super) fn is_about_tls(&self) -> bool {
         self.message.starts_with(TLS_FAILED)
     }
@@ -66,7 +98,7 @@ impl PostgresError {
 impl From<PostgresError> for Error {
     fn from(error: PostgresError) -> Self {
         let delivered = if error.is_in_doubt { Delivered::Unknown } else { Delivered::No };
-        let may_pass = !error.is_in_doubt && !matches!(error.cause, Cause::Data | Cause::Setup);
+        let may_pass = !error.is_in_doubt && !error.is_permanent() && !error.is_about_data();
         Self::new(ErrorKind::StorageUnavailable, error.message)
             .with_delivered(delivered)
             .with_retryable(may_pass)
@@ -116,7 +148,7 @@ impl From<&DbError> for PostgresError {
             (_, "57014") => (Cause::Obstacle, ""),
             (_, "28P01") => (Cause::Setup, "; the user or the password is wrong"),
             (_, "42501") => (
-                Cause::Setup,
+                Cause::Forbidden,
                 "; docs/POSTGRES.md lists the rights, and how an administrator creates the tables",
             ),
             // PgBouncer has one code for all its errors.

@@ -14,7 +14,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::FromSql;
 
 use super::error::{Cause, PostgresError};
-use super::{MEMBERSHIP_PART, Parameter, PostgresDatabase, PostgresLink};
+use super::{Access, Installation, MEMBERSHIP_PART, Parameter, PostgresDatabase, PostgresLink};
 use crate::membership::failure_detector::SiloRow;
 use crate::membership::shared_rows::agent::{MAX_OVERDUE, VOTE_TTL};
 use crate::membership::shared_rows::change_log::{ChangeRecord, ChangeSet};
@@ -77,8 +77,8 @@ impl PostgresRows {
         durations: Arc<Durations>,
     ) -> Result<Self> {
         let (credentials, any_id) = (config.postgres_credentials.clone(), Box::new(|_: Option<&str>| Ok(())));
-        let database =
-            PostgresDatabase::new("membership", &url, credentials, &MEMBERSHIP_PART, ANSWER_LIMIT, any_id)?;
+        let installation = Installation::new(&MEMBERSHIP_PART, ANSWER_LIMIT, any_id, true);
+        let database = PostgresDatabase::new("membership", &url, credentials, installation)?;
         Ok(Self(Arc::new(Shared {
             url,
             link: PostgresLink::new(database, false),
@@ -94,25 +94,28 @@ impl PostgresRows {
     async fn run(
         &self,
         operation: &str,
-        is_write: bool,
+        access: Access,
         sql: &str,
         values: &[&dyn Parameter],
     ) -> StoreResult<Vec<Row>> {
         let (Shared { link, cluster, durations, .. }, began) = (&*self.0, Instant::now());
         let cluster = cluster.as_str();
         let values = [&[&cluster as &dyn Parameter], values].concat();
-        let rows = if is_write { link.write(sql, &values).await } else { link.read(sql, &values).await };
+        let rows = match access {
+            Access::Read => link.read(sql, &values).await,
+            _ => link.write(access, sql, &values).await,
+        };
         let error = rows.as_ref().err().map(|_| ErrorKind::MembershipUnavailable);
         durations.record("postgresql", operation, error, began.elapsed());
         Ok(rows?)
     }
 
     async fn read(&self, operation: &str, sql: &str, values: &[&dyn Parameter]) -> StoreResult<Vec<Row>> {
-        self.run(operation, false, sql, values).await
+        self.run(operation, Access::Read, sql, values).await
     }
 
     async fn write(&self, operation: &str, sql: &str, values: &[&dyn Parameter]) -> StoreResult<Vec<Row>> {
-        self.run(operation, true, sql, values).await
+        self.run(operation, Access::Write, sql, values).await
     }
 
     /// Returns the text of the row that has prevented the write, and whether this incarnation was there before.
@@ -187,8 +190,7 @@ fn texts(ids: &[SiloId]) -> Vec<&str> {
 
 impl From<PostgresError> for StoreError {
     fn from(error: PostgresError) -> Self {
-        Self::new(error.to_string(), error.cause() == Cause::Setup)
-            .with_disconnect(error.cause() == Cause::Disconnect)
+        Self::new(error.to_string(), error.is_permanent()).with_disconnect(error.cause() == Cause::Disconnect)
     }
 }
 
