@@ -1,13 +1,16 @@
 """The programs in ``dev/released/`` print a public interface as lines, called facts. A breaking change removes a fact;
 an addition does not."""
 
+import subprocess
 import sys
 from pathlib import Path
 from typing import Any, Callable, List, Set
 
 import pytest
+from support import ROOT, postgres_program
 
-sys.path.append(str(Path(__file__).parents[1] / "dev" / "released"))
+RELEASED = ROOT / "dev" / "released"
+sys.path.append(str(RELEASED))
 
 import headers
 import python
@@ -18,7 +21,7 @@ pytestmark = pytest.mark.one_python
 
 def of_python(source: str) -> Set[str]:
     found: Any = {"__name__": "quark.blocking"}
-    exec(source, found)
+    exec(compile(source, "", "exec", flags=python.AS_TEXT), found)
     return set(python.of_class("Silo", found["Silo"]))
 
 
@@ -33,7 +36,7 @@ def of_rust(source: str) -> Set[str]:
 
 
 SILO = "class Silo:\n    def __init__(self, silo_id, *, zone=None): self.silo_id = silo_id\n"
-CALL = SILO + "    def call(self, actor, method, payload=b'', *, timeout=None) -> bytes: ...\n"
+CALL = SILO + "    def call(self, actor, method, payload=b'', *, timeout=None) -> Reply: ...\n"
 PYTHON_BREAKS = {
     "a method is removed": SILO,
     "a parameter is renamed": CALL.replace("actor", "actor_id"),
@@ -42,7 +45,7 @@ PYTHON_BREAKS = {
     "a parameter becomes required": CALL.replace("timeout=None", "timeout"),
     "a new parameter is required": CALL.replace("*, zone", "*, port, zone"),
     "a parameter becomes keyword-only": CALL.replace("payload=b'', *,", "*, payload=b'',"),
-    "the return type changes": CALL.replace("-> bytes", "-> str"),
+    "the return type changes": CALL.replace("-> Reply", "-> str"),
     "a method becomes a coroutine": CALL.replace("def call", "async def call"),
     "an attribute is removed": CALL.replace("self.silo_id = silo_id", "..."),
 }
@@ -50,6 +53,7 @@ PYTHON_ADDITIONS = {
     "a new option": CALL.replace("timeout=None", "trace=None, timeout=None"),
     "a new method": CALL + "    def drain(self): ...\n",
     "a private base class": "class _Base: ...\n" + CALL.replace("Silo:", "Silo(_Base):"),
+    "a type from another module": CALL.replace("-> Reply", "-> '_values.replies.Reply'"),
 }
 
 HEADER = """
@@ -122,3 +126,30 @@ def test_a_breaking_change_removes_a_fact(of: Any, before: str, after: str) -> N
 def test_an_addition_removes_no_fact(of: Any, before: str, after: str) -> None:
     assert before != after
     assert of(before) <= of(after)
+
+
+def test_a_header_has_the_same_facts_when_it_is_split_into_files(tmp_path: Path, capsys: Any) -> None:
+    def printed(files: "dict[str, str]") -> Set[str]:
+        for name, source in files.items():
+            (tmp_path / name).write_text(source)
+        headers.main(tmp_path / "quark.hpp")
+        return set(capsys.readouterr().out.split("\n"))
+
+    (tmp_path / "parts").mkdir()
+    whole = printed({"quark.hpp": HEADER})
+    assert "quark::Change: left = 2" in whole
+    split = {
+        "quark.hpp": '#include "other.hpp"\n#include "parts/first.hpp"\n',
+        "other.hpp": "void other();\n",
+        "parts/first.hpp": '#ifndef FIRST\n#define FIRST\nnamespace quark { class Silo; }\n#include "second.hpp"\n#endif\n',
+        "parts/second.hpp": HEADER + "namespace quark { inline int Silo::handle() const { return 0; } }\n",
+    }
+    assert printed(split) == whole
+
+
+def test_the_views_in_postgresql_have_the_released_columns(postgres_url: str) -> None:
+    schema = subprocess.check_output([sys.executable, "-m", "quark", "schema"], text=True)
+    psql = [str(postgres_program("psql")), "--no-psqlrc", "-qtA", "--set=ON_ERROR_STOP=1", postgres_url]
+    today = subprocess.check_output(psql, input=schema + (RELEASED / "views.sql").read_text(), text=True)
+    released = set((RELEASED / "views.txt").read_text().splitlines())
+    assert released and released - set(today.splitlines()) == set()

@@ -2,27 +2,28 @@
 
 import argparse
 import re
+import runpy
 import sys
 from pathlib import Path
 from typing import Any, Iterator, List
+from unittest import mock
 
 from python import load
 
 
-class Asked(Exception):
-    """Carries the parser that was about to parse a command line."""
+class Asked(BaseException):
+    """Carries the parser that was about to parse a command line, past the command's handling of errors."""
 
 
 def parser_of(words: List[str]) -> Any:
     """Returns the parser that the command uses for these words."""
-    from quark._command import options
 
     def stop(parser: Any, *_: Any) -> None:
         raise Asked(parser)
 
-    options.Parser.parse_args = options.Parser.parse_intermixed_args = stop
     try:
-        options.parse(words)
+        with mock.patch.multiple(argparse.ArgumentParser, parse_args=stop, parse_intermixed_args=stop), mock.patch("sys.argv", ["quark", *words]):
+            runpy.run_module("quark", run_name="__main__")
     except Asked as asked:
         return asked.args[0]
 
@@ -36,6 +37,7 @@ def of_parser(command: str, arguments: List[Any]) -> Iterator[str]:
         yield from (f"{command} {name}{value}" for name in one.option_strings)
         if not one.option_strings and not one.required:
             yield f"{command} [{one.metavar}]"
+        yield from (" ".join([command, *one.option_strings[:1], choice]) for choice in one.choices or ())
         if one.default not in (None, False, 0, [], argparse.SUPPRESS):
             yield f"{command} {one.option_strings[0]} {one.default} (default)"
 

@@ -13,6 +13,9 @@ QUIET = re.compile(r"\b(?:inline|constexpr|noexcept|override|QUARK_HPP_BORROWED)
 #: Members of the actors' base that only the header itself calls.
 PLUMBING = re.compile(r"\b(?:ActorBase|turn|change|keep_problem)\(")
 TYPE = re.compile(r"(?:template <.*> )?(?:typedef )?(?:class|struct|union|enum class|enum) ?([\w<>]*)[^()]*")
+#: A forward declaration, and a method's definition outside of its class.
+ANNOUNCED = re.compile(r"(?:template <.*> )?(?:class|struct) \w+")
+DEFINED_APART = re.compile(r"[^(=]*\b[A-Z]\w*(?:<[^()]*>)?::~?\w+\(")
 
 
 def macros(source: str) -> Iterator[str]:
@@ -36,13 +39,13 @@ def tidy(text: str) -> str:
 
 
 def declarations(source: str) -> Iterator[Tuple[str, str, str]]:
-    """Yields the declarations of a scope, each as the text before, within and after its braces."""
+    """Yields the declarations of a scope, each as the text before, within and after its braces. Empty braces give a space."""
     head, place = "", 0
     while place < len(source):
         end = closing(source, place) if source[place] in "({" else place + 1
         if source[place] == "{":
             semicolon = source.find(";", end) if TYPE.fullmatch(tidy(head)) or head.rstrip().endswith("=") else end
-            yield tidy(head), source[place + 1 : end - 1], tidy(source[end:semicolon])
+            yield tidy(head), source[place + 1 : end - 1] or " ", tidy(source[end:semicolon])
             head, end = "", max(end, semicolon)
         elif source[place] == ";":
             if head.strip():
@@ -94,6 +97,8 @@ def facts(source: str, scope: str = "") -> Iterator[str]:
             yield from facts(body, head.partition("namespace ")[2])
         elif not is_public or head.startswith("friend") or head.endswith("= delete"):
             continue
+        elif not body and ANNOUNCED.fullmatch(head) or DEFINED_APART.match(head):
+            continue  # These only repeat a declaration, and depend on the order of the files.
         elif head.startswith("enum"):
             yield shown + head
             yield from (f"{scope}::{kind[1]}: {one}" for one in parameters(tidy(body)))
@@ -109,19 +114,32 @@ def facts(source: str, scope: str = "") -> Iterator[str]:
 
 
 def inherited(detail: str, scope: str) -> Iterator[str]:
-    """Yields what actors inherit from their base in the namespace `detail`."""
+    """Yields what actors, logs and maps inherit from their bases in the namespace `detail`."""
     for head, body, _ in declarations(detail):
         if head == "class ActorBase":
             protected = body.partition("protected:")[2].partition("private:")[0]
             yield from (fact for fact in facts(protected, f"{scope}::Actor") if not PLUMBING.search(fact))
+        elif head.endswith("class Collection"):
+            yield from facts(body.partition("public:")[2].partition("protected:")[0], f"{scope}::Log and Map")
+
+
+def with_parts(header: Path) -> str:
+    """Returns a header with the files that it includes from folders. Their guards are left out: programs do not include them."""
+    files, source = [header.resolve()], ""
+    for file in files:
+        text = file.read_text()
+        source += text if file == files[0] else re.sub(r"^#ifndef (\w+)\n#define \1\n", "", text, flags=re.MULTILINE)
+        for name in re.findall(r'^#include "(.+)"', text, re.MULTILINE):
+            part = next(place.resolve() for place in (file.parent / name, header.parent / name) if place.exists())
+            if part.parent != files[0].parent and part not in files:
+                files.append(part)
+    return source
 
 
 def main(header: Path) -> None:
-    # The folder with the name of a header has its parts.
-    files = [header, *sorted(header.with_suffix("").glob("*.hpp"))]
     # Strips comments but skips literals, which may contain `//`, as URLs do.
     pattern = re.compile(r"""("(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])')|/\*.*?\*/|//[^\n]*""", re.DOTALL)
-    source = pattern.sub(lambda found: found[1] or " ", "".join(file.read_text() for file in files))
+    source = pattern.sub(lambda found: found[1] or " ", with_parts(header))
     source = source.replace("\\\n", " ")
     print("\n".join(macros(source)))
     print("\n".join(facts(re.sub(r"^[ \t]*#.*", "", source, flags=re.MULTILINE))))

@@ -11,6 +11,7 @@ import enum
 import importlib
 import inspect
 import os
+import re
 import sys
 import types
 from importlib.machinery import FileFinder, SourceFileLoader
@@ -27,6 +28,10 @@ class Common:
 
 #: Members that every class has, that no program relies on, or that only some Python versions add.
 COMMON = {*dir(Common), "__annotations__", "__del__", "__match_args__", "__replace__"}
+#: Public classes whose objects only Quark creates.
+NOT_CONSTRUCTED = {"quark.Enqueued", "quark.Entries", "quark.States"}
+#: Classes that programs get from public members, such as `Log.blocking`, but cannot import.
+RESULTS = ("AsyncParts", "BlockingParts", "BlockingLog", "BlockingMap")
 
 
 class Loader(SourceFileLoader):
@@ -73,11 +78,18 @@ def of_module(module: Any) -> Iterator[str]:
     for name in module.__all__:
         shown, value = f"{module.__name__}.{name}", getattr(module, name)
         if isinstance(value, type):
-            yield from of_class(shown, value)
+            yield from of_class(shown, value, shown not in NOT_CONSTRUCTED)
         elif callable(value):
             yield from of_callable(shown, value)
         else:
             yield shown
+
+
+def type_of(annotation: Any) -> str:
+    """Returns a type without what changes when its definition moves: quotes, modules and a leading underscore."""
+    if annotation is inspect.Signature.empty:
+        return "Any"
+    return re.sub(r"""['"]|\b[a-z_]\w*\.|\b_(?=[A-Z])""", "", str(annotation))
 
 
 def of_callable(name: str, function: Any) -> Iterator[str]:
@@ -95,10 +107,10 @@ def of_callable(name: str, function: Any) -> Iterator[str]:
             yield f"{name}({shown})" if one.kind in several else f"{name}({place}: {shown})"
     if not isinstance(function, type):
         awaited = "await " if inspect.iscoroutinefunction(function) else ""
-        yield f"{awaited}{name}() -> {signature.return_annotation}"
+        yield f"{awaited}{name}() -> {type_of(signature.return_annotation)}"
 
 
-def of_class(name: str, kind: type) -> Iterator[str]:
+def of_class(name: str, kind: type, is_constructed: bool = True) -> Iterator[str]:
     """Yields a class, with the members that it inherits from bases that are not public."""
     for base in kind.__bases__:
         if base is not object and not is_hidden(base):
@@ -112,10 +124,10 @@ def of_class(name: str, kind: type) -> Iterator[str]:
         if one is kind or is_hidden(one):
             annotations.update(one.__dict__.get("__annotations__", {}))
             members.update(vars(one))
-    if "__init__" in members or "__new__" in members:
+    if is_constructed and ("__init__" in members or "__new__" in members):
         yield from of_callable(name, kind)
         yield from (f"{name}.{attribute}" for attribute in set_by(members.get("__init__")))
-    yield from (f"{name}.{attribute}: {text}" for attribute, text in annotations.items() if attribute[0] != "_")
+    yield from (f"{name}.{attribute}: {type_of(text)}" for attribute, text in annotations.items() if attribute[0] != "_")
     for attribute, value in members.items():
         shown = f"{name}.{attribute}"
         if attribute in annotations or attribute in COMMON or "dataclass" in attribute:
@@ -125,7 +137,7 @@ def of_class(name: str, kind: type) -> Iterator[str]:
         elif attribute.startswith("_"):
             continue
         elif isinstance(value, property):
-            yield f"{shown}: {inspect.signature(value.fget).return_annotation}"  # type: ignore[arg-type]
+            yield f"{shown}: {type_of(inspect.signature(value.fget).return_annotation)}"  # type: ignore[arg-type]
         elif callable(getattr(kind, attribute)):
             yield from of_callable(shown, getattr(kind, attribute))
 
@@ -141,10 +153,19 @@ def set_by(constructor: Any) -> Iterator[str]:
     yield from (one.argval for one in steps if one.opname == "STORE_ATTR" and not one.argval.startswith("_"))
 
 
+def of_result(name: str) -> Iterator[str]:
+    """Yields a class that no module exports, wherever it is defined."""
+    modules = [module for known, module in sys.modules.items() if known.startswith("quark.")]
+    [kind] = {vars(module)[name] for module in modules if name in vars(module)}
+    return of_class(name, kind, is_constructed=False)
+
+
 def main(tree: Path) -> None:
     load(tree)
     for name in ("quark", "quark.blocking", "quark.testing", "quark.storage", "quark.otel", "quark.prometheus"):
         print("\n".join(of_module(importlib.import_module(name))))
+    for name in RESULTS:
+        print("\n".join(of_result(name)))
 
 
 if __name__ == "__main__":

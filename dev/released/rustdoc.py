@@ -13,6 +13,8 @@ from typing import Dict, Iterator, List, Tuple
 from headers import closing, parameters
 
 SKIPPED = ["quark_core", "host"]
+#: Hidden items of quark_core. rustdoc shows them all the same where quark_actors exports that crate's items.
+HIDDEN = ("quark_actors::postgres::", "quark_actors::variable_text")
 #: Compiler traits that programs do not name, and negative implementations.
 UNNAMED = re.compile(r"impl(<.*?>)? (!\w+|Freeze|RefUnwindSafe|StructuralPartialEq|UnsafeUnpin|UnwindSafe) for ")
 
@@ -94,7 +96,9 @@ def main(folder: Path) -> None:
     for link in re.findall(r'<li><a href="([^"]+\.html)"', (folder / "all.html").read_text()):
         *module, page = link.split("/")
         name = "::".join([folder.name, *module, page.split(".")[1]])
-        if folder.name != "quark_core" and module[:1] != ["host"] and (folder.parent / "quark_core" / link).exists():
+        if name.startswith(HIDDEN):
+            continue
+        if folder.name == "quark_actors" and module[:1] != ["host"] and (folder.parent / "quark_core" / link).exists():
             print(f"{name}: as in quark_core")
         elif [folder.name, *module[:1]] != SKIPPED:
             print("\n".join(of_page(name, Page((folder / link).read_text()))))

@@ -189,6 +189,7 @@ fn cmake_accepts_only_compatible_versions() {
     for (wanted, found) in [
         (version, true),
         (major_minor, true),
+        ("0.1", true),
         ("", true),
         (&format!("{version} EXACT"), true),
         (&format!("{major_minor}.99"), false),

@@ -122,14 +122,12 @@ fn abi(header: &str) -> Result<u32> {
 
 /// Fills in a template. Fails if it contains an unknown placeholder.
 fn filled(template: &str, version: &str, abi: u32) -> Result<String> {
-    let mut numbers = version.split('.');
     let manifest = read(&root().join("Cargo.toml"))?;
     let description =
         manifest.lines().find_map(|line| line.strip_prefix("description = \"")?.strip_suffix('"'));
     let text = [
         ("@VERSION@", version),
-        ("@MAJOR@", numbers.next().unwrap_or_default()),
-        ("@MINOR@", numbers.next().unwrap_or_default()),
+        ("@MAJOR@", version.split('.').next().unwrap_or_default()),
         ("@ABI@", &abi.to_string()),
         ("@DESCRIPTION@", description.unwrap_or_default()),
         ("@POINTER_BYTES@", &size_of::<usize>().to_string()),
@@ -171,8 +169,8 @@ mod tests {
 
     #[test]
     fn a_template_is_filled_or_refused() {
-        let text = filled("@MAJOR@.@MINOR@ of @VERSION@, @ABI@", "4.5.6", 7).unwrap();
-        assert_eq!(text, "4.5 of 4.5.6, 7");
+        let text = filled("@MAJOR@ of @VERSION@, @ABI@", "4.5.6", 7).unwrap();
+        assert_eq!(text, "4 of 4.5.6, 7");
         let failure = filled("x\n@NOBODY@ knows\ny", "4.5.6", 7).unwrap_err().to_string();
         assert!(failure.contains("@NOBODY@ knows"), "{failure}");
     }

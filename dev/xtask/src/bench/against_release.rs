@@ -13,9 +13,11 @@ use super::results::median;
 use super::selection::Selection;
 use super::stores::Stores;
 use super::{background_load, machine};
-use crate::earlier_commit::{Earlier, release};
+use crate::earlier_commit::Earlier;
 use crate::process::{self, Failure, Result, root};
 
+/// The last release without messages, keys and collections. The paths and arguments below are those of its benchmark.
+const RELEASE: &str = "deb2cf3b6292626437d1b643b8eb24116d3025ea";
 /// Rounds are short, so that the speed of the machine hardly changes within one.
 const SECONDS: f64 = 0.4;
 
@@ -45,7 +47,7 @@ pub(super) fn run(build: &Build, selection: &Selection, quick: bool) -> Result<(
         return Err(selection.nothing_found());
     }
     let cases: Vec<_> = chosen.iter().map(|(case, _)| *case).collect();
-    let earlier = Earlier::of(&release()?)?;
+    let earlier = Earlier::of(RELEASE)?;
     let (current, stores) = (Programs::build(build, &cases)?, Stores::start(&cases)?);
     let ready =
         cases.iter().map(|case| Ok((of_release(&earlier, case)?, on_current(&earlier, build, case)?)));
