@@ -12,6 +12,7 @@ mod messages;
 mod postgres;
 mod postgres_answers;
 mod postgres_beside_others;
+mod postgres_logins;
 mod redis_faults;
 mod redis_forms;
 mod redis_relay;

@@ -11,12 +11,12 @@ pub(super) struct DerElement<'a> {
 pub(super) const INTEGER: u8 = 0x02;
 pub(super) const OID: u8 = 0x06;
 pub(super) const SEQUENCE: u8 = 0x30;
-const BOOLEAN: u8 = 0x01;
+pub(super) const BOOLEAN: u8 = 0x01;
 pub(super) const BIT_STRING: u8 = 0x03;
-const VERSION: u8 = 0xA0;
-const EXTENSIONS: u8 = 0xA3;
+pub(super) const VERSION: u8 = 0xA0;
+pub(super) const EXTENSIONS: u8 = 0xA3;
 
-const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1D, 0x13];
+pub(super) const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1D, 0x13];
 const SUBJECT_KEY_IDENTIFIER: &[u8] = &[0x55, 0x1D, 0x0E];
 
 /// Iterates over consecutive elements, up to the end or the first invalid one.

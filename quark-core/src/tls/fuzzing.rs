@@ -11,6 +11,8 @@ pub(crate) fn pem_file(bytes: &[u8]) {
     const SECRET: &str = "s3cReT";
     let path = Path::new("file");
     let _ = Subject::of(bytes).and_then(|subject| subject.unusable_key(4096));
+    #[cfg(feature = "postgres")]
+    super::postgres::read_any_certificate(bytes);
     let middle = bytes.len() / 2;
     for file in [bytes.to_vec(), [&bytes[..middle], SECRET.as_bytes(), &bytes[middle..]].concat()] {
         let problems = [pem::certificates(path, &file).err(), pem::private_key(path, &file).err()];

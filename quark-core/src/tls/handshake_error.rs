@@ -96,7 +96,9 @@ pub(super) fn text(error: &TlsError) -> String {
         TlsError::PeerIncompatible(
             PeerIncompatible::ServerDoesNotSupportTls12Or13
             | PeerIncompatible::SupportedVersionsExtensionRequired
+            | PeerIncompatible::ServerTlsVersionIsDisabledByOurConfig
             | PeerIncompatible::Tls12NotOffered
+            | PeerIncompatible::Tls12NotOfferedOrEnabled
             | PeerIncompatible::Tls13RequiredForQuic,
         ) => "the peer does not speak TLS 1.3".to_owned(),
         other => format!("TLS: {other}"),
@@ -136,7 +138,7 @@ fn unacceptable(details: &str) -> String {
     format!("the peer's certificate cannot be accepted: {reason}")
 }
 
-fn date(time: UnixTime) -> String {
+pub(super) fn date(time: UnixTime) -> String {
     let time =
         i64::try_from(time.as_secs()).ok().and_then(|time| OffsetDateTime::from_unix_timestamp(time).ok());
     let time = time.and_then(|time| time.format(&Rfc3339).ok()).unwrap_or_else(|| "?".to_owned());

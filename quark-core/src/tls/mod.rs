@@ -16,7 +16,7 @@ mod option_files;
 mod peer_verification;
 pub mod pem;
 #[cfg(feature = "postgres")]
-mod postgres_tls;
+mod postgres;
 #[cfg(feature = "http3")]
 mod quic;
 #[cfg(feature = "redis")]
@@ -24,6 +24,8 @@ mod redis_tls;
 #[cfg(any(feature = "redis", feature = "postgres"))]
 mod system_authorities;
 mod tcp;
+#[cfg(test)]
+mod version_tests;
 
 use std::path::{Path, PathBuf};
 
@@ -31,7 +33,7 @@ pub(crate) use self::handshake_error::{HandshakeError, is_alert, tls_error};
 pub use self::identity::Identity;
 pub(crate) use self::loaded_certificates::{Credentials, CredentialsConfig, SERVER_NAME};
 #[cfg(feature = "postgres")]
-pub(crate) use self::postgres_tls::{PostgresTls, PostgresTlsStream, Trust};
+pub(crate) use self::postgres::{PostgresTls, PostgresTlsOptions, Trust, postgres_tls_problem};
 #[cfg(feature = "redis")]
 pub(crate) use self::redis_tls::HostnameConnector;
 pub(crate) use tokio_rustls::TlsStream;

@@ -54,6 +54,24 @@ pub fn certificates(path: &Path, file: &[u8]) -> Result<Vec<Certificate>, String
     if found.is_empty() { Err(not_found("certificate", path, file, other)) } else { Ok(found) }
 }
 
+/// Parses all revocation lists of a file, to DER.
+#[cfg(feature = "postgres")]
+pub(super) fn revocation_lists(_: &Path, file: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+    let (text, mut found) = (text(file), Vec::new());
+    for block in PemBlocks::of(&text) {
+        let block = block?;
+        if block.label == "X509 CRL" {
+            found.push(block.der().ok_or_else(|| format!("the list in line {} is damaged", block.line))?);
+        }
+    }
+    match found.is_empty() {
+        true => Err(format!(
+            "holds no revocation list: it must be PEM, which begins with {BEGIN}X509 CRL{DASHES}"
+        )),
+        false => Ok(found),
+    }
+}
+
 /// Parses the first private key of a file.
 ///
 /// # Errors

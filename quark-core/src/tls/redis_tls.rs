@@ -1,4 +1,4 @@
-//! TLS connections to Redis servers, which, unlike silos, are verified by host name.
+//! TLS connections to Redis servers, which, unlike silos, are verified by host name and may have only TLS 1.2.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -92,6 +92,15 @@ async fn silos_meet_over_tls_with_a_custom_ca() {
     meet_at(&server.url(&ca)).await;
 }
 
+#[tokio::test]
+async fn silos_meet_through_a_server_that_has_only_tls_1_2() {
+    let ca = Ca::new("ours");
+    let Some(server) = TlsServer::start_with(&ca, "127.0.0.1", &["--tls-protocols", "TLSv1.2"]).await else {
+        return;
+    };
+    meet_at(&server.url(&ca)).await;
+}
+
 /// Redis requires client certificates by default.
 #[tokio::test]
 async fn silos_present_a_certificate_if_the_server_requires_one() {

@@ -68,30 +68,32 @@ impl PostgresDatabase {
         Ok(Arc::new(Self { dialer, installation, last_server, started }))
     }
 
-    /// Tries the servers one after another. One that is set to be read-only comes last.
+    /// Tries the servers one after another, and each at all of its addresses. One that is set to be read-only comes last.
     async fn connect(&self, awaits_standbys: bool) -> Result<Session> {
         let url = self.dialer.url();
         let (servers, limit) = (url.servers(), url.connect_timeout().unwrap_or(CONNECT_LIMIT));
+        let late = |to| PostgresError::new(Cause::Outage, format!("no answer within {limit:?} to {to}"));
         let first = self.last_server.load(Ordering::Relaxed);
         let (mut errors, mut found) = (Vec::new(), None);
-        for at in (first..servers.len()).chain(0..first) {
-            let late = |_| {
-                Err(PostgresError::new(
-                    Cause::Outage,
-                    format!("no answer within {limit:?} to a new connection"),
-                ))
-            };
-            let opening = self.open(&servers[at], awaits_standbys);
-            match tokio::time::timeout(limit, opening).await.unwrap_or_else(late) {
-                Ok((session, true)) => found = found.or(Some((at, session))),
-                Ok((session, false)) => {
-                    found = Some((at, session));
-                    break;
+        'servers: for at in (first..servers.len()).chain(0..first) {
+            let addresses = tokio::time::timeout(limit, self.dialer.resolve(&servers[at])).await;
+            let addresses = addresses.unwrap_or_else(|_| Err(late("the look-up of its name")));
+            let addresses = addresses.map_err(|error| errors.push((at, None, error))).unwrap_or_default();
+            let has_several = addresses.len() > 1;
+            for server in addresses {
+                let opened = tokio::time::timeout(limit, self.open(&server, awaits_standbys)).await;
+                match opened.unwrap_or_else(|_| Err(late("a new connection"))) {
+                    Ok((session, true)) => found = found.or(Some((at, server, session))),
+                    Ok((session, false)) => {
+                        found = Some((at, server, session));
+                        break 'servers;
+                    }
+                    Err(error) => errors.push((at, server.address.filter(|_| has_several), error)),
                 }
-                Err(error) => errors.push((at, error)),
             }
         }
-        let Some((at, session)) = found else { return Err(joined(errors, &servers)) };
+        let Some((at, server, session)) = found else { return Err(joined(errors, &servers)) };
+        self.dialer.prefer(server);
         self.last_server.store(at, Ordering::Relaxed);
         self.started.store(session.started, Ordering::Relaxed);
         Ok(session)
@@ -135,13 +137,18 @@ impl PostgresDatabase {
     }
 }
 
-/// Joins the errors of several servers. The result is permanent only if all are.
-fn joined(mut errors: Vec<(usize, PostgresError)>, servers: &[Server]) -> PostgresError {
-    errors.sort_by_key(|(at, _)| *at);
-    let is_permanent = errors.iter().all(|(_, error)| error.is_permanent());
-    let named = |(at, error): &(usize, PostgresError)| match servers {
-        [_] => error.to_string(),
-        _ => format!("{}: {error}", servers[*at]),
+/// Joins the errors of several servers, each with its place in the URL, and with its address if its name has several.
+///
+/// The result is permanent only if each server has a permanent error. One at any of its addresses counts, because a server often
+/// listens at only one of them, as for `localhost`.
+fn joined(mut errors: Vec<(usize, Option<String>, PostgresError)>, servers: &[Server]) -> PostgresError {
+    errors.sort_by_key(|(at, ..)| *at);
+    let is_permanent = (errors.chunk_by(|one, next| one.0 == next.0))
+        .all(|of_server| of_server.iter().any(|(.., error)| error.is_permanent()));
+    let named = |(at, address, error): &(usize, Option<String>, PostgresError)| match (address, servers) {
+        (Some(address), _) => format!("{} at {address}: {error}", servers[*at]),
+        (None, [_]) => error.to_string(),
+        (None, _) => format!("{}: {error}", servers[*at]),
     };
     let message = errors.iter().map(named).collect::<Vec<_>>().join("; ");
     PostgresError::new(if is_permanent { Cause::Setup } else { Cause::Outage }, message)

@@ -1,233 +1,253 @@
 //! Opens a connection to one server, as libpq would: socket, TLS and login.
+//!
+//! Files are read for each connection, because certificates and passwords are replaced.
 
+mod login;
+mod password_file;
+mod tls_options;
+
+use std::collections::BTreeSet;
 use std::io;
-use std::path::{Path, PathBuf};
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Mutex;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use nix::unistd::{Uid, User};
 use socket2::{SockRef, TcpKeepalive};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpStream, UnixStream, lookup_host};
 use tokio_postgres::Config;
-use tokio_postgres::config::{ChannelBinding, SslMode, SslNegotiation};
-use tokio_postgres::tls::{self, NoTls, TlsConnect};
+use tokio_postgres::config::ChannelBinding;
 
+use self::login::{Failure, Login, Methods};
 use super::connection::Connection;
 use super::error::{Cause, PostgresError};
 use crate::membership::url::postgres::Server;
 use crate::membership::{PostgresCredentials, PostgresUrl};
 use crate::process::sigpipe::NoSigpipe;
-use crate::tls::{PostgresTls, PostgresTlsStream, Trust};
+use crate::telemetry::MEMBERSHIP;
+use crate::tls::PostgresTls;
 
 /// Below the time after which load balancers forget an idle connection.
 const KEEPALIVE: Duration = Duration::from_secs(60);
+/// The message that asks a server whether it has TLS.
+const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xD2, 0x16, 0x2F];
 
 pub(super) struct Dialer {
     /// With the defaults of the environment.
     url: PostgresUrl,
+    home: Option<PathBuf>,
     credentials: Option<PostgresCredentials>,
+    methods: Methods,
+    /// The address at which the primary was found last.
+    preferred: Mutex<Option<Server>>,
+    /// The warnings about files that were logged.
+    warned: Mutex<BTreeSet<String>>,
 }
 
 impl Dialer {
     /// # Errors
-    /// A message if the variables or the files with certificates cannot be used.
+    /// A message if the options, the variables or the files with certificates cannot be used.
     pub(super) fn new(url: PostgresUrl, credentials: Option<PostgresCredentials>) -> Result<Self, String> {
-        let dialer = Self { url: url.with_defaults(|name| std::env::var(name).ok())?, credentials };
-        dialer.tls().map(|_| dialer)
+        let home = std::env::home_dir();
+        let url = url.with_defaults(|name| std::env::var(name).ok(), home.as_deref())?;
+        let methods = Methods::allowed_by(url.get("require_auth"))?;
+        let (preferred, warned) = Default::default();
+        let dialer = Self { url, home, credentials, methods, preferred, warned };
+        dialer.tls("").map(|_| dialer)
     }
 
     pub(super) fn url(&self) -> &PostgresUrl {
         &self.url
     }
 
-    fn mode(&self) -> &str {
-        let is_system = self.url.get("sslrootcert") == Some("system");
-        self.url.get("sslmode").unwrap_or(if is_system { "verify-full" } else { "prefer" })
+    /// Returns the server once for each of its addresses.
+    pub(super) async fn resolve(&self, server: &Server) -> Result<Vec<Server>, PostgresError> {
+        if server.is_socket() {
+            return Ok(vec![server.clone()]);
+        }
+        let mut found = Vec::new();
+        for address in lookup_host(address_of(server)).await.map_err(unreachable)? {
+            let address = match address {
+                SocketAddr::V6(address) if address.scope_id() != 0 => {
+                    format!("{}%{}", address.ip(), address.scope_id())
+                }
+                address => address.ip().to_string(),
+            };
+            let server = Server { address: Some(address), ..server.clone() };
+            if !found.contains(&server) {
+                found.push(server);
+            }
+        }
+        let preferred = self.preferred.lock().expect("no panic while locked");
+        found.sort_by_key(|server| Some(server) != preferred.as_ref());
+        if found.is_empty() {
+            Err(unreachable(io::Error::other("its name has no address")))
+        } else {
+            Ok(found)
+        }
     }
 
-    /// Reads the files each time, because certificates are replaced.
-    fn tls(&self) -> Result<PostgresTls, String> {
-        let mode = self.mode();
-        let file = |option, usual| {
-            let given = self.url.get(option).map(PathBuf::from);
-            given.or_else(|| home_file(usual)).filter(|_| mode != "disable")
-        };
-        let authorities = file("sslrootcert", ".postgresql/root.crt");
-        let trust = match (authorities.as_deref(), mode) {
-            (Some(file), _) if file != Path::new("system") => Trust::File(file),
-            (_, "verify-full") => Trust::System,
-            (Some(_), _) => return Err("sslrootcert=system needs sslmode=verify-full".to_owned()),
-            (None, "verify-ca") => {
-                return Err("sslmode=verify-ca needs sslrootcert=, a file with the authorities".to_owned());
-            }
-            (None, _) => Trust::Anybody,
-        };
-        let (certificate, key) =
-            (file("sslcert", ".postgresql/postgresql.crt"), file("sslkey", ".postgresql/postgresql.key"));
-        if certificate.is_some() && key.is_none() {
-            return Err("sslcert= needs sslkey=".to_owned());
-        }
-        PostgresTls::new(&trust, mode == "verify-full", certificate.as_deref().zip(key.as_deref()))
+    /// Puts this address first from now on, so that no connection waits for a silent one before it.
+    pub(super) fn prefer(&self, server: Server) {
+        *self.preferred.lock().expect("no panic while locked") = Some(server);
     }
 
     pub(super) async fn dial(&self, server: &Server) -> Result<Connection, PostgresError> {
-        let mut config = self.config(server).await?;
-        let tls = self.tls().map_err(|problem| PostgresError::new(Cause::Setup, problem))?;
-        if server.host.starts_with('/') {
-            let socket = UnixStream::connect(server.to_string()).await.map_err(unreachable)?;
-            let (client, socket) = config.ssl_mode(SslMode::Disable).connect_raw(socket, NoTls).await?;
-            return Ok(Connection::new(client, socket));
+        let login = self.login(server).await?;
+        if server.is_socket() {
+            return Ok(self.over_socket(server, &login).await?);
         }
-        let mode = match self.mode() {
-            "disable" => SslMode::Disable,
-            "allow" | "prefer" => SslMode::Prefer,
-            _ => SslMode::Require,
+        let mode = self.url.get("sslmode");
+        let begins_with_tls = !matches!(mode, Some("disable" | "allow"));
+        let first = match self.over_tcp(server, &login, begins_with_tls).await {
+            Err(Failure::OfThisWay(error)) if matches!(mode, Some("allow" | "prefer")) => error,
+            opened => return Ok(opened?),
         };
-        match over_tcp(server, config.ssl_mode(mode), &tls).await {
-            Err(error) if mode == SslMode::Prefer && error.is_about_tls() => {
-                over_tcp(server, config.ssl_mode(SslMode::Disable), &tls).await.or(Err(error))
+        match self.over_tcp(server, &login, !begins_with_tls).await.map_err(PostgresError::from) {
+            Ok(connection) => {
+                if begins_with_tls {
+                    tracing::warn!(target: MEMBERSHIP, %server, error = %first,
+                        "the connection to PostgreSQL is not encrypted, because the one with TLS has failed; \
+                         sslmode=require forbids this, and sslmode=disable asks for it");
+                }
+                Ok(connection)
             }
-            opened => opened,
+            Err(second) if second.to_string() == first.to_string() => Err(first),
+            Err(second) => {
+                let way = if begins_with_tls { "without" } else { "with" };
+                Err(PostgresError::new(second.cause(), format!("{first}; and {way} TLS: {second}")))
+            }
         }
     }
 
-    async fn config(&self, server: &Server) -> Result<Config, PostgresError> {
-        let (url, mut config) = (&self.url, Config::new());
+    async fn over_socket(&self, server: &Server, login: &Login) -> Result<Connection, Failure> {
+        let socket = UnixStream::connect(server.to_string()).await.map_err(unreachable)?;
+        if let Some(wanted) = self.url.get("requirepeer") {
+            let found = name_of(socket.peer_cred().map_err(unreachable)?.uid().into())?;
+            if found != wanted {
+                return Err(setup(format!("the server runs as {found:?}, and requirepeer={wanted:?}")).into());
+            }
+        }
+        self.check_plain_text()?;
+        login.plain(socket).await
+    }
+
+    async fn over_tcp(&self, server: &Server, login: &Login, wants_tls: bool) -> Result<Connection, Failure> {
+        let socket = TcpStream::connect(address_of(server)).await.map_err(unreachable)?;
+        socket.set_nodelay(true).map_err(unreachable)?;
+        let keepalive = TcpKeepalive::new().with_time(KEEPALIVE);
+        SockRef::from(&socket).set_tcp_keepalive(&keepalive).map_err(unreachable)?;
+        let mut socket = NoSigpipe(socket);
+        if !wants_tls {
+            self.check_plain_text().map_err(Failure::OfThisWay)?;
+            return login.plain(socket).await;
+        }
+        if self.url.get("sslnegotiation") == Some("direct") || has_tls(&mut socket).await? {
+            let handshake = self.tls(&server.host).map_err(setup)?.connect(socket).await;
+            let (stream, certificate_hash) = handshake.map_err(|error| PostgresError::of_socket(&error))?;
+            return login.encrypted(stream, certificate_hash).await;
+        }
+        match self.url.get("sslmode").unwrap_or_default() {
+            "prefer" => self.check_plain_text()?,
+            mode => return Err(setup(format!("the server does not support TLS, and sslmode={mode}")).into()),
+        }
+        if socket.0.peer_addr().is_ok_and(|address| !address.ip().is_loopback()) {
+            tracing::info!(target: MEMBERSHIP, %server, "the connection to PostgreSQL is not encrypted: the server has no TLS");
+        }
+        // There is no other way left to try.
+        login.plain(socket).await.map_err(|failure| Failure::Final(failure.into()))
+    }
+
+    fn check_plain_text(&self) -> Result<(), PostgresError> {
+        match self.url.get("sslcertmode") {
+            Some("require") => Err(setup("the connection has no TLS, and sslcertmode=require".to_owned())),
+            _ => Ok(()),
+        }
+    }
+
+    fn tls(&self, host: &str) -> Result<PostgresTls, String> {
+        let options = tls_options::of(&self.url, self.home.as_deref(), |warning| self.warn_once(warning))?;
+        PostgresTls::new(&options, host)
+    }
+
+    async fn login(&self, server: &Server) -> Result<Login, PostgresError> {
+        let url = &self.url;
         let (mut user, mut password) =
-            (url.get("user").map(str::to_owned), url.get("password").map(str::to_owned));
+            (url.get("user").map(str::to_owned), url.get("password").map(Vec::from));
         if let Some(credentials) = &self.credentials {
             let login = credentials.request().await.map_err(|error| {
                 PostgresError::new(Cause::Outage, format!("postgres_credentials: {}", error.message()))
             })?;
-            (user, password) = (login.user.or(user), Some(login.password));
+            (user, password) = (login.user.or(user), Some(login.password.into()));
         }
-        let database = url.get("dbname").or(user.as_deref());
-        let password = password.or_else(|| {
-            let file = url.get("passfile").map(PathBuf::from).or_else(|| home_file(".pgpass"))?;
-            let host = if server.host.starts_with('/') { "localhost" } else { &server.host };
-            password_in(
-                &std::fs::read_to_string(file).ok()?,
-                [host, &server.port.to_string(), database?, user.as_deref()?],
-            )
-        });
-        database.map(|database| config.dbname(database));
-        user.as_ref().map(|user| config.user(user));
-        password.map(|password| config.password(password));
+        let user = user.map_or_else(|| name_of(Uid::effective()), Ok)?;
+        let database = url.get("dbname").unwrap_or(&user);
+        let password = password.map_or_else(|| self.password_from_file(server, database, &user), Ok);
+
+        let mut config = Config::new();
+        config.user(&user).dbname(database).application_name(url.get("application_name").unwrap_or("quark"));
         url.get("options").map(|options| config.options(options));
-        config.application_name(url.get("application_name").unwrap_or("quark"));
         config.channel_binding(match url.get("channel_binding") {
             Some("require") => ChannelBinding::Require,
             Some("disable") => ChannelBinding::Disable,
             _ => ChannelBinding::Prefer,
         });
-        if url.get("sslnegotiation") == Some("direct") {
-            config.ssl_negotiation(SslNegotiation::Direct);
+        Ok(Login::new(config, password, self.methods.clone()))
+    }
+
+    /// # Errors
+    /// Why the file gives none, which matters only if the server asks for a password.
+    fn password_from_file(&self, server: &Server, database: &str, user: &str) -> Result<Vec<u8>, String> {
+        let usual = || Some(self.home.as_ref()?.join(".pgpass"));
+        let path =
+            self.url.get("passfile").map(PathBuf::from).or_else(usual).ok_or("there is no password file")?;
+        let named = |problem: &str| format!("the password file {} {problem}", path.display());
+        let file = password_file::read(&path).map_err(|problem| named(&problem));
+        let file = file.inspect_err(|problem| self.warn_once(problem.clone()))?;
+        let file = file.ok_or_else(|| named("does not exist"))?;
+        password_file::find(&file, server, database, user).ok_or_else(|| {
+            named(&format!("has no line for {}:{}:{database}:{user}", server.host, server.port))
+        })
+    }
+
+    fn warn_once(&self, warning: String) {
+        if self.warned.lock().expect("no panic while locked").insert(warning.clone()) {
+            tracing::warn!(target: MEMBERSHIP, "PostgreSQL: {warning}");
         }
-        Ok(config)
     }
 }
 
-fn home_file(name: &str) -> Option<PathBuf> {
-    std::env::home_dir().map(|home| home.join(name)).filter(|file| file.is_file())
+/// Asks the server. Reads no more than its one byte, so that nothing from before the handshake can pass for encrypted.
+async fn has_tls(socket: &mut NoSigpipe) -> Result<bool, PostgresError> {
+    let lost = |error| PostgresError::of_socket(&error);
+    socket.write_all(&TLS_REQUEST).await.map_err(lost)?;
+    match socket.read_u8().await.map_err(lost)? {
+        b'S' => Ok(true),
+        b'N' => Ok(false),
+        // Its text is not shown, because nothing proves yet who sends it.
+        b'E' => Err(PostgresError::new(
+            Cause::Outage,
+            "answers a new connection with an error; see the server's log",
+        )),
+        _ => Err(PostgresError::new(Cause::Outage, "gives an unknown answer; is this a PostgreSQL?")),
+    }
 }
 
-/// Searches the lines `host:port:database:user:password` of a password file.
-fn password_in(file: &str, wanted: [&str; 4]) -> Option<String> {
-    file.lines().find_map(|line| {
-        let (mut fields, mut chars) = (vec![String::new()], line.chars());
-        while let Some(c) = chars.next() {
-            match c {
-                ':' => fields.push(String::new()),
-                '\\' => fields.last_mut()?.extend(chars.next()),
-                c => fields.last_mut()?.push(c),
-            }
-        }
-        let matches = fields.iter().zip(wanted).all(|(field, wanted)| field == "*" || field == wanted);
-        fields.into_iter().nth(4).filter(|_| matches)
-    })
+fn address_of(server: &Server) -> (&str, u16) {
+    (server.address.as_deref().unwrap_or(&server.host), server.port)
 }
 
-async fn over_tcp(server: &Server, config: &Config, tls: &PostgresTls) -> Result<Connection, PostgresError> {
-    let address = (server.address.as_deref().unwrap_or(&server.host), server.port);
-    let stream = TcpStream::connect(address).await.map_err(unreachable)?;
-    stream.set_nodelay(true).map_err(unreachable)?;
-    SockRef::from(&stream)
-        .set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))
-        .map_err(unreachable)?;
-    let handshake = Handshake { tls: tls.clone(), host: server.host.clone() };
-    let (client, socket) = config.connect_raw(NoSigpipe(stream), handshake).await?;
-    Ok(Connection::new(client, socket))
+fn name_of(user: Uid) -> Result<String, PostgresError> {
+    let found = User::from_uid(user).ok().flatten();
+    found.map(|user| user.name).ok_or_else(|| setup(format!("the system has no name for the user {user}")))
+}
+
+fn setup(problem: String) -> PostgresError {
+    PostgresError::new(Cause::Setup, problem)
 }
 
 fn unreachable(error: io::Error) -> PostgresError {
     PostgresError::new(Cause::Outage, format!("cannot be reached: {error}"))
-}
-
-struct Handshake {
-    tls: PostgresTls,
-    host: String,
-}
-
-impl TlsConnect<NoSigpipe> for Handshake {
-    type Stream = Encrypted;
-    type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<Encrypted>>;
-
-    fn connect(self, socket: NoSigpipe) -> Self::Future {
-        Box::pin(async move {
-            let (stream, certificate_hash) = self.tls.connect(&self.host, socket).await?;
-            Ok(Encrypted { stream, certificate_hash })
-        })
-    }
-}
-
-struct Encrypted {
-    stream: PostgresTlsStream<NoSigpipe>,
-    certificate_hash: Option<Vec<u8>>,
-}
-
-impl tls::TlsStream for Encrypted {
-    fn channel_binding(&self) -> tls::ChannelBinding {
-        self.certificate_hash
-            .clone()
-            .map_or_else(tls::ChannelBinding::none, tls::ChannelBinding::tls_server_end_point)
-    }
-}
-
-impl AsyncRead for Encrypted {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
-    }
-}
-
-impl AsyncWrite for Encrypted {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_first_matching_line_of_a_password_file_counts() {
-        let file = "# db:1:shop:ann:no\ndb:1:shop\ndb:2:*:*:other\n*:1:shop:ann:a\\:b\\\\c\n*:*:*:*:last";
-        assert_eq!(password_in(file, ["db", "1", "shop", "ann"]).as_deref(), Some("a:b\\c"));
-        assert_eq!(password_in(file, ["db", "1", "shop", "bob"]).as_deref(), Some("last"));
-    }
 }

@@ -5,6 +5,7 @@ use std::fmt;
 
 use tokio_postgres::error::{DbError, Severity};
 
+use crate::tls::postgres_tls_problem;
 use crate::types::error::{Delivered, Error, ErrorKind};
 
 const TLS_FAILED: &str = "TLS has failed";
@@ -43,6 +44,14 @@ impl PostgresError {
     #[must_use]
     pub fn unreadable(what: &str) -> Self {
         Self::new(Cause::Setup, format!("has an unreadable {what}")).in_doubt(true)
+    }
+
+    /// Creates the error for a failed read or write, which TLS may have caused.
+    pub(super) fn of_socket(error: &std::io::Error) -> Self {
+        match postgres_tls_problem(error) {
+            Some(problem) => Self::new(Cause::Setup, format!("{TLS_FAILED}: {problem}")),
+            None => Self::new(Cause::Disconnect, format!("the connection was lost: {error}")),
+        }
     }
 
     pub(super) fn in_doubt(self, is_in_doubt: bool) -> Self {
@@ -112,14 +121,7 @@ impl From<tokio_postgres::Error> for PostgresError {
         }
         let io = error.source().and_then(|source| source.downcast_ref::<std::io::Error>());
         let error = match (io, error.source()) {
-            (Some(io), _) if matches!(io.get_ref(), Some(inner) if inner.is::<rustls::Error>()) => Self::new(
-                Cause::Setup,
-                format!(
-                    "{TLS_FAILED}: {io}; sslrootcert= names the authorities, the certificate must name the host for \
-                     sslmode=verify-full, and the server needs TLS 1.3"
-                ),
-            ),
-            (Some(io), _) => Self::new(Cause::Disconnect, format!("the connection was lost: {io}")),
+            (Some(io), _) => Self::of_socket(io),
             _ if error.is_closed() => Self::new(Cause::Disconnect, "the connection was closed"),
             (None, Some(source)) => Self::new(Cause::Setup, format!("{error}: {source}")),
             (None, None) => Self::new(Cause::Outage, format!("{error}; is this a PostgreSQL?")),

@@ -3,8 +3,11 @@
 //!
 //! No error quotes a value from before the options: a password with an unescaped `/` or `?` may have ended up in it.
 
+mod service_file;
+
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::Path;
 use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
@@ -19,7 +22,7 @@ const FORMS: &str = "must be postgresql://user:password@host:port/database?optio
 const ESCAPE: &str = "@ / ? and % in a password must be written as %40 %2F %3F and %25";
 
 /// The options that Quark uses, with the variables that give their defaults.
-const OPTIONS: [(&str, &str); 17] = [
+const OPTIONS: [(&str, &str); 29] = [
     ("host", "PGHOST"),
     ("hostaddr", "PGHOSTADDR"),
     ("port", "PGPORT"),
@@ -31,7 +34,19 @@ const OPTIONS: [(&str, &str); 17] = [
     ("sslrootcert", "PGSSLROOTCERT"),
     ("sslcert", "PGSSLCERT"),
     ("sslkey", "PGSSLKEY"),
+    ("sslcertmode", "PGSSLCERTMODE"),
+    ("sslcrl", "PGSSLCRL"),
+    ("sslcrldir", "PGSSLCRLDIR"),
+    ("sslsni", "PGSSLSNI"),
+    ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION"),
+    ("ssl_max_protocol_version", "PGSSLMAXPROTOCOLVERSION"),
     ("sslnegotiation", "PGSSLNEGOTIATION"),
+    ("gssencmode", "PGGSSENCMODE"),
+    ("require_auth", "PGREQUIREAUTH"),
+    ("requirepeer", "PGREQUIREPEER"),
+    ("min_protocol_version", "PGMINPROTOCOLVERSION"),
+    ("service", "PGSERVICE"),
+    ("servicefile", "PGSERVICEFILE"),
     ("channel_binding", "PGCHANNELBINDING"),
     ("connect_timeout", "PGCONNECT_TIMEOUT"),
     ("application_name", "PGAPPNAME"),
@@ -52,17 +67,24 @@ const ALIASES: [(&str, &str); 9] = [
     ("ssl", "sslmode"),
 ];
 
-/// Options for the pools, statements and tables of other clients, which affect neither the way to the server nor its safety.
+/// Options for the pools, statements and tables of other clients, which affect neither the way to the server nor its safety. Those
+/// for Kerberos matter only if the server asks for such a login, which is an error.
 const IGNORED: &str = "pgbouncer schema currentschema searchpath connectionlimit pooltimeout sockettimeout statementcachesize \
                        preparedstatementcachesize preparethreshold pooling minpoolsize maxpoolsize minimumpoolsize \
                        maximumpoolsize commandtimeout clientencoding fallbackapplicationname keepalives keepalivesidle \
                        keepalivesinterval keepalivescount tcpusertimeout tcpkeepalive loadbalancehosts uselibpqcompat supa \
-                       trustservercertificate";
+                       trustservercertificate sslcompression maxprotocolversion krbsrvname gsslib gssdelegation";
 
 /// The options whose values are words.
-const WORDS: [(&str, &[&str]); 4] = [
+const WORDS: [(&str, &[&str]); 10] = [
     ("sslmode", &["disable", "allow", "prefer", "require", "verify-ca", "verify-full"]),
+    ("sslcertmode", &["disable", "allow", "require"]),
+    ("sslsni", &["0", "1"]),
+    ("ssl_min_protocol_version", &["TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"]),
+    ("ssl_max_protocol_version", &["TLSv1.2", "TLSv1.3"]),
     ("sslnegotiation", &["postgres", "direct"]),
+    ("gssencmode", &["disable", "prefer"]),
+    ("min_protocol_version", &["3.0"]),
     ("channel_binding", &["disable", "prefer", "require"]),
     ("target_session_attrs", &["any", "read-write", "primary"]),
 ];
@@ -75,6 +97,7 @@ const IN_VALUES: &AsciiSet = &IN_NAMES.remove(b'/').remove(b':').remove(b',');
 pub struct PostgresUrl(BTreeMap<&'static str, String>);
 
 /// One of the servers that a URL names.
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Server {
     /// A name, an address, or the folder of a socket.
     pub(crate) host: String,
@@ -107,12 +130,33 @@ impl PostgresUrl {
         checked.map(|()| url).map_err(|problem| Error::invalid(argument, "postgresql://…", &problem))
     }
 
-    /// Adds the options that the URL lacks from the variables `PG…`.
-    pub(crate) fn with_defaults(mut self, variable: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
+    /// Adds the options that the URL lacks: from its service, and then from the variables `PG…`.
+    pub(crate) fn with_defaults(
+        mut self,
+        variable: impl Fn(&str) -> Option<String>,
+        home: Option<&Path>,
+    ) -> Result<Self, String> {
+        let given = |name, from| self.get(name).map(str::to_owned).or_else(|| variable(from));
+        let [service, file, system] =
+            [given("service", "PGSERVICE"), given("servicefile", "PGSERVICEFILE"), variable("PGSYSCONFDIR")]
+                .map(|value| value.filter(|value| !value.is_empty()));
+        if let Some(service) = service {
+            for (name, value) in service_file::options(&service, file, home, system)?.0 {
+                self.0.entry(name).or_insert(value);
+            }
+        }
         for (name, from) in OPTIONS {
             if let Some(value) = variable(from).filter(|_| self.get(name).is_none()) {
                 self.set(name, &value).map_err(|problem| format!("{from}: {problem}"))?;
             }
+        }
+        if self.get("sslmode").is_none() {
+            let mode = match variable("PGREQUIRESSL") {
+                _ if self.get("sslrootcert") == Some("system") => "verify-full",
+                Some(value) if value.starts_with('1') => "require",
+                _ => "prefer",
+            };
+            self.set("sslmode", mode)?;
         }
         self.check().map(|()| self)
     }
@@ -132,7 +176,10 @@ impl PostgresUrl {
         let hosts = self.get("host").or(self.get("hostaddr")).unwrap_or(DEFAULT_HOSTS).split(',');
         let server = |(at, host): (usize, &str)| Server {
             host: host.to_owned(),
-            address: addresses.get(at).map(|address| (*address).to_owned()),
+            address: addresses
+                .get(at)
+                .filter(|address| !address.is_empty())
+                .map(|address| (*address).to_owned()),
             port: ports.get(at).or(ports.first()).and_then(|port| port.parse().ok()).unwrap_or(DEFAULT_PORT),
         };
         hosts.enumerate().map(server).collect()
@@ -197,8 +244,9 @@ impl PostgresUrl {
                 }
             }
             // What follows a password may be a part of it.
-            let follows_password = self.get("password").is_some();
-            self.set_spelled(name.trim(), &value).map_err(|problem| match follows_password {
+            let is_known = option_named(name).is_some() || plain_name(name) == "sslpassword";
+            let may_be_password = self.get("password").is_some() && !is_known;
+            self.set_spelled(name.trim(), &value).map_err(|problem| match may_be_password {
                 true => "has an option after the password that cannot be used; a password with spaces needs quotes".to_owned(),
                 false => problem,
             })?;
@@ -221,9 +269,15 @@ impl PostgresUrl {
             (Some("sslmode"), _, "verifyca") => self.set("sslmode", "verify-ca"),
             (Some("sslmode"), _, "no-verify") => self.set("sslmode", "require"),
             (Some("target_session_attrs"), _, "master") => self.set("target_session_attrs", "primary"),
-            (Some(name), ..) if WORDS.iter().any(|(of, _)| *of == name) => self.set(name, &word),
             (Some(name), ..) => self.set(name, value),
-            (None, "gssencmode", "disable" | "prefer") => Ok(()),
+            (None, "requiressl", _) => {
+                self.set("sslmode", if value.starts_with('1') { "require" } else { "prefer" })
+            }
+            (None, "sslpassword", "") => Ok(()),
+            (None, "sslpassword", _) => Err(
+                "sslpassword cannot be used, because Quark reads no encrypted keys; `openssl pkey` decrypts one"
+                    .to_owned(),
+            ),
             (None, "unixsock", _) => {
                 let (folder, port) =
                     value.rsplit_once("/.s.PGSQL.").ok_or("unix_sock must end in /.s.PGSQL.PORT")?;
@@ -254,10 +308,16 @@ impl PostgresUrl {
     fn set(&mut self, name: &'static str, value: &str) -> Result<(), String> {
         let is_port = |port: &str| port.is_empty() || port.parse::<u16>().is_ok_and(|port| port > 0);
         let words = WORDS.iter().find(|(of, _)| *of == name).map(|(_, words)| *words);
+        let word = words.into_iter().flatten().copied().find(|word| word.eq_ignore_ascii_case(value));
         match (name, words) {
             _ if value.is_empty() => return Ok(()),
             _ if value.contains('\0') => return Err(format!("{name} must not contain NUL")),
-            (_, Some(words)) if !words.contains(&value) => {
+            ("gssencmode", _) if value == "require" => {
+                return Err(
+                    "gssencmode=require cannot be met, because Quark has no GSSAPI; use sslmode".to_owned()
+                );
+            }
+            (_, Some(words)) if word.is_none() => {
                 return Err(format!("{name}={} must be one of {}", shortened(&value), words.join(", ")));
             }
             ("host", _) if !value.split(',').all(is_host) => {
@@ -271,12 +331,13 @@ impl PostgresUrl {
             }
             _ => {}
         }
-        self.0.insert(name, value.to_owned());
+        self.0.insert(name, word.unwrap_or(value).to_owned());
         Ok(())
     }
 
     fn check(&self) -> Result<(), String> {
         let [hosts, addresses, ports] = ["host", "hostaddr", "port"].map(|name| self.list(name).len());
+        let hosts = if hosts == 0 { addresses } else { hosts };
         if hosts > 0 && (ports > 1 && ports != hosts || addresses > 0 && addresses != hosts) {
             return Err("must have one port, or as many ports and addresses as hosts".to_owned());
         }
@@ -302,6 +363,18 @@ fn option_named(spelled: &str) -> Option<&'static str> {
 fn decoded(text: &str) -> Result<String, String> {
     let decoded = percent_decode_str(text).decode_utf8();
     decoded.map(Into::into).map_err(|_| format!("has a % that gives no UTF-8; {ESCAPE}"))
+}
+
+impl Server {
+    /// Returns true if the server is reached through a socket in the folder `host`.
+    pub(crate) fn is_socket(&self) -> bool {
+        self.host.starts_with('/') && self.address.is_none()
+    }
+
+    /// Returns true if the folder of the socket is one that libpq may use by default.
+    pub(crate) fn is_default_socket(&self) -> bool {
+        DEFAULT_HOSTS.split(',').any(|folder| folder == self.host)
+    }
 }
 
 impl fmt::Display for Server {
@@ -423,12 +496,32 @@ mod tests {
                     .to_owned(),
             )
         };
-        let url = parsed("postgres://bob@/db").with_defaults(variables).unwrap();
+        let url = parsed("postgres://bob@/db").with_defaults(variables, None).unwrap();
         assert_eq!(url.servers().iter().map(Server::to_string).collect::<Vec<_>>(), ["b:7", "c:7"]);
         assert_eq!(url.get("user"), Some("bob"));
         let wrong =
-            parsed("postgres://").with_defaults(|name| (name == "PGSSLMODE").then(|| "on".to_owned()));
+            parsed("postgres://").with_defaults(|name| (name == "PGSSLMODE").then(|| "on".to_owned()), None);
         assert!(wrong.unwrap_err().starts_with("PGSSLMODE: sslmode=\"on\" must be one of"));
+    }
+
+    #[test]
+    fn no_variable_that_demands_safety_is_ignored() {
+        let with = |url: &str, from: &str, value: &str| {
+            parsed(url).with_defaults(|name| (name == from).then(|| value.to_owned()), None)
+        };
+        for (url, from, value, name, expected) in [
+            ("postgres://", "PGREQUIRESSL", "1", "sslmode", "require"),
+            ("postgres://", "PGREQUIRESSL", "0", "sslmode", "prefer"),
+            ("sslmode=disable", "PGREQUIRESSL", "1", "sslmode", "disable"),
+            ("postgres://?requiressl=1", "PGSSLMODE", "disable", "sslmode", "require"),
+            ("postgres://", "PGSSLROOTCERT", "system", "sslmode", "verify-full"),
+            ("postgres://", "PGSSLCRL", "/a", "sslcrl", "/a"),
+            ("postgres://", "PGREQUIREAUTH", "md5", "require_auth", "md5"),
+            ("postgres://", "PGSSLMINPROTOCOLVERSION", "tlsv1.3", "ssl_min_protocol_version", "TLSv1.3"),
+        ] {
+            assert_eq!(with(url, from, value).unwrap().get(name), Some(expected), "{url} {from}={value}");
+        }
+        assert!(with("postgres://", "PGGSSENCMODE", "require").unwrap_err().contains("has no GSSAPI"));
     }
 
     #[test]
@@ -444,7 +537,11 @@ mod tests {
             ("postgres://u:s3cret%ff@h", "%25"),
             ("postgres://u:s3cret@h?sslmod=require", "unknown option \"sslmod\""),
             ("postgres://u:s3cret@h?sslmode=yes", "verify-full"),
-            ("postgres://u:s3cret@h?sslcrl=x", "unknown option"),
+            ("postgres://u:s3cret@h?sslkeylogfile=x", "unknown option"),
+            ("postgres://h?sslpassword=s3cret", "reads no encrypted keys"),
+            ("password=s3cret sslpassword=s3cret", "reads no encrypted keys"),
+            ("password=s3cret gssencmode=require", "has no GSSAPI"),
+            ("postgres://u:s3cret@h?ssl_max_protocol_version=TLSv1.1", "one of TLSv1.2, TLSv1.3"),
             ("postgres://u:s3cret@h?target_session_attrs=standby", "read-write"),
             ("postgres://u:s3cret@h?connect_timeout=soon", "number of seconds"),
             ("postgres://u:s3cret@a,b,c?port=1,2", "as many ports"),
