@@ -5,11 +5,12 @@ use std::process::Stdio;
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use quark_actors::storage::commit::{Commit, Condition, RecordChange, RowChange, StateChange};
 use quark_actors::storage::items::{ItemWrite, Life, Span};
 use quark_actors::storage::queues::{PageSize, Progress, Queue, StoredKey};
 use quark_actors::storage::{ActorKey, Store, Tag, postgres_schema};
-use quark_testbed::Postgres;
+use quark_testbed::{PgBouncer, Postgres};
 
 use crate::postgres::{letter, open_transaction, silo, until, with_ann};
 use crate::{ann, commit, fence, refusal, store, unavailable};
@@ -90,9 +91,16 @@ async fn tables_that_a_publication_would_take_in_are_left_to_the_administrator()
 #[tokio::test]
 async fn a_read_that_is_given_up_leaves_no_server_process_waiting_for_its_lock() {
     let server = Postgres::start("").unwrap();
+    let pooler = PgBouncer::program().map(|_| PgBouncer::start(&server.address(), 4).unwrap());
     let (store, _) = with_ann(&server.url()).await;
+    let through_socket =
+        format!("host={} port={} user=postgres", server.socket_folder().display(), server.port());
+    let others = [through_socket].into_iter().chain(pooler.iter().map(PgBouncer::url));
+    let stores: Vec<_> = others.map(|url| crate::store(&url)).chain([store.clone()]).collect();
     let mut psql = open_transaction(&server, "LOCK quark.actor");
-    assert!(unavailable(&store.load(ann()).await.unwrap_err()).contains("waits for a lock"));
+    for loaded in join_all(stores.iter().map(|store| store.load(ann()))).await {
+        assert!(unavailable(&loaded.unwrap_err()).contains("waits for a lock"));
+    }
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
     until("no process waits", async || server.sql(waiting).unwrap() == "0").await;
     psql.wait().unwrap();

@@ -81,8 +81,9 @@ impl Connection {
         Self { shared, turn: Arc::default(), overrides_isolation: false }
     }
 
-    pub(super) fn cancel_with(&self, canceller: Canceller) {
+    pub(super) fn cancelled_by(self, canceller: Canceller) -> Self {
         let _ = self.shared.canceller.set(canceller);
+        self
     }
 
     /// Makes writes run at READ COMMITTED on a server with another default.

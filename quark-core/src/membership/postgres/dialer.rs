@@ -2,6 +2,7 @@
 //!
 //! Files are read for each connection, because certificates and passwords are replaced.
 
+mod cancellation;
 mod login;
 mod password_file;
 mod tls_options;
@@ -20,6 +21,7 @@ use tokio::net::{TcpStream, UnixStream, lookup_host};
 use tokio_postgres::Config;
 use tokio_postgres::config::ChannelBinding;
 
+use self::cancellation::canceller;
 use self::login::{Failure, Login, Methods};
 use super::connection::Connection;
 use super::error::{Cause, PostgresError};
@@ -100,24 +102,20 @@ impl Dialer {
             return Ok(self.over_socket(server, &login).await?);
         }
         let mode = self.url.get("sslmode");
-        let begins_with_tls = !matches!(mode, Some("disable" | "allow"));
-        let first = match self.over_tcp(server, &login, begins_with_tls).await {
+        let first = match self.over_tcp(server, &login, mode != Some("disable")).await {
             Err(Failure::OfThisWay(error)) if matches!(mode, Some("allow" | "prefer")) => error,
             opened => return Ok(opened?),
         };
-        match self.over_tcp(server, &login, !begins_with_tls).await.map_err(PostgresError::from) {
+        match self.over_tcp(server, &login, false).await.map_err(PostgresError::from) {
             Ok(connection) => {
-                if begins_with_tls {
-                    tracing::warn!(target: MEMBERSHIP, %server, error = %first,
-                        "the connection to PostgreSQL is not encrypted, because the one with TLS has failed; \
-                         sslmode=require forbids this, and sslmode=disable asks for it");
-                }
+                tracing::warn!(target: MEMBERSHIP, %server, error = %first,
+                    "the connection to PostgreSQL is not encrypted, because the one with TLS has failed; \
+                     sslmode=require forbids this, and sslmode=disable asks for it");
                 Ok(connection)
             }
             Err(second) if second.to_string() == first.to_string() => Err(first),
             Err(second) => {
-                let way = if begins_with_tls { "without" } else { "with" };
-                Err(PostgresError::new(second.cause(), format!("{first}; and {way} TLS: {second}")))
+                Err(PostgresError::new(second.cause(), format!("{first}; and without TLS: {second}")))
             }
         }
     }
@@ -131,7 +129,7 @@ impl Dialer {
             }
         }
         self.check_plain_text()?;
-        login.plain(socket).await
+        Ok(login.plain(socket).await?.cancelled_by(canceller(server, None)))
     }
 
     async fn over_tcp(&self, server: &Server, login: &Login, wants_tls: bool) -> Result<Connection, Failure> {
@@ -141,23 +139,26 @@ impl Dialer {
         SockRef::from(&socket).set_tcp_keepalive(&keepalive).map_err(unreachable)?;
         let mut socket = NoSigpipe(socket);
         if !wants_tls {
-            self.check_plain_text().map_err(Failure::OfThisWay)?;
-            return login.plain(socket).await;
+            self.check_plain_text()?;
+            return Ok(login.plain(socket).await?.cancelled_by(canceller(server, None)));
         }
         if self.url.get("sslnegotiation") == Some("direct") || has_tls(&mut socket).await? {
-            let handshake = self.tls(&server.host).map_err(setup)?.connect(socket).await;
+            let tls = self.tls(&server.host).map_err(setup)?;
+            let handshake = tls.clone().connect(socket).await;
             let (stream, certificate_hash) = handshake.map_err(|error| PostgresError::of_socket(&error))?;
-            return login.encrypted(stream, certificate_hash).await;
+            let connection = login.encrypted(stream, certificate_hash).await?;
+            return Ok(connection.cancelled_by(canceller(server, Some(tls))));
         }
         match self.url.get("sslmode").unwrap_or_default() {
-            "prefer" => self.check_plain_text()?,
+            "allow" | "prefer" => self.check_plain_text()?,
             mode => return Err(setup(format!("the server does not support TLS, and sslmode={mode}")).into()),
         }
         if socket.0.peer_addr().is_ok_and(|address| !address.ip().is_loopback()) {
             tracing::info!(target: MEMBERSHIP, %server, "the connection to PostgreSQL is not encrypted: the server has no TLS");
         }
         // There is no other way left to try.
-        login.plain(socket).await.map_err(|failure| Failure::Final(failure.into()))
+        let connection = login.plain(socket).await.map_err(|failure| Failure::Final(failure.into()))?;
+        Ok(connection.cancelled_by(canceller(server, None)))
     }
 
     fn check_plain_text(&self) -> Result<(), PostgresError> {
@@ -207,6 +208,9 @@ impl Dialer {
         let file = password_file::read(&path).map_err(|problem| named(&problem));
         let file = file.inspect_err(|problem| self.warn_once(problem.clone()))?;
         let file = file.ok_or_else(|| named("does not exist"))?;
+        if password_file::is_exposed(&path) {
+            self.warn_once(named("is open to others, so psql ignores it; `chmod 600` mends that"));
+        }
         password_file::find(&file, server, database, user).ok_or_else(|| {
             named(&format!("has no line for {}:{}:{database}:{user}", server.host, server.port))
         })

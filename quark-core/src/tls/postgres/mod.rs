@@ -57,6 +57,7 @@ pub(crate) struct PostgresTlsOptions {
 }
 
 /// The configuration of one handshake.
+#[derive(Clone)]
 pub(crate) struct PostgresTls {
     config: ClientConfig,
     name: ServerName<'static>,
@@ -102,6 +103,10 @@ impl PostgresTls {
             demanded: own.filter(|_| options.must_present),
             is_direct: options.is_direct,
         })
+    }
+
+    pub(crate) fn is_direct(&self) -> bool {
+        self.is_direct
     }
 
     /// Returns the stream, and the hash of the server's certificate to which a login is bound (RFC 5929).

@@ -9,11 +9,11 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::{fmt, io};
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio_postgres::Config;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio_postgres::config::{SslMode, SslNegotiation};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
+use tokio_postgres::{CancelToken, Config};
 
 use crate::membership::postgres::connection::Connection;
 use crate::membership::postgres::error::{Cause, PostgresError};
@@ -25,7 +25,7 @@ const REQUEST_BYTES: usize = 10;
 
 /// Why a connection could not be opened.
 pub(super) enum Failure {
-    /// A connection with TLS may work instead of one without, or the other way round.
+    /// A connection without TLS may work instead.
     OfThisWay(PostgresError),
     Final(PostgresError),
 }
@@ -110,6 +110,14 @@ impl Login {
             None => PostgresError::from(error).into(),
         })
     }
+}
+
+/// Returns the bytes that cancel the statement of a connection that [`Login`] has opened.
+pub(super) async fn request_to_cancel(token: CancelToken) -> io::Result<Vec<u8>> {
+    let ((socket, mut written), mut request) = (tokio::io::duplex(1024), Vec::new());
+    let stream = Stream { socket: Box::new(socket), certificate_hash: None, unchecked: None };
+    token.cancel_query_raw(stream, Opened).await.map_err(io::Error::other)?;
+    written.read_to_end(&mut request).await.map(|_| request)
 }
 
 #[derive(Clone)]
@@ -222,7 +230,7 @@ impl AsyncWrite for Stream {
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::io::AsyncWriteExt as _;
 
     use super::*;
 

@@ -17,12 +17,13 @@ pub(super) fn read(path: &Path) -> Result<Option<Vec<u8>>, String> {
             return Ok(None);
         }
         Ok(file) if !file.is_file() => return Err("is ignored, because it is no plain file".to_owned()),
-        Ok(file) if file.mode() & 0o077 != 0 => {
-            return Err("is ignored, because others have access to it; `chmod 600` mends that".to_owned());
-        }
         _ => std::fs::read(path),
     };
     read.map(Some).map_err(|error| format!("cannot be read: {error}"))
+}
+
+pub(super) fn is_exposed(path: &Path) -> bool {
+    path.metadata().is_ok_and(|file| file.mode() & 0o077 != 0)
 }
 
 /// A socket has the name `localhost` in libpq's default folder, and otherwise that of its folder. The default depends on how libpq
