@@ -11,18 +11,28 @@ from typing import Iterator
 import pytest
 
 import command_for_tests
-from support import OwnRedis, own_postgres
+from support import own_postgres, shared_redis
+
+#: How the shared Redis runs, once a test has used it.
+REDIS = pytest.StashKey[str]()
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    if REDIS in config.stash:
+        terminalreporter.write_line(f"Redis: {config.stash[REDIS]}")
 
 
 @pytest.fixture(scope="session")
-def redis_url() -> Iterator[str]:
+def redis_url(pytestconfig: pytest.Config) -> Iterator[str]:
     """The URL of a Redis shared by all tests: use a unique `cluster_name`, and never flush it."""
     given = os.environ.get("QUARK_TEST_REDIS")
     if given:
+        pytestconfig.stash[REDIS] = "the server in QUARK_TEST_REDIS"
         yield given
     else:
-        with OwnRedis() as redis:
-            yield redis.url
+        with shared_redis() as (url, how):
+            pytestconfig.stash[REDIS] = how
+            yield url
 
 
 @pytest.fixture(scope="session")

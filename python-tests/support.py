@@ -11,7 +11,7 @@ import subprocess
 import sys
 import textwrap
 import time
-from typing import Any, Callable, Iterator, Optional, Sequence
+from typing import Any, Callable, Iterator, Optional, Sequence, Tuple
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 #: The folder of the library for C and of the Rust programs, which `cargo xtask test` builds.
@@ -40,13 +40,30 @@ def compiled(source: pathlib.Path) -> pathlib.Path:
     return program
 
 
+def _first_line(keeper: "subprocess.Popen[str]") -> str:
+    """Returns what the keeper of a server prints when that has started."""
+    line = keeper.stdout.readline()
+    if not line:
+        keeper.communicate()
+        raise RuntimeError("the server does not start; standard error has the reason")
+    return line.rstrip("\n")
+
+
+@contextlib.contextmanager
+def shared_redis() -> Iterator[Tuple[str, str]]:
+    """Starts the Redis of a whole run, in Docker if that answers. Gives its URL, and says how it runs."""
+    with subprocess.Popen([BUILT / "quark-test-redis", "--shared"], text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as keeper:
+        url, how = _first_line(keeper).split(" ", 1)
+        yield url, how
+
+
 class OwnRedis:
     """A Redis for one test, started with these arguments of redis-server. It ends with the ``with`` block."""
 
     def __init__(self, *arguments: str) -> None:
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
         self._keeper = subprocess.Popen([BUILT / "quark-test-redis", *arguments], text=True, **pipes)
-        self.url, self.program = self._keeper.stdout.readline().rstrip("\n").split(" ", 1)
+        self.url = _first_line(self._keeper)
 
     def __enter__(self) -> "OwnRedis":
         return self

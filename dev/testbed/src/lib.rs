@@ -12,7 +12,7 @@ use std::process::Command;
 pub use folder::Folder;
 pub use network::{HUB_ADDRESS, Network, Place, Undo};
 pub use postgres::{PgBouncer, Postgres};
-pub use redis::{Redis, free_port};
+pub use redis::{Redis, RedisProxy, SharedRedis, free_port};
 
 /// Reports that a test is skipped. `cargo xtask test` reads the line and decides whether it may be.
 pub fn skip(what: &str) {

@@ -130,7 +130,7 @@ cargo xtask COMMAND
 
 Variables: QUARK_PYTHON selects the Python (3.9 or later), QUARK_TEST_REDIS the URL of an existing Redis, and
 QUARK_TEST_REDIS_SERVER the program of those that are started. QUARK_TEST_POSTGRES and QUARK_TEST_POSTGRES_BIN (the
-folder of initdb) do the same for PostgreSQL.
+folder of initdb) do the same for PostgreSQL. With QUARK_TEST_NEEDS_DOCKER, the tests fail if their Redis cannot be a container.
 ";
 
 fn main() -> ExitCode {

@@ -53,7 +53,8 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     args.finish()?;
     let jobs = selection.jobs()?;
     if only_build {
-        return Ok(());
+        // For pytest without this command.
+        return redis::install();
     }
     let installs_sources = dist && selection.has("python") && selection.filter.is_none();
     std::thread::scope(|scope| {
@@ -85,8 +86,16 @@ pub(crate) fn with_python(
 }
 
 fn run_with_servers(name: &str, mut jobs: Vec<Job>, deep: bool) -> Result<()> {
-    let redis = redis::start()?;
-    let url = std::env::var("QUARK_TEST_REDIS").unwrap_or_else(|_| redis.url());
+    // Some tests start servers of their own.
+    redis::install()?;
+    let redis;
+    let url = if let Ok(given) = std::env::var("QUARK_TEST_REDIS") {
+        println!("Redis: the server in QUARK_TEST_REDIS");
+        given
+    } else {
+        redis = redis::start()?;
+        redis.url()
+    };
     let postgres = postgres::start()?;
     let postgres_url = std::env::var("QUARK_TEST_POSTGRES").unwrap_or_else(|_| postgres.url());
     let depth = DEEP.into_iter().filter(|(name, _)| deep && std::env::var_os(name).is_none());
