@@ -13,6 +13,7 @@ mod postgres;
 mod postgres_answers;
 mod postgres_beside_others;
 mod postgres_logins;
+mod redis_answers;
 mod redis_faults;
 mod redis_forms;
 mod redis_relay;

@@ -12,6 +12,7 @@ mod lua_scripts;
 pub(super) mod simulation;
 mod storage_client;
 mod store_error;
+mod strict_answers;
 
 pub(super) use self::keys_and_commands::RedisBackend;
 pub use self::storage_client::{RedisClient, RedisCommand, RedisConnection, RedisValue};

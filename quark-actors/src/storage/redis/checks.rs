@@ -6,6 +6,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use quark_core::{Delivered, Error, RedisCommand, RedisConnection, RedisValue, Result};
 
+use super::answers::Answers;
 use super::format::{FORMAT, store_key};
 use crate::storage::health::REPORTED_FOR;
 use crate::storage::identity::created;
@@ -71,7 +72,7 @@ impl Checks {
     async fn check_policy(&self, connection: &RedisConnection) -> Result<()> {
         let info = RedisCommand::new("INFO").arg("memory");
         for info in connection.run_on_all_servers(info).await.map_err(|error| self.named(&error))? {
-            let RedisValue::Bytes(info) = info else { continue };
+            let RedisValue::Bytes(info) = info else { return Err(self.answers().unexpected()) };
             let info = String::from_utf8_lossy(&info);
             let policy = info.lines().find_map(|line| line.strip_prefix("maxmemory_policy:"));
             let policy = policy.unwrap_or_default().trim();
@@ -158,8 +159,8 @@ impl Checks {
 
     async fn read_id(&self, connection: &RedisConnection) -> Result<Option<String>> {
         let found = self.run(connection, RedisCommand::new("GET").arg(&self.key)).await?;
-        let RedisValue::Bytes(found) = found else { return Ok(None) };
-        let found = String::from_utf8_lossy(&found);
+        let Some(found) = self.answers().string(&found)? else { return Ok(None) };
+        let found = String::from_utf8_lossy(found);
         let (format, id) = found.split_once(' ').unwrap_or((&found, ""));
         let Ok(format) = format.parse() else {
             return Err(self.problem(&format!("has an unreadable text in the key {}: {found:?}", self.key)));
@@ -169,13 +170,18 @@ impl Checks {
     }
 
     async fn run(&self, connection: &RedisConnection, command: RedisCommand) -> Result<RedisValue> {
-        let result = connection.run_each(vec![command], 0).await.pop().unwrap_or(Ok(RedisValue::Nil));
+        let result =
+            connection.run_each(vec![command], 0).await.pop().ok_or_else(|| self.answers().unexpected())?;
         result.map_err(|error| self.named(&error))
     }
 
     /// Returns the error of an operation that was not carried out.
     pub(super) fn problem(&self, problem: &str) -> Error {
         unavailable(&self.url, problem)
+    }
+
+    pub(super) fn answers(&self) -> Answers<'_> {
+        Answers::new(&self.url)
     }
 
     /// Adds the URL to an error.

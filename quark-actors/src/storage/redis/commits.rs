@@ -215,27 +215,38 @@ fn lifetime() -> Bytes {
     text(MARK_LIFETIME.as_millis())
 }
 
-/// Reads the result of a script; `None` if what is stored cannot be read.
-pub(super) fn outcome(value: &RedisValue) -> Option<Result<Outcome>> {
+/// Why the result of a script tells no outcome.
+pub(super) enum Unknown {
+    /// The commit is refused, and what is stored instead cannot be read.
+    Record,
+    /// No script gives this answer, so the commit may be stored.
+    Answer,
+}
+
+/// Reads the result of a commit's script.
+pub(super) fn outcome(commit: &Commit, value: &RedisValue) -> Result<Result<Outcome>, Unknown> {
     let parts = match value {
-        RedisValue::Integer(1) => return Some(Ok(Outcome::Stored)),
-        RedisValue::Integer(2) => return Some(Ok(Outcome::StoredAtFront)),
+        RedisValue::Integer(1) => return Ok(Ok(Outcome::Stored)),
+        RedisValue::Integer(2) => return Ok(Ok(Outcome::StoredAtFront)),
         RedisValue::List(parts) => parts,
-        _ => return None,
+        _ => return Err(Unknown::Answer),
     };
-    let [RedisValue::Bytes(kind), details @ ..] = &parts[..] else { return None };
-    Some(Ok(match (&kind[..], details) {
-        (b"expired", []) => return Some(Err(expired())),
-        (b"unmet", [RedisValue::Integer(index)]) => Outcome::Unmet(usize::try_from(*index).ok()?),
+    let [RedisValue::Bytes(kind), details @ ..] = &parts[..] else { return Err(Unknown::Answer) };
+    Ok(Ok(match (&kind[..], details) {
+        (b"expired", []) => return Ok(Err(expired())),
+        (b"unmet", [RedisValue::Integer(index)]) => {
+            let index = usize::try_from(*index).ok().filter(|index| *index < commit.conditions.len());
+            Outcome::Unmet(index.ok_or(Unknown::Answer)?)
+        }
         (b"mark", [RedisValue::Bytes(mark)]) if mark.is_empty() => Outcome::OtherTag(None),
         (b"mark", [RedisValue::Bytes(mark)]) => {
-            let (tag, silo) = format::parse_mark(mark)?;
+            let (tag, silo) = format::parse_mark(mark).ok_or(Unknown::Record)?;
             Outcome::OtherTag(Some(Head { tag, silo, has_state: false }))
         }
         (b"record", [RedisValue::Bytes(meta)]) => {
-            let record = format::parse_record(meta, Bytes::new())?;
+            let record = format::parse_record(meta, Bytes::new()).ok_or(Unknown::Record)?;
             Outcome::OtherTag(Some(Head { tag: record.tag, silo: record.silo, has_state: true }))
         }
-        _ => return None,
+        _ => return Err(Unknown::Answer),
     }))
 }

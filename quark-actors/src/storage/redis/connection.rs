@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use quark_core::{Delivered, Error, RedisClient, RedisCommand, RedisConnection, RedisValue, Result};
 
+use super::answers::Answers;
 use super::checks::{Checks, is_outage};
 use super::format;
 
@@ -74,6 +75,10 @@ impl LazyConnection {
     /// Returns a number that is the same for the partitions of one server.
     pub(super) fn shard(&self, cluster: &str, partition: u16) -> u64 {
         self.cluster().map_or(0, |nodes| nodes.server_of(&format::partition_key(cluster, partition, "")))
+    }
+
+    pub(super) fn answers(&self) -> Answers<'_> {
+        self.checks.answers()
     }
 
     /// Returns the error for stored data that has none of the known forms.

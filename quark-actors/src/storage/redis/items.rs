@@ -69,9 +69,12 @@ pub(super) async fn read(
 }
 
 fn parse_page(page: &RedisValue) -> Option<ItemPage> {
-    let [RedisValue::Bytes(life), RedisValue::Integer(has_more), found @ ..] = items(page)? else {
-        return items(page)?.is_empty().then(ItemPage::default);
+    let [RedisValue::Bytes(life), RedisValue::Integer(has_more @ (0 | 1)), found @ ..] = items(page)? else {
+        return None;
     };
+    if life.is_empty() {
+        return found.is_empty().then(ItemPage::default);
+    }
     let item = |pair: &[RedisValue]| match pair {
         [RedisValue::Bytes(key), RedisValue::Bytes(value)] => Some((key.clone(), value.clone())),
         _ => None,

@@ -44,7 +44,11 @@ pub(super) async fn find(
         };
         let lists = connection.read(partitions.iter().map(search).collect()).await?;
         for (partition, list) in partitions.iter().zip(&lists) {
-            let names = entries(list).map(|name| String::from_utf8_lossy(name).into_owned());
+            let names = connection
+                .answers()
+                .strings(list)?
+                .into_iter()
+                .map(|name| String::from_utf8_lossy(name).into_owned());
             found.extend(names.map(|name| (*partition, name)));
         }
         count = (count * 2).min(MAX_PARTITIONS);
@@ -69,12 +73,4 @@ pub(super) fn limit(count: usize) -> u32 {
 /// Returns the values in a list.
 pub(super) fn items(list: &RedisValue) -> Option<&[RedisValue]> {
     if let RedisValue::List(items) = list { Some(items) } else { None }
-}
-
-/// Iterates over the strings in a list.
-pub(super) fn entries(list: &RedisValue) -> impl Iterator<Item = &[u8]> {
-    items(list).unwrap_or_default().iter().filter_map(|entry| match entry {
-        RedisValue::Bytes(entry) => Some(&entry[..]),
-        _ => None,
-    })
 }

@@ -1,5 +1,6 @@
 //! The store in Redis.
 
+mod answers;
 mod checks;
 mod claims;
 mod commits;
@@ -17,12 +18,13 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use quark_core::{BoxFuture, Error, RedisClient, RedisCommand, RedisUrl, RedisValue, Result, Text};
+use quark_core::{
+    BoxFuture, Delivered, Error, RedisClient, RedisCommand, RedisUrl, RedisValue, Result, Text,
+};
 
 use self::checks::Checks;
-use self::commits::Setup;
+use self::commits::{Setup, Unknown};
 use self::connection::LazyConnection;
-use self::listing::entries;
 use self::queues::Queues;
 use self::relay::Relay;
 use self::sweeper::Sweeper;
@@ -297,12 +299,17 @@ impl Inner {
         // A short command that is undecided comes again after the others, which would reorder the commits of one actor.
         let are_apart = batch.iter().map(|commit| &commit.actor).collect::<HashSet<_>>().len() == batch.len();
         let short = |commit| are_apart.then(|| commits::replace(&self.cluster, commit, expires)).flatten();
-        let commands = batch.iter().map(|commit| short(commit).unwrap_or_else(|| in_full(commit)));
+        let short: Vec<_> = batch.iter().map(short).collect();
+        let is_short: Vec<_> = short.iter().map(Option::is_some).collect();
+        let commands =
+            batch.iter().zip(short).map(|(commit, short)| short.unwrap_or_else(|| in_full(commit)));
         // The outboxes are read in the same pipeline, so that one `WAIT` confirms them too.
         let delivery = self.relay.as_ref().map(|relay| relay.delivery(batch)).unwrap_or_default();
         let mut results = self.writes.send(commands.chain(delivery.reads()).collect(), self.replicas).await;
         delivery.finish(results.split_off(batch.len())).await;
-        let is_undecided = |at: &usize| results[*at].as_ref().is_ok_and(|value| *value == commits::UNDECIDED);
+        let is_undecided = |at: &usize| {
+            is_short[*at] && results[*at].as_ref().is_ok_and(|value| *value == commits::UNDECIDED)
+        };
         let undecided: Vec<_> = (0..results.len()).filter(is_undecided).collect();
         if !undecided.is_empty() {
             let commands = undecided.iter().map(|at| in_full(&batch[*at])).collect();
@@ -311,7 +318,10 @@ impl Inner {
             }
         }
         let outcome = |(commit, result): (&Commit, Result<RedisValue>)| {
-            commits::outcome(&result?).unwrap_or_else(|| Err(self.unreadable(&commit.actor)))
+            commits::outcome(commit, &result?).unwrap_or_else(|unknown| match unknown {
+                Unknown::Record => Err(self.unreadable(&commit.actor)),
+                Unknown::Answer => Err(self.checks.answers().unexpected().with_delivered(Delivered::Unknown)),
+            })
         };
         batch.iter().zip(results).map(outcome).collect()
     }
@@ -319,34 +329,36 @@ impl Inner {
     /// A first write between the two commands shows as `Nothing`. That is as outdated as the mark, and a commit notices it.
     async fn find(&self, actor: &ActorKey) -> Result<Found> {
         let key = format::mark_key(&self.cluster, actor);
-        let values = self
-            .reads
-            .read(vec![self.record_command(actor).arg("life"), RedisCommand::new("GET").arg(&key)])
-            .await?;
-        match (self.record(actor, &values[0])?, &values[1]) {
-            (Some(record), _) => match listing::items(&values[0]) {
-                Some([_, _, RedisValue::Bytes(life)]) => Ok(Found::Record(
-                    record,
-                    Some(items::parse_life(life).ok_or_else(|| self.unreadable(actor))?),
-                )),
-                _ => Ok(Found::Record(record, None)),
-            },
-            (None, RedisValue::Bytes(mark)) => format::parse_mark(mark)
+        let values =
+            self.reads.read(vec![self.record_command(actor), RedisCommand::new("GET").arg(&key)]).await?;
+        match (self.record(actor, &values[0])?, self.checks.answers().string(&values[1])?) {
+            (Found::Nothing, Some(mark)) => format::parse_mark(mark)
                 .map(|(tag, silo)| Found::Mark { tag, silo })
                 .ok_or_else(|| self.checks.problem(&format!("has an unreadable text in the key {key}"))),
-            (None, _) => Ok(Found::Nothing),
+            (found, _) => Ok(found),
         }
     }
 
     fn record_command(&self, actor: &ActorKey) -> RedisCommand {
-        RedisCommand::new("HMGET").arg(format::record_key(&self.cluster, actor)).arg("meta").arg("data")
+        RedisCommand::new("HMGET")
+            .arg(format::record_key(&self.cluster, actor))
+            .arg("meta")
+            .arg("data")
+            .arg("life")
     }
 
-    /// Reads the result of [`record_command`](Self::record_command).
-    fn record(&self, actor: &ActorKey, value: &RedisValue) -> Result<Option<Record>> {
-        let RedisValue::List(fields) = value else { return Ok(None) };
-        let [RedisValue::Bytes(meta), RedisValue::Bytes(data), ..] = &fields[..] else { return Ok(None) };
-        format::parse_record(meta, data.clone()).map(Some).ok_or_else(|| self.unreadable(actor))
+    /// Reads the result of [`record_command`](Self::record_command), which knows no marks.
+    fn record(&self, actor: &ActorKey, value: &RedisValue) -> Result<Found> {
+        let answers = self.checks.answers();
+        let Some([meta, data, life]) = listing::items(value) else { return Err(answers.unexpected()) };
+        let record = match (answers.string(meta)?, answers.string(data)?) {
+            (None, None) => return Ok(Found::Nothing),
+            (Some(meta), Some(data)) => format::parse_record(meta, data.clone()),
+            _ => None,
+        };
+        let life =
+            answers.string(life)?.map(|life| items::parse_life(life).ok_or_else(|| self.unreadable(actor)));
+        Ok(Found::Record(record.ok_or_else(|| self.unreadable(actor))?, life.transpose()?))
     }
 
     fn unreadable(&self, actor: &ActorKey) -> Error {
@@ -387,7 +399,7 @@ impl Inner {
             let values =
                 self.reads.read(actors.iter().map(|actor| self.record_command(actor)).collect()).await?;
             for (actor, value) in actors.iter().zip(&values) {
-                if let Some(record) = self.record(actor, value)? {
+                if let Found::Record(record, _) = self.record(actor, value)? {
                     bytes += record.data.len();
                     records.push((actor.clone(), record));
                 }
@@ -420,7 +432,7 @@ impl Inner {
 
     /// Reads the result of [`reminder_command`](Self::reminder_command).
     fn reminder(&self, actor: &ActorKey, name: &str, value: &RedisValue) -> Result<Option<Reminder>> {
-        let RedisValue::Bytes(value) = value else { return Ok(None) };
+        let Some(value) = self.checks.answers().string(value)? else { return Ok(None) };
         format::parse_reminder(name, value).map(Some).ok_or_else(|| {
             self.checks.problem(&format!("has an unreadable reminder {}", format::row_entry(actor, name)))
         })
@@ -435,11 +447,9 @@ impl Inner {
         let mut found = Vec::new();
         for partitions in partitions.chunks(MAX_READS) {
             for list in self.reads.read(partitions.iter().map(search).collect()).await? {
-                let entries: Vec<_> = entries(&list).collect();
-                found.extend(entries.chunks_exact(2).filter_map(|pair| {
-                    let (actor, name) = format::parse_row_entry(pair[0])?;
-                    let due: f64 = std::str::from_utf8(pair[1]).ok()?.parse().ok()?;
-                    Some(DueReminder { actor, name, due: from_millis(due as i64) })
+                found.extend(self.checks.answers().scored(&list)?.into_iter().filter_map(|(entry, due)| {
+                    let (actor, name) = format::parse_row_entry(entry)?;
+                    Some(DueReminder { actor, name, due: from_millis(due) })
                 }));
             }
         }

@@ -1,5 +1,6 @@
 //! Reads messages and keys.
 
+use std::ops::Range;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -8,7 +9,7 @@ use quark_core::{Error, RedisCommand, RedisValue, Result, Text};
 
 use super::connection::LazyConnection;
 use super::format;
-use super::listing::{self, entries, items, limit};
+use super::listing::{self, items, limit};
 use super::mail_format::{self, ANSWER_ENDS, ANSWERS, MAIL, MAIL_INDEX, QUEUES};
 use super::script::{Part, Script, Table, text};
 use crate::storage::queues::{DueMessages, PageSize, Queue, QueueSummary, StoredKey, StoredMessage};
@@ -18,6 +19,9 @@ use crate::storage::{ActorKey, MAX_LIST_BYTES, PARTITIONS, from_millis, to_milli
 const MAX_PAGE: usize = 1_000;
 /// The highest number with 16 digits.
 const LAST_POSITION: u64 = 9_999_999_999_999_999;
+
+/// The place of a key in a listing: its partition, its end and its entry.
+type KeyPlace = (u16, i64, Bytes);
 
 pub(super) struct Queues<'a> {
     cluster: &'a str,
@@ -32,10 +36,9 @@ impl<'a> Queues<'a> {
     pub(super) async fn key(&self, actor: &ActorKey, name: Text) -> Result<Option<StoredKey>> {
         let key = format::partition_key(self.cluster, actor.partition(), ANSWERS);
         let load = RedisCommand::new("HGET").arg(&key).arg(format::row_entry(actor, &name));
-        let Some(RedisValue::Bytes(answer)) = self.connection.read(vec![load]).await?.pop() else {
-            return Ok(None);
-        };
-        mail_format::parse_answer(name, answer)
+        let found = self.connection.read(vec![load]).await?;
+        let Some(answer) = self.connection.answers().string(&found[0])? else { return Ok(None) };
+        mail_format::parse_answer(name, answer.clone())
             .map(Some)
             .ok_or_else(|| self.connection.unreadable("answer", &key))
     }
@@ -46,41 +49,62 @@ impl<'a> Queues<'a> {
         after: Option<(ActorKey, StoredKey)>,
         most: usize,
     ) -> Result<Vec<(ActorKey, StoredKey)>> {
-        let first = after.as_ref().map_or(0, |(actor, _)| actor.partition());
-        let mut after = after
-            .map(|(actor, key)| (to_millis(key.until), format::row_entry(&actor, &key.name).into_bytes()));
-        for partition in first..PARTITIONS {
-            let (ends, after) = (
-                format::partition_key(self.cluster, partition, ANSWER_ENDS),
-                after.take().unwrap_or_default(),
-            );
-            // Keys that end at the same time as the last one come again.
-            for skipped in (0..).step_by(MAX_PAGE) {
-                let range = RedisCommand::new("ZRANGE")
-                    .arg(&ends)
-                    .arg(after.0.to_string())
-                    .arg("+inf")
-                    .arg("BYSCORE");
-                let range =
-                    range.arg("LIMIT").arg(skipped.to_string()).arg(MAX_PAGE.to_string()).arg("WITHSCORES");
-                let found = self.connection.read(vec![range]).await?;
-                let found: Vec<_> = found.iter().flat_map(entries).collect();
-                let new = found.as_chunks().0.iter().filter(|[entry, end]| {
-                    mail_format::parse::<f64>(end)
-                        .is_some_and(|end| (end as i64, *entry) > (after.0, &after.1[..]))
-                });
-                let keys = self
-                    .keys(new.filter_map(|[entry, _]| format::parse_row_entry(entry)).collect(), most)
-                    .await?;
-                if !keys.is_empty() {
-                    return Ok(keys);
-                }
-                if found.len() < 2 * MAX_PAGE {
-                    break;
-                }
+        let mut after = after.map_or_else(KeyPlace::default, |(actor, key)| {
+            (actor.partition(), to_millis(key.until), format::row_entry(&actor, &key.name).into())
+        });
+        loop {
+            let mut places = self.places_after(&after).await?;
+            let names = places.iter().filter_map(|(_, _, entry)| format::parse_row_entry(entry));
+            let keys = self.keys(names.collect(), most).await?;
+            match places.pop() {
+                // These keys were swept meanwhile.
+                Some(last) if keys.is_empty() => after = last,
+                _ => return Ok(keys),
             }
         }
-        Ok(Vec::new())
+    }
+
+    /// Returns the places of the next keys; none at the end.
+    async fn places_after(&self, after: &KeyPlace) -> Result<Vec<KeyPlace>> {
+        let (partition, end, _) = *after;
+        let mut found = Vec::new();
+        // Keys that end at the same time as the last one come again.
+        for skipped in (0..).step_by(MAX_PAGE) {
+            found = self.places(partition..partition + 1, end, skipped).await?;
+            let is_last = found.len() < MAX_PAGE;
+            found.retain(|place| place > after);
+            if is_last {
+                break;
+            }
+            if !found.is_empty() {
+                return Ok(found);
+            }
+        }
+        // Few partitions at first, since one may fill the page; then more, since many may be empty.
+        let (mut next, mut count) = (partition + 1, 1);
+        while found.len() < MAX_PAGE && next < PARTITIONS {
+            found.extend(self.places(next..PARTITIONS.min(next + count), 0, 0).await?);
+            (next, count) = (next + count, 64.min(count * 2));
+        }
+        found.truncate(MAX_PAGE);
+        Ok(found)
+    }
+
+    /// Returns a page of each partition's keys that end at `from` or later, without the first `skipped`.
+    async fn places(&self, partitions: Range<u16>, from: i64, skipped: usize) -> Result<Vec<KeyPlace>> {
+        let range = |partition| {
+            let ends = format::partition_key(self.cluster, partition, ANSWER_ENDS);
+            let range =
+                RedisCommand::new("ZRANGE").arg(ends).arg(from.to_string()).arg("+inf").arg("BYSCORE");
+            range.arg("LIMIT").arg(skipped.to_string()).arg(MAX_PAGE.to_string()).arg("WITHSCORES")
+        };
+        let (lists, mut found) =
+            (self.connection.read(partitions.clone().map(range).collect()).await?, Vec::new());
+        for (partition, list) in partitions.zip(&lists) {
+            let keys = self.connection.answers().scored(list)?;
+            found.extend(keys.into_iter().map(|(entry, end)| (partition, end, entry.clone())));
+        }
+        Ok(found)
     }
 
     /// Reads the first `most` of these keys that still exist.
@@ -144,8 +168,11 @@ impl<'a> Queues<'a> {
             };
             let rows = self.connection.read(names.iter().map(load).collect()).await?;
             for ((partition, entry), row) in names.iter().zip(rows) {
-                let RedisValue::Bytes(row) = row else { continue };
-                found.push(mail_format::parse_queue(entry, row).ok_or_else(|| self.unreadable(*partition))?);
+                let Some(row) = self.connection.answers().string(&row)? else { continue };
+                found.push(
+                    mail_format::parse_queue(entry, row.clone())
+                        .ok_or_else(|| self.unreadable(*partition))?,
+                );
             }
             if names.len() < wanted {
                 break;
@@ -182,7 +209,8 @@ impl<'a> Queues<'a> {
 }
 
 fn parse_due(page: &RedisValue) -> Option<DueMessages> {
-    let [RedisValue::Integer(has_more), RedisValue::Bytes(next), RedisValue::List(queues)] = items(page)?
+    let [RedisValue::Integer(has_more @ (0 | 1)), RedisValue::Bytes(next), RedisValue::List(queues)] =
+        items(page)?
     else {
         return None;
     };
@@ -193,7 +221,8 @@ fn parse_due(page: &RedisValue) -> Option<DueMessages> {
         Some((queue, front))
     };
     let queues = queues.iter().map(parse_queue).collect::<Option<_>>()?;
-    Some(DueMessages { queues, has_more: *has_more == 1, next: mail_format::parse(next).map(from_millis) })
+    let next = if next.is_empty() { None } else { Some(from_millis(mail_format::parse(next)?)) };
+    Some(DueMessages { queues, has_more: *has_more == 1, next })
 }
 
 fn parse_messages(queue: &Queue, messages: &RedisValue) -> Option<Vec<(u64, StoredMessage)>> {

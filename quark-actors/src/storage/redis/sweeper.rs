@@ -10,8 +10,8 @@ use super::claims::Claims;
 use super::connection::LazyConnection;
 use super::format;
 use super::items::ITEM_INDEX;
-use super::listing::{entries, first_of};
-use super::mail_format::{self, ANSWER_ENDS, MAIL_INDEX};
+use super::listing::first_of;
+use super::mail_format::{ANSWER_ENDS, MAIL_INDEX};
 use super::script::{Part, Script, Table, text};
 use crate::storage::{STORAGE, to_millis};
 
@@ -48,16 +48,15 @@ impl Sweeper {
         };
         let found = self.connection.read(partitions.iter().flat_map(look).collect()).await?;
         // This clock only spares scripts; the server's decides.
-        let now = to_millis(SystemTime::now());
+        let (now, answers) = (to_millis(SystemTime::now()), self.connection.answers());
         for (partition, [oldest, cleared, discarded]) in partitions.iter().zip(found.as_chunks().0) {
-            let end = entries(oldest).nth(1).and_then(mail_format::parse::<f64>);
-            if end.is_some_and(|end| (end as i64) < now) {
+            if answers.scored(oldest)?.first().is_some_and(|(_, end)| *end < now) {
                 self.repeat(Part::Sweep, *partition, Table::Answers).await?;
             }
-            if entries(cleared).next().is_some() {
+            if !answers.strings(cleared)?.is_empty() {
                 self.repeat(Part::Purge, *partition, Table::Mail).await?;
             }
-            if entries(discarded).next().is_some() {
+            if !answers.strings(discarded)?.is_empty() {
                 self.repeat(Part::Clean, *partition, Table::Items).await?;
             }
         }

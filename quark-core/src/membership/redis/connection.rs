@@ -20,12 +20,14 @@ use ::redis::aio::{ConnectionLike, PubSub};
 use ::redis::{Cmd, Pipeline, RedisFuture, Value};
 
 use self::cluster::ClusterConnection;
+use self::replies::Exchange;
 pub(super) use self::replies::Reply;
 pub(super) use self::scans_and_bulk_reads::ScanCursor;
 use self::seed_servers::SeedServers;
 pub(super) use self::sentinel::PrimaryWatch;
 use self::single_server::{RedisDialer, ServerConnection};
 use super::store_error::{StoreError, StoreResult};
+use super::strict_answers::unexpected;
 use crate::membership::url::redis::{Login, RedisForm};
 use crate::membership::{RedisCredentials, RedisUrl};
 use crate::types::error::{Error, Result};
@@ -137,9 +139,8 @@ impl CommandConnection {
     pub(super) async fn execute_once(&self, commands: Vec<Cmd>, replicas: u16) -> Vec<Reply> {
         match self {
             Self::Single(connection) => {
-                let (count, pipeline) = (commands.len(), replies::pipeline(commands, replicas));
-                let responses = connection.clone().req_packed_commands(&pipeline, 0, pipeline.len()).await;
-                replies::read(responses, count, replicas)
+                let exchange = Exchange::new(commands, replicas);
+                exchange.replies(connection.exchange(&exchange).await)
             }
             Self::Cluster(cluster) => cluster.execute_once(&commands, replicas).await,
         }
@@ -153,7 +154,7 @@ impl ConnectionLike for CommandConnection {
             Self::Cluster(cluster) => Box::pin(async {
                 let mut pipeline = ::redis::pipe();
                 pipeline.add_command(command.clone());
-                cluster.execute(&pipeline, RESPONSE_TIMEOUT).await.pop().unwrap_or(Ok(Value::Nil))
+                cluster.execute(&pipeline, RESPONSE_TIMEOUT).await.pop().ok_or_else(unexpected)?
             }),
         }
     }

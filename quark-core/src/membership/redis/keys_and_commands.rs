@@ -15,6 +15,7 @@ use futures_util::StreamExt as _;
 use super::connection::{CommandConnection, Connector, RESPONSE_TIMEOUT, ScanCursor};
 use super::lua_scripts::{CLAIM_ROW, DELETE_ROW, RAISE_COUNTER, VOTE, WRITE_ROW};
 use super::store_error::{PERMISSION_ADVICE, StoreError as RedisStoreError};
+use super::strict_answers::{Flag, List, unexpected};
 use crate::membership::failure_detector::SiloRow;
 use crate::membership::shared_rows::agent::{MAX_OVERDUE, SCAN_COUNT, VOTE_TTL};
 use crate::membership::shared_rows::change_log::{self, ChangeRecord, ChangeSet};
@@ -179,6 +180,11 @@ impl RedisMembershipStore {
         Ok(result.map_err(RedisStoreError::from)?)
     }
 
+    /// Runs one command whose answer is a count, which proves that it was carried out.
+    async fn count(&self, pipe: Pipeline) -> StoreResult<u64> {
+        Ok(self.run::<(u64,)>(pipe).await?.0)
+    }
+
     async fn time(&self) -> StoreResult<RedisTime> {
         let mut pipe = ::redis::pipe();
         pipe.cmd("TIME");
@@ -210,14 +216,15 @@ impl RedisMembershipStore {
     async fn remove_index_entry(&self, id: &SiloId) -> StoreResult<bool> {
         let mut pipe = ::redis::pipe();
         pipe.cmd("ZREM").arg(self.backend.index_key()).arg(id.as_str());
-        Ok(self.run::<(i64,)>(pipe).await?.0 > 0)
+        Ok(self.count(pipe).await? > 0)
     }
 
     /// Returns true if the counter was lower.
     async fn raise_counter(&self, id: &SiloId, counter: u64) -> StoreResult<bool> {
         let mut pipe = ::redis::pipe();
         eval(&mut pipe, RAISE_COUNTER, &self.backend.counter_key(id)).arg(counter);
-        Ok(self.run::<(bool,)>(pipe).await?.0)
+        let (Flag(was_lower),) = self.run(pipe).await?;
+        Ok(was_lower)
     }
 
     fn parse_row(&self, id: &SiloId, value: &Value, counter: u64) -> SiloRow {
@@ -271,7 +278,7 @@ impl MembershipStore for RedisMembershipStore {
         pipe.cmd("GET").arg(backend.version_key());
         pipe.cmd("ZRANGEBYSCORE").arg(backend.index_key()).arg("-inf").arg(now.0 - millis(ttl));
         pipe.arg("LIMIT").arg(0).arg(MAX_OVERDUE);
-        let (version, overdue): (Option<i64>, Vec<String>) = self.run(pipe).await?;
+        let (version, List(overdue)): (Option<i64>, List<String>) = self.run(pipe).await?;
         let (own_row, counter) = match local_id {
             Some(local_id) => {
                 let (row, _, counter) = self.read_row(local_id).await?;
@@ -289,15 +296,16 @@ impl MembershipStore for RedisMembershipStore {
         eval(&mut pipe, WRITE_ROW, &backend.row_key(&info.silo_id)).arg(info.to_json()).arg(info.incarnation);
         pipe.arg(info.endpoint.host()).arg(info.endpoint.port()).arg(millis(ttl));
         pipe.cmd("ZADD").arg(backend.index_key()).arg(now.0).arg(info.silo_id.as_str());
-        eval(&mut pipe, RAISE_COUNTER, &backend.counter_key(&info.silo_id)).arg(info.incarnation).ignore();
+        eval(&mut pipe, RAISE_COUNTER, &backend.counter_key(&info.silo_id)).arg(info.incarnation);
         pipe.cmd("SET").arg(backend.version_key()).arg(now.0).arg("NX").ignore();
-        let (outcome, new_in_index): (Value, i64) = self.run(pipe).await?;
+        let (outcome, Flag(is_new_in_index), Flag(_)): (Value, Flag, Flag) = self.run(pipe).await?;
         Ok(match outcome {
             Value::Int(0) => WriteOutcome::Created,
             // Silos that read the index while the entry was missing do not know this silo.
-            Value::Int(_) if new_in_index > 0 => WriteOutcome::Created,
-            Value::Int(_) => WriteOutcome::Refreshed,
-            conflicting => WriteOutcome::Conflict(self.parse_row(&info.silo_id, &conflicting, 0)),
+            Value::Int(1) if is_new_in_index => WriteOutcome::Created,
+            Value::Int(1) => WriteOutcome::Refreshed,
+            Value::BulkString(_) => WriteOutcome::Conflict(self.parse_row(&info.silo_id, &outcome, 0)),
+            _ => return Err(RedisStoreError::from(unexpected()).into()),
         })
     }
 
@@ -315,7 +323,7 @@ impl MembershipStore for RedisMembershipStore {
         let (backend, id) = (&self.backend, &info.silo_id);
         let mut pipe = ::redis::pipe();
         eval(&mut pipe, CLAIM_ROW, &backend.row_key(id)).arg(content).arg(info.to_json()).arg(millis(ttl));
-        let (claimed,): (bool,) = self.run(pipe).await?;
+        let (Flag(claimed),) = self.run(pipe).await?;
         if claimed {
             // Only after the claim: raising the counter earlier would end the incarnation of a competing claimant that
             // succeeds.
@@ -345,8 +353,8 @@ impl MembershipStore for RedisMembershipStore {
             SiloRow::Readable(_) | SiloRow::Missing { .. } => {}
         }
         let mut pipe = ::redis::pipe();
-        eval(&mut pipe, DELETE_ROW, &backend.row_key(id)).arg(content).ignore();
-        self.run::<()>(pipe).await?;
+        eval(&mut pipe, DELETE_ROW, &backend.row_key(id)).arg(content);
+        self.count(pipe).await?;
         self.announce(Announcement::Leave, id).await?;
         self.remove_index_entry(id).await.map(drop)
     }
@@ -355,8 +363,8 @@ impl MembershipStore for RedisMembershipStore {
         self.raise_version(std::slice::from_ref(id)).await?;
         let mut pipe = ::redis::pipe();
         let message = announcement.message(id);
-        pipe.cmd("PUBLISH").arg(self.backend.membership_channel()).arg(message).ignore();
-        self.run(pipe).await
+        pipe.cmd("PUBLISH").arg(self.backend.membership_channel()).arg(message);
+        self.count(pipe).await.map(drop)
     }
 
     async fn version(&self) -> StoreResult<Option<i64>> {
@@ -371,7 +379,7 @@ impl MembershipStore for RedisMembershipStore {
         // Scores are floats and not exact for large versions, so the records contain the versions too.
         pipe.cmd("ZRANGEBYSCORE").arg(self.backend.changes_key()).arg(since).arg("+inf");
         // In a cluster the change log can be unavailable while the rest works. It is only an optimization.
-        let Ok((version, records)) = self.run::<(Option<i64>, Vec<String>)>(pipe).await else {
+        let Ok((version, List(records))) = self.run::<(Option<i64>, List<String>)>(pipe).await else {
             return Ok(None);
         };
         let records = records.iter().filter_map(|record| ChangeRecord::from_text(record));
@@ -382,7 +390,7 @@ impl MembershipStore for RedisMembershipStore {
         let now = self.time().await?;
         let mut pipe = ::redis::pipe();
         pipe.cmd("ZRANGE").arg(self.backend.index_key()).arg(0).arg(-1).arg("WITHSCORES");
-        let (scores,): (Vec<(String, f64)>,) = self.run(pipe).await?;
+        let (List(scores),): (List<(String, f64)>,) = self.run(pipe).await?;
         let age = |at: f64| Duration::from_millis((now.0 as f64 - at).max(0.0) as u64);
         Ok(scores.iter().filter_map(|(id, at)| Some((SiloId::new(id).ok()?, age(*at)))).collect())
     }
@@ -415,8 +423,7 @@ impl MembershipStore for RedisMembershipStore {
         for id in ids {
             pipe.arg(now.0).arg(id.as_str());
         }
-        let (added,): (i64,) = self.run(pipe).await?;
-        Ok(added > 0)
+        Ok(self.count(pipe).await? > 0)
     }
 
     async fn remove_from_index(&self, ids: &[SiloId]) -> StoreResult<()> {
@@ -425,28 +432,27 @@ impl MembershipStore for RedisMembershipStore {
         for id in ids {
             pipe.arg(id.as_str());
         }
-        pipe.ignore();
-        self.run::<()>(pipe).await?;
+        self.count(pipe).await?;
         self.raise_version(ids).await
     }
 
     async fn vote(&self, voter: &SiloId, silo: &SiloInfo) -> StoreResult<u64> {
         let mut pipe = ::redis::pipe();
         eval(&mut pipe, VOTE, &self.backend.suspect_key(silo)).arg(voter.as_str()).arg(millis(VOTE_TTL));
-        Ok(self.run::<(u64,)>(pipe).await?.0)
+        self.count(pipe).await
     }
 
     async fn withdraw_vote(&self, voter: &SiloId, silo: &SiloInfo) -> StoreResult<()> {
         let mut pipe = ::redis::pipe();
-        pipe.cmd("ZREM").arg(self.backend.suspect_key(silo)).arg(voter.as_str()).ignore();
-        self.run(pipe).await
+        pipe.cmd("ZREM").arg(self.backend.suspect_key(silo)).arg(voter.as_str());
+        self.count(pipe).await.map(drop)
     }
 
     async fn publish_suspicion(&self, id: &SiloId, incarnation: u64) -> StoreResult<()> {
         let message = format!("suspect:{incarnation}:{id}");
         let mut pipe = ::redis::pipe();
-        pipe.cmd("PUBLISH").arg(self.backend.suspicion_channel()).arg(message).ignore();
-        self.run(pipe).await
+        pipe.cmd("PUBLISH").arg(self.backend.suspicion_channel()).arg(message);
+        self.count(pipe).await.map(drop)
     }
 
     async fn scan(&self, from: ScanCursor) -> StoreResult<(Vec<SiloId>, Option<ScanCursor>)> {

@@ -54,7 +54,10 @@ async fn write(store: &impl MembershipStore, info: &SiloInfo) -> String {
 }
 
 fn redis() -> RedisBackend {
-    let url = std::env::var("QUARK_TEST_REDIS").expect("QUARK_TEST_REDIS names a Redis server for tests");
+    redis_at(&std::env::var("QUARK_TEST_REDIS").expect("QUARK_TEST_REDIS names a Redis server for tests"))
+}
+
+fn redis_at(url: &str) -> RedisBackend {
     let MembershipUrl::Redis(url) = url.parse().unwrap() else { panic!("{url} is no Redis URL") };
     RedisBackend::new(url, None, &format!("suite-{}", uuid::Uuid::new_v4()), Arc::default()).unwrap()
 }
@@ -89,6 +92,28 @@ suite! {
     a_row_that_returns_to_the_index_counts_as_created
     changes_since_a_version_are_complete_or_unknown
     ids_may_look_like_patterns
+}
+
+#[tokio::test]
+async fn an_answer_of_another_kind_from_redis_is_neither_a_write_nor_an_empty_cluster() {
+    let redis = quark_testbed::Redis::start(&[]).unwrap();
+    let proxy = quark_testbed::RedisProxy::start(&redis.address()).unwrap();
+    let (store, a) = (redis_at(&proxy.url()).connect().await.unwrap(), silo("a", 1, 1));
+    let now = store.read_state(None, TTL).await.unwrap().now;
+    let mut accepted = Vec::new();
+    for answer in ["$-1\n", "*-1\n", "+OK\n"] {
+        let mut check = |what, is_accepted: bool| accepted.extend(is_accepted.then_some((what, answer)));
+        proxy.answer(&["ZRANGE", "MGET", "EVAL", "ZREM\r", "PUBLISH"].map(|command| (command, answer)));
+        check("index", store.index().await.is_ok());
+        check("overdue", store.read_state(None, TTL).await.is_ok());
+        check("rows", store.rows(vec![id("a"), id("b")]).await.is_ok());
+        check("write", store.write_row(&a, now, TTL).await.is_ok());
+        check("claim", store.claim_row(&a, &Vec::new(), TTL).await.is_ok());
+        check("removal", store.remove_from_index(&[id("a")]).await.is_ok());
+        check("withdrawal", store.withdraw_vote(&id("b"), &a).await.is_ok());
+        check("announcement", store.announce(Announcement::Leave, &id("a")).await.is_ok());
+    }
+    assert_eq!(accepted, []);
 }
 
 async fn a_row_is_written_and_read_and_expires(server: impl StoreBackend) {

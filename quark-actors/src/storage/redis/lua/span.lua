@@ -1,7 +1,7 @@
--- Reads items. KEYS are the record, `items` and `item-index`. Returns the life, 1 if a limit was reached, and keys and values.
+-- Reads items. KEYS are the record, `items` and `item-index`. Returns the life or '', 1 if a limit was reached, and keys and values.
 local start, stop, most, bytes, is_reversed = unpack(ARGV)
 local life = redis.call('HGET', KEYS[1], 'life')
-if not life then return {} end
+if not life then return {'', 0} end
 local prefix, entries = 'i:' .. life:sub(1, 16)
 if is_reversed == '' then
   entries = redis.call('ZRANGEBYLEX', KEYS[3], '[' .. prefix .. start, '(' .. prefix .. stop, 'LIMIT', '0', most)

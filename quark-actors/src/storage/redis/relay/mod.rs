@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use quark_core::{Error, RedisCommand, RedisValue, Result};
 use tokio::sync::oneshot;
@@ -22,7 +23,7 @@ use self::outbox::{Front, Outboxes};
 use super::claims::Claims;
 use super::connection::LazyConnection;
 use super::format;
-use super::listing::{entries, first_of};
+use super::listing::first_of;
 use super::mail_format::{self, MAIL, MAIL_INDEX};
 use super::script::{Part, Script, Table};
 use crate::storage::commit::{Commit, RowChange};
@@ -126,18 +127,27 @@ impl Relay {
         let any =
             |partition: &u16| first_of(&format::partition_key(&self.cluster, *partition, MAIL_INDEX), 'o');
         let found = partitions.iter().zip(self.reads.send(partitions.iter().map(any).collect(), 0).await);
-        let sources = found.filter(|(_, any)| any.as_ref().is_ok_and(|any| entries(any).next().is_some()));
+        let sources = found.filter(|(_, any)| any.as_ref().is_ok_and(|any| !self.strings(any).is_empty()));
         let sources: Vec<u16> = sources.map(|(source, _)| *source).collect();
         let targets = |source: &u16| Script::on(&self.cluster, Part::Targets, *source, Table::Mail).command();
         let mut routes = Routes::default();
         for (source, targets) in
             sources.iter().zip(self.reads.send(sources.iter().map(targets).collect(), 0).await)
         {
-            for target in targets.iter().flat_map(entries).filter_map(mail_format::parse_hex) {
+            for target in targets
+                .iter()
+                .flat_map(|targets| self.strings(targets))
+                .filter_map(|target| mail_format::parse_hex(target))
+            {
                 routes.add(self, *source, target);
             }
         }
         routes
+    }
+
+    /// Reads a list, and reports any other answer.
+    fn strings<'a>(&self, answer: &'a RedisValue) -> Vec<&'a Bytes> {
+        self.reads.answers().strings(answer).map_err(|error| self.report(error)).unwrap_or_default()
     }
 
     async fn recover_shard(&self, mut all: Vec<Outboxes>) {
@@ -168,7 +178,13 @@ impl Relay {
         let (mut arrived, mut is_there) = (Some(arrived), true);
         loop {
             let (fronts, pushes) = self.pushes(&mut all, read);
-            let pushed = self.writes.send(pushes, self.replicas).await;
+            let mut pushed = self.writes.send(pushes, self.replicas).await;
+            // A message leaves its outbox only if the script has said that it is in its queue.
+            for result in &mut pushed {
+                if result.as_ref().is_ok_and(|answer| *answer != RedisValue::Integer(1)) {
+                    *result = Err(self.writes.answers().unexpected());
+                }
+            }
             is_there &= pushed.iter().all(Result::is_ok);
             let fronts = self.succeeded(&mut all, fronts, pushed);
             if let Some(arrived) = arrived.take_if(|_| all.iter().all(Outboxes::is_done)) {

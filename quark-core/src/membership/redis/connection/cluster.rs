@@ -15,8 +15,9 @@ use ::redis::{Arg, Cmd, ErrorKind, Pipeline, RedisError, RedisResult, ServerErro
 use tokio::time::Instant;
 
 use super::super::store_error::{StoreError, StoreResult};
+use super::super::strict_answers::unexpected;
 use super::cluster_slots::{SlotMap, slot_of};
-use super::replies::{self, Reply};
+use super::replies::{Exchange, Reply};
 use super::single_server::ServerConnection;
 use super::{ConnectionSettings, NODE_TIMEOUT, RESPONSE_TIMEOUT};
 use crate::types::endpoint::Endpoint;
@@ -83,7 +84,7 @@ impl ClusterConnection {
         let batches = self.split_by_slot(pipeline);
         let responses =
             futures_util::future::join_all(batches.iter().map(|batch| self.send_batch(batch, limit))).await;
-        let mut results: Vec<_> = (0..pipeline.len()).map(|_| Ok(Value::Nil)).collect();
+        let mut results: Vec<_> = (0..pipeline.len()).map(|_| Err(unexpected())).collect();
         for (batch, response) in batches.iter().zip(responses) {
             match response {
                 Ok(values) => {
@@ -170,7 +171,7 @@ impl ClusterConnection {
         commands: &[Cmd],
         replicas: u16,
     ) -> Vec<Reply> {
-        let mut connection = match self.connection_to(node).await {
+        let connection = match self.connection_to(node).await {
             Ok(connection) => connection,
             Err(error) => {
                 let error = self.mark_unavailable(node, error);
@@ -186,8 +187,8 @@ impl ClusterConnection {
                 .into_iter()
                 .chain([commands[one.position].clone()])
         };
-        let pipeline = replies::pipeline(own.iter().flat_map(with_asking), replicas);
-        let responses = connection.req_packed_commands(&pipeline, 0, pipeline.len()).await;
+        let exchange = Exchange::new(own.iter().flat_map(with_asking), replicas);
+        let responses = connection.exchange(&exchange).await;
         let responses =
             responses.map_err(|error| match error.is_connection_dropped() && !error.is_timeout() {
                 // The node may only have closed an idle connection.
@@ -197,8 +198,7 @@ impl ClusterConnection {
                 }
                 false => self.mark_unavailable(node, error),
             });
-        let count = pipeline.len() - usize::from(replicas > 0);
-        let mut all = replies::read(responses, count, replicas).into_iter();
+        let mut all = exchange.replies(responses).into_iter();
         let replies: Vec<_> = own.iter().filter_map(|one| all.nth(usize::from(one.ask.is_some()))).collect();
         let is_down = |reply: &Reply| match reply {
             Reply::Refused(error) => error.server_error().is_some_and(|error| error.code() == "CLUSTERDOWN"),
@@ -252,7 +252,7 @@ impl ClusterConnection {
                 // The preceding write was redirected, so `WAIT` must go to the node that executed the write.
                 let mut wait = ::redis::pipe();
                 wait.add_command(command.clone());
-                *response = self.send(&answered, &wait, deadline).await?.pop().unwrap_or(Value::Nil);
+                *response = self.send(&answered, &wait, deadline).await?.pop().ok_or_else(unexpected)?;
             } else {
                 answered = self.follow_redirects(&owner, command, response, deadline).await?;
             }
@@ -281,7 +281,7 @@ impl ClusterConnection {
                 }
             };
             retry.add_command(command.clone());
-            *response = self.send(&node, &retry, deadline).await?.pop().unwrap_or(Value::Nil);
+            *response = self.send(&node, &retry, deadline).await?.pop().ok_or_else(unexpected)?;
             queried = node;
         }
         Ok(queried)

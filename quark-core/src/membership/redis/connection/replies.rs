@@ -1,6 +1,9 @@
-//! What became of each command in a pipeline that may end with a wait for replicas. No I/O or clocks.
+//! What became of each command in a pipeline that may wait for replicas. No I/O or clocks.
+//!
+//! Redis's answers do not name their commands: after one too few or too many, as from a faulty proxy, each would pass for that of
+//! another. So a pipeline ends with a `PING` of a random text, and its answers count only if the last one is that text.
 
-use ::redis::{Cmd, Pipeline, RedisResult, Value};
+use ::redis::{Cmd, ErrorKind, Pipeline, RedisResult, Value};
 
 use super::super::store_error::StoreError;
 
@@ -16,35 +19,78 @@ pub(in super::super) enum Reply {
     InDoubt(StoreError),
 }
 
-/// One `WAIT` covers all earlier writes of its connection.
-pub(super) fn pipeline(commands: impl IntoIterator<Item = Cmd>, replicas: u16) -> Pipeline {
-    let mut pipeline = ::redis::pipe();
-    for command in commands {
-        pipeline.add_command(command);
-    }
-    if replicas > 0 {
-        pipeline.cmd("WAIT").arg(replicas).arg(REPLICAS_LIMIT);
-    }
-    pipeline
+/// Commands that go to one server together.
+pub(super) struct Exchange {
+    pipeline: Pipeline,
+    /// The number of commands, without `WAIT` and `PING`.
+    count: usize,
+    replicas: u16,
+    echo: String,
 }
 
-/// Reads the responses to a [`pipeline`] of `count` commands.
-pub(super) fn read(responses: RedisResult<Vec<Value>>, count: usize, replicas: u16) -> Vec<Reply> {
-    let mut values = match responses {
-        Ok(values) => values,
-        Err(error) => return (0..count).map(|_| Reply::InDoubt(error.clone().into())).collect(),
-    };
-    let unconfirmed = match values.split_off(count.min(values.len())).pop().map(Value::extract_error) {
-        Some(Ok(Value::Int(reached))) if reached < replicas.into() => {
-            Some(format!("{reached} of the {replicas} required replicas confirmed a write"))
+impl Exchange {
+    pub(super) fn new(commands: impl IntoIterator<Item = Cmd>, replicas: u16) -> Self {
+        let (mut pipeline, echo) = (::redis::pipe(), fastrand::u64(..).to_string());
+        for command in commands {
+            pipeline.add_command(command);
         }
-        Some(Err(error)) => Some(format!("WAIT failed: {}", StoreError::from(error))),
-        _ => None,
-    };
-    let reply = |value: Value| match (value.extract_error(), &unconfirmed) {
-        (Err(error), _) => Reply::Refused(error.into()),
-        (Ok(_), Some(problem)) => Reply::InDoubt(StoreError::with_message(problem.clone(), false)),
-        (Ok(value), None) => Reply::Done(value),
-    };
-    values.into_iter().map(reply).collect()
+        let count = pipeline.len();
+        // One `WAIT` covers all earlier writes of its connection.
+        if replicas > 0 {
+            pipeline.cmd("WAIT").arg(replicas).arg(REPLICAS_LIMIT);
+        }
+        pipeline.cmd("PING").arg(&echo);
+        Self { pipeline, count, replicas, echo }
+    }
+
+    pub(super) fn pipeline(&self) -> &Pipeline {
+        &self.pipeline
+    }
+
+    /// Fails if these are the responses to other commands. Their connection is then of no further use.
+    pub(super) fn own(&self, responses: Vec<Value>) -> RedisResult<Vec<Value>> {
+        let is_in_step = match responses.last() {
+            Some(Value::BulkString(echo)) => echo == self.echo.as_bytes(),
+            // A server that refuses everything must be heard. `unconfirmed` keeps this from passing for a success.
+            Some(Value::ServerError(_)) => true,
+            _ => false,
+        };
+        if is_in_step && responses.len() == self.pipeline.len() {
+            return Ok(responses);
+        }
+        Err((ErrorKind::Io, "the answers do not belong to the commands; is there a proxy in front of Redis?")
+            .into())
+    }
+
+    /// Reads the result of [`own`](Self::own).
+    pub(super) fn replies(&self, responses: RedisResult<Vec<Value>>) -> Vec<Reply> {
+        let mut values = match responses {
+            Ok(values) => values,
+            Err(error) => return (0..self.count).map(|_| Reply::InDoubt(error.clone().into())).collect(),
+        };
+        let unconfirmed = self.unconfirmed(values.split_off(self.count));
+        let reply = |value: Value| match (value.extract_error(), &unconfirmed) {
+            (Err(error), _) => Reply::Refused(error.into()),
+            (Ok(_), Some(problem)) => Reply::InDoubt(StoreError::with_message(problem.clone(), false)),
+            (Ok(value), None) => Reply::Done(value),
+        };
+        values.into_iter().map(reply).collect()
+    }
+
+    /// Takes the responses to `WAIT` and `PING`, and returns why they do not confirm the commands.
+    fn unconfirmed(&self, mut last: Vec<Value>) -> Option<String> {
+        if let Some(Err(error)) = last.pop().map(Value::extract_error) {
+            return Some(StoreError::from(error).to_string());
+        }
+        let replicas = self.replicas;
+        match last.pop().map(Value::extract_error) {
+            None if replicas == 0 => None,
+            Some(Ok(Value::Int(reached))) if reached >= replicas.into() => None,
+            Some(Ok(Value::Int(reached))) => {
+                Some(format!("{reached} of the {replicas} required replicas confirmed a write"))
+            }
+            Some(Err(error)) => Some(format!("WAIT failed: {}", StoreError::from(error))),
+            _ => Some("WAIT was not answered with a number of replicas".to_owned()),
+        }
+    }
 }

@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::super::store_error::StoreResult;
+use super::super::strict_answers::{List, unexpected};
 use super::{CommandConnection, NODE_TIMEOUT};
 use crate::types::endpoint::Endpoint;
 
@@ -31,7 +32,7 @@ impl CommandConnection {
         let cluster = match self {
             Self::Cluster(cluster) => cluster,
             Self::Single(connection) => {
-                let (position, keys) = scan.query_async(&mut connection.clone()).await?;
+                let (position, List(keys)) = scan.query_async(&mut connection.clone()).await?;
                 return Ok((keys, (position != 0).then_some(ScanCursor { position, nodes: None })));
             }
         };
@@ -40,12 +41,12 @@ impl CommandConnection {
         let mut pipeline = ::redis::pipe();
         pipeline.add_command(scan);
         let response = cluster.send(node, &pipeline, Instant::now() + NODE_TIMEOUT).await;
-        let (position, keys) = match response.ok().and_then(|mut responses| responses.pop()) {
+        let (position, List(keys)) = match response.ok().and_then(|mut responses| responses.pop()) {
             Some(response) => {
                 ::redis::from_redis_value(response.extract_error()?).map_err(RedisError::from)?
             }
             // The keys of an unavailable node are skipped.
-            None => (0, Vec::new()),
+            None => (0, List(Vec::new())),
         };
         if position == 0 {
             nodes.pop();
@@ -79,8 +80,11 @@ impl CommandConnection {
     ) -> StoreResult<Vec<Option<Value>>> {
         let cluster = match self {
             Self::Single(connection) => {
-                let values: Vec<Value> =
+                let List(values) =
                     ::redis::cmd("MGET").arg(keys).query_async(&mut connection.clone()).await?;
+                if values.len() != keys.len() {
+                    return Err(unexpected().into());
+                }
                 return Ok(values.into_iter().map(Some).collect());
             }
             Self::Cluster(cluster) => cluster,

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::redis::aio::{ConnectionLike, MultiplexedConnection, PubSub};
-use ::redis::{AsyncConnectionConfig, Cmd, Pipeline, RedisConnectionInfo, RedisFuture, Value};
+use ::redis::{AsyncConnectionConfig, Cmd, Pipeline, RedisConnectionInfo, RedisFuture, RedisResult, Value};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::super::store_error::{StoreError, StoreResult};
 use super::RESPONSE_TIMEOUT;
+use super::replies::Exchange;
 use crate::membership::RedisUrl;
 use crate::membership::url::redis::{Login, RedisForm};
 use crate::process::sigpipe::NoSigpipe;
@@ -37,6 +38,14 @@ pub(super) struct RedisDialer {
 pub(in super::super) struct ServerConnection {
     requests: MultiplexedConnection,
     _driver: Arc<JoinSet<()>>,
+}
+
+impl ServerConnection {
+    /// Sends the commands, and returns the responses if these are theirs.
+    pub(super) async fn exchange(&self, exchange: &Exchange) -> RedisResult<Vec<Value>> {
+        let pipeline = exchange.pipeline();
+        exchange.own(self.requests.clone().req_packed_commands(pipeline, 0, pipeline.len()).await?)
+    }
 }
 
 impl ConnectionLike for ServerConnection {
