@@ -42,6 +42,7 @@ mod shared_callable;
 mod silo_or_client;
 mod simulated_network;
 mod state_command;
+mod state_import;
 mod stored_rows;
 mod thread_setup;
 mod transport;
@@ -68,6 +69,8 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<operations::Receipt>()?;
     module.add_class::<request::Request>()?;
     module.add_class::<state_command::Store>()?;
+    module.add_class::<state_import::RecordImport>()?;
+    module.add_class::<stored_rows::Collection>()?;
     module.add_class::<stored_rows::Rows>()?;
     module.add_class::<ownership::OwnershipWatch>()?;
     module.add_class::<ranges::HashRanges>()?;

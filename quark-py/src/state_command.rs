@@ -6,9 +6,7 @@ use std::time::{Duration, SystemTime};
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use quark_actors::messages::StoredMessages;
-use quark_actors::storage::{
-    self, ActorKey, Record, Reminder, ReminderChange, ReminderStore, StoreOptions, Tag,
-};
+use quark_actors::storage::{self, ActorKey, Record, Reminder, ReminderStore, StoreOptions, Tag};
 use quark_core::{Error, ErrorKind, Result, host};
 
 use crate::errors::OrRaise as _;
@@ -147,50 +145,6 @@ impl Store {
         let store = reminders(&*self.0).or_raise(py)?;
         let found = Self::run(py, store.list_reminders(actor_type.map(Into::into), after, PAGE_SIZE))?;
         Ok(found.into_iter().map(|found| reminder_row(py, found)).collect())
-    }
-
-    /// Sets a reminder, rewriting the actor's record in the same operation. Returns `None` if the actor has
-    /// no record, and false if the reminder exists and `replace` is not set.
-    #[expect(clippy::too_many_arguments, reason = "the fields of a reminder")]
-    fn set_reminder(
-        &self,
-        py: Python<'_>,
-        replace: bool,
-        actor_type: &str,
-        actor_id: &str,
-        name: &str,
-        due: u64,
-        every: Option<u64>,
-        method: &str,
-        encoding: &str,
-        arguments: &[u8],
-        problem: &str,
-    ) -> PyResult<Option<bool>> {
-        let (store, actor) = (self.0.clone(), ActorKey::new(actor_type, actor_id));
-        let reminder = Reminder {
-            name: name.into(),
-            due: SystemTime::UNIX_EPOCH + Duration::from_millis(due),
-            every: every.map(Duration::from_millis),
-            method: method.into(),
-            encoding: encoding.into(),
-            arguments: arguments.to_vec().into(),
-            crashes: 0,
-            problem: problem.into(),
-        };
-        Self::run(py, async move {
-            let reminders = reminders(&*store)?;
-            if !replace && reminders.load_reminder(actor.clone(), reminder.name.clone()).await?.is_some() {
-                return Ok(Some(false));
-            }
-            loop {
-                let Some(record) = store.load(actor.clone()).await? else { return Ok(None) };
-                let (over, again) = (record.tag, Record { tag: Tag::random(), ..record });
-                let change = vec![ReminderChange::Set(reminder.clone())];
-                if reminders.save_with_reminders(actor.clone(), Some(over), again, change).await? {
-                    return Ok(Some(true));
-                }
-            }
-        })
     }
 
     /// Re-enables a reminder that was set aside after failures. Returns false if there is none with this name.

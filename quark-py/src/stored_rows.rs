@@ -4,20 +4,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use futures_util::future::try_join_all;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
-use quark_actors::collections::stored::{Import, Listed, StoredCollections};
-use quark_actors::host::MapKey;
+use quark_actors::collections::stored::{FirstPage, Listed, StoredCollections};
+use quark_actors::host::{Item, MapKey};
 use quark_actors::storage::commit::{Commit, CommitStore, Condition, RowChange};
 use quark_actors::storage::queues::{Progress, Queue, QueueStore, StoredKey, StoredMessage};
 use quark_actors::storage::{self, ActorKey, PARTITIONS};
-use quark_core::{Error, ErrorKind, Result};
+use quark_core::{Error, ErrorKind};
 
-use crate::collections::{PyItem, from_item, to_item};
+use crate::collections::{PyItem, from_item};
 use crate::errors::OrRaise as _;
 use crate::state_command::Store;
 
 const PAGE_SIZE: usize = 1_000;
+/// Shorter, because the first pages of many queues are in memory together.
+const FIRST_MESSAGES: usize = 64;
 
 /// Type and id.
 type Actor = (String, String);
@@ -25,10 +28,9 @@ type Actor = (String, String);
 type Message = (String, String, u64, Py<PyBytes>, u64, u64, Py<PyBytes>);
 /// Name, end and body.
 type Key = (String, u64, Py<PyBytes>);
-/// Name, and the first and the next position of a log.
-type Collection = (String, Option<(u64, u64)>);
-/// A position, a key as JSON, and a value. Without a value, creates a log at the position, or else a map.
-type Step = (Option<u64>, Option<Py<PyBytes>>, Option<PyItem>);
+type Entries = Vec<(u64, PyItem)>;
+/// Keys are JSON.
+type Pairs = Vec<(String, PyItem)>;
 
 fn to_actor((actor_type, actor_id): Actor) -> ActorKey {
     ActorKey::new(actor_type, actor_id)
@@ -38,7 +40,7 @@ fn from_actor(actor: ActorKey) -> Actor {
     (actor.actor_type.into(), actor.actor_id.into())
 }
 
-fn to_time(millis: u64) -> SystemTime {
+pub(crate) fn to_time(millis: u64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_millis(millis)
 }
 
@@ -48,6 +50,41 @@ fn from_time(time: SystemTime) -> u64 {
 
 fn to_key(py: Python<'_>, (name, until, body): Key) -> StoredKey {
     StoredKey { name: name.into(), until: to_time(until), body: body.as_bytes(py).to_vec().into() }
+}
+
+fn from_message(py: Python<'_>, (position, message): (u64, StoredMessage)) -> (u64, Message) {
+    let StoredMessage { id, sender, sent, body, progress: Progress { version, due, note } } = message;
+    let [body, note] = [body, note].map(|bytes| PyBytes::new(py, &bytes).unbind());
+    (
+        position,
+        (id.to_string(), sender.name().to_owned(), from_time(sent), body, version, from_time(due), note),
+    )
+}
+
+fn from_entries(py: Python<'_>, entries: &[(u64, Item)]) -> Entries {
+    entries.iter().map(|(position, item)| (*position, from_item(py, item))).collect()
+}
+
+fn from_pairs(py: Python<'_>, pairs: &[(MapKey, Item)]) -> Pairs {
+    pairs.iter().map(|(key, item)| (key.to_json(), from_item(py, item))).collect()
+}
+
+/// A log or a map.
+#[pyclass(frozen)]
+pub(crate) struct Collection(Listed);
+
+#[pymethods]
+impl Collection {
+    #[getter]
+    fn name(&self) -> &str {
+        &self.0.name
+    }
+
+    /// The first and the next position of a log.
+    #[getter]
+    fn positions(&self) -> Option<(u64, u64)> {
+        self.0.positions.as_ref().map(|positions| (positions.start, positions.end))
+    }
 }
 
 /// All methods block. Those that read return pages, and an empty one at the end.
@@ -91,53 +128,37 @@ impl Rows {
         let stored = self.collections.clone();
         let found =
             Store::run(py, async move { stored.list_all(actors.into_iter().map(to_actor).collect()).await })?;
-        let row =
-            |Listed { name, positions }| (name, positions.map(|positions| (positions.start, positions.end)));
-        Ok(found.into_iter().map(|listed| listed.into_iter().map(row).collect()).collect())
+        Ok(found.into_iter().map(|listed| listed.into_iter().map(Collection).collect()).collect())
     }
 
-    fn entries(&self, py: Python<'_>, actor: Actor, log: String, start: u64) -> PyResult<Vec<(u64, PyItem)>> {
-        let stored = self.collections.clone();
-        let found = Store::run(py, async move { stored.entries(&to_actor(actor), &log, start).await })?;
-        Ok(found.iter().map(|(position, item)| (*position, from_item(py, item))).collect())
-    }
-
-    /// Keys are JSON.
-    fn pairs(
+    /// Reads the beginnings of these collections at once. Each has either entries or pairs, and says whether more may follow.
+    fn first_pages(
         &self,
         py: Python<'_>,
-        actor: Actor,
-        map: String,
-        after: Option<&str>,
-    ) -> PyResult<Vec<(String, PyItem)>> {
+        collections: Vec<Py<Collection>>,
+    ) -> PyResult<Vec<(Entries, Pairs, bool)>> {
+        let (stored, listed) =
+            (self.collections.clone(), collections.into_iter().map(|one| one.get().0.clone()).collect());
+        let row = |page| match page {
+            FirstPage::Entries(page) => (from_entries(py, &page.items), Vec::new(), page.has_more),
+            FirstPage::Pairs(page) => (Vec::new(), from_pairs(py, &page.items), page.has_more),
+        };
+        Ok(Store::run(py, async move { stored.first_pages(listed).await })?.into_iter().map(row).collect())
+    }
+
+    fn entries(&self, py: Python<'_>, actor: Actor, log: String, start: u64) -> PyResult<Entries> {
+        let stored = self.collections.clone();
+        let found = Store::run(py, async move { stored.entries(&to_actor(actor), &log, start).await })?;
+        Ok(from_entries(py, &found))
+    }
+
+    fn pairs(&self, py: Python<'_>, actor: Actor, map: String, after: Option<&str>) -> PyResult<Pairs> {
         let (stored, after) = (
             self.collections.clone(),
             after.map(|key| MapKey::from_json(key.as_bytes())).transpose().or_raise(py)?,
         );
         let found = Store::run(py, async move { stored.pairs(&to_actor(actor), &map, after).await })?;
-        Ok(found.iter().map(|(key, item)| (key.to_json(), from_item(py, item))).collect())
-    }
-
-    /// Returns the number of steps that have changed something.
-    fn import_collection(
-        &self,
-        py: Python<'_>,
-        actor: Actor,
-        name: String,
-        steps: Vec<Step>,
-        replace: bool,
-    ) -> PyResult<usize> {
-        let step = |(position, key, item): Step| {
-            Ok(match (position, key, item.map(|item| to_item(py, &item))) {
-                (_, Some(key), Some(item)) => Import::Pair(MapKey::from_json(key.as_bytes(py))?, item),
-                (Some(position), _, Some(item)) => Import::Entry(position, item),
-                (Some(position), _, None) => Import::Log(position),
-                (None, ..) => Import::Map,
-            })
-        };
-        let (stored, steps) =
-            (self.collections.clone(), steps.into_iter().map(step).collect::<Result<Vec<_>>>().or_raise(py)?);
-        Store::run(py, async move { stored.import(&to_actor(actor), &name, &steps, replace).await })
+        Ok(from_pairs(py, &found))
     }
 
     /// Lets the store move the messages that are on their way between its shards into their queues, as silos do at intervals. Returns
@@ -148,14 +169,14 @@ impl Rows {
         Ok(self.commits.problem())
     }
 
-    /// Returns receivers with the names of their queues.
-    fn queues(&self, py: Python<'_>, after: Option<(Actor, String)>) -> PyResult<Vec<(Actor, String)>> {
+    /// Returns receivers with the names and the lengths of their queues.
+    fn queues(&self, py: Python<'_>, after: Option<(Actor, String)>) -> PyResult<Vec<(Actor, String, u64)>> {
         let after = after.map(|(actor, name)| (to_actor(actor), Queue::named(name)));
         let found =
             Store::run(py, self.queue_store(py)?.list_queues((0..PARTITIONS).collect(), after, PAGE_SIZE))?;
         Ok(found
             .into_iter()
-            .map(|listed| (from_actor(listed.actor), listed.queue.name().to_owned()))
+            .map(|listed| (from_actor(listed.actor), listed.queue.name().to_owned(), listed.length))
             .collect())
     }
 
@@ -171,11 +192,24 @@ impl Rows {
             py,
             self.queue_store(py)?.read_queue(to_actor(actor), Queue::named(queue), after, PAGE_SIZE),
         )?;
-        let row = |StoredMessage { id, sender, sent, body, progress: Progress { version, due, note } }| {
-            let [body, note] = [body, note].map(|bytes| PyBytes::new(py, &bytes).unbind());
-            (id.to_string(), sender.name().to_owned(), from_time(sent), body, version, from_time(due), note)
+        Ok(found.into_iter().map(|found| from_message(py, found)).collect())
+    }
+
+    /// Reads the beginnings of these queues at once.
+    fn first_messages(
+        &self,
+        py: Python<'_>,
+        queues: Vec<(Actor, String)>,
+    ) -> PyResult<Vec<Vec<(u64, Message)>>> {
+        let store = self.queue_store(py)?;
+        let read = |(actor, queue): (Actor, String)| {
+            store.read_queue(to_actor(actor), Queue::named(queue), None, FIRST_MESSAGES)
         };
-        Ok(found.into_iter().map(|(position, message)| (position, row(message))).collect())
+        let pages = Store::run(py, try_join_all(queues.into_iter().map(read).collect::<Vec<_>>()))?;
+        Ok(pages
+            .into_iter()
+            .map(|page| page.into_iter().map(|found| from_message(py, found)).collect())
+            .collect())
     }
 
     /// Appends messages to the queues that lack their ids.

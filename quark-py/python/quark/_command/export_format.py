@@ -4,7 +4,7 @@ import base64
 import codecs
 import itertools
 import unicodedata
-from typing import Annotated, Any, BinaryIO, Callable, Dict, Iterable, List, Optional, Tuple
+from typing import Annotated, Any, BinaryIO, Callable, Dict, Iterable, Iterator, List, Optional, Tuple
 
 import msgspec
 
@@ -110,5 +110,14 @@ def as_utf8(file: BinaryIO) -> Iterable[bytes]:
     """Returns the lines of a file. Windows marks UTF-8 with a BOM, and PowerShell's ``>`` writes UTF-16."""
     first = file.readline()
     if first.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return (first + file.read()).decode("utf-16").encode().split(b"\n")
+        return _from_utf16(itertools.chain([first], file))
     return (line.removeprefix(codecs.BOM_UTF8) for line in itertools.chain([first], file))
+
+
+def _from_utf16(parts: Iterable[bytes]) -> Iterator[bytes]:
+    """Returns the lines of a text in UTF-16, without holding all of it."""
+    rest = ""
+    for text in codecs.iterdecode(parts, "utf-16"):
+        *lines, rest = (rest + text).split("\n")
+        yield from (line.encode() for line in lines)
+    yield rest.encode()

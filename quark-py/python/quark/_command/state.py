@@ -117,10 +117,11 @@ def _progress(verb: str) -> Callable[[], None]:
 
 def _show(options: Options, store: _quark.Store, record: Record) -> None:
     rows = _quark.Rows(store)
-    collections = dict(rows.collections([record[:2]])[0])
+    collections = {collection.name: collection for collection in rows.collections([record[:2]])[0]}
     if len(options.words) == 2:
         print(_readable(record), flush=True)
-        for name, positions in collections.items():
+        for name, collection in collections.items():
+            positions = collection.positions
             what = f"map {name}" if positions is None else f"log {name}: {positions[1] - positions[0]} entries from position {positions[0]}"
             print(output.printable(what), file=sys.stderr)
         return
@@ -128,7 +129,8 @@ def _show(options: Options, store: _quark.Store, record: Record) -> None:
     if name not in collections:
         there = f"; it has {', '.join(collections)}" if collections else ""
         raise options.refused(output.printable(f"{record.actor_type}/{record.actor_id} has no log or map {name}{there}"))
-    for line in collection_lines(rows, record, name, collections[name], output.warn):
+    [first] = rows.first_pages([collections[name]])
+    for line in collection_lines(rows, record, collections[name], first, output.warn):
         sys.stdout.buffer.write(line + b"\n")
 
 

@@ -1,7 +1,6 @@
 """Reads all that a store holds, also as the lines of ``quark state export``."""
 
-import itertools
-from typing import Any, Callable, Dict, Iterator, NamedTuple, Optional, Tuple
+from typing import Any, Callable, Dict, Iterator, List, NamedTuple, Optional, Tuple, TypeVar
 
 import msgspec
 
@@ -9,6 +8,14 @@ from .. import _quark
 from .export_format import with_data
 
 Warn = Callable[[str], None]
+#: The beginning of a collection: the entries of a log, the pairs of a map, and whether more may follow.
+FirstPage = Tuple[List[Tuple[int, Tuple[int, bytes]]], List[Tuple[str, Tuple[int, bytes]]], bool]
+
+_Source = TypeVar("_Source")
+_Page = TypeVar("_Page")
+
+#: The number of collections or queues whose beginnings are read at once, and are in memory together.
+_READS_AT_ONCE = 64
 
 
 class Record(NamedTuple):
@@ -40,9 +47,13 @@ class Reminder(NamedTuple):
 
 def records(store: _quark.Store, actor_type: Optional[str] = None) -> Iterator[Record]:
     """Returns the stored states."""
+    return (record for page in _record_pages(store, actor_type) for record in page)
+
+
+def _record_pages(store: _quark.Store, actor_type: Optional[str]) -> Iterator[List[Record]]:
     after: Optional[Tuple[str, str]] = None
     while found := [Record(*fields) for fields in store.list(actor_type, after)]:
-        yield from found
+        yield found
         after = found[-1][:2]
 
 
@@ -56,14 +67,16 @@ def reminders(store: _quark.Store, actor_type: Optional[str] = None) -> Iterator
 
 def export_lines(store: _quark.Store, warn: Warn, actor_type: Optional[str] = None) -> Iterator[bytes]:
     """Returns the lines of each state and its collections, then of reminders, messages and keys. Warns of damaged data."""
-    rows, stored = _quark.Rows(store), records(store, actor_type)
-    while page := list(itertools.islice(stored, 64)):
-        for record, collections in zip(page, rows.collections([record[:2] for record in page])):
+    rows = _quark.Rows(store)
+    for page in _record_pages(store, actor_type):
+        listed = rows.collections([record[:2] for record in page])
+        first_pages = _read_ahead(rows.first_pages, [collection for collections in listed for collection in collections])
+        for record, collections in zip(page, listed):
             fields: Dict[str, Any] = {"type": record.actor_type, "id": record.actor_id}
             fields.update(encoding=record.encoding, schema=record.schema)
             yield _line(fields, "state", record.data, "the state", warn)
-            for name, positions in collections:
-                yield from collection_lines(rows, record, name, positions, warn)
+            for collection in collections:
+                yield from collection_lines(rows, record, collection, next(first_pages), warn)
     for reminder in reminders(store, actor_type):
         fields = {"type": reminder.actor_type, "id": reminder.actor_id, "reminder": reminder.name}
         fields.update(due_ms=reminder.due, method=reminder.method, encoding=reminder.encoding)
@@ -78,8 +91,15 @@ def export_lines(store: _quark.Store, warn: Warn, actor_type: Optional[str] = No
         yield msgspec.json.encode({"type": of, "id": actor_id, "idempotency_key": key, "method": method, "until_ms": until, "answer": answer})
 
 
-def collection_lines(rows: _quark.Rows, record: Record, name: str, positions: Optional[Tuple[int, int]], warn: Warn) -> Iterator[bytes]:
+def _read_ahead(read: Callable[[List[_Source]], List[_Page]], sources: List[_Source]) -> Iterator[_Page]:
+    """Returns the first page of each source. Most have no second one, and a round trip for each would take hours."""
+    for start in range(0, len(sources), _READS_AT_ONCE):
+        yield from read(sources[start : start + _READS_AT_ONCE])
+
+
+def collection_lines(rows: _quark.Rows, record: Record, collection: _quark.Collection, first: FirstPage, warn: Warn) -> Iterator[bytes]:
     """Returns a line for a log or a map, and one for each of its items."""
+    name, positions, (entries, pairs, has_more) = collection.name, collection.positions, first
     actor, kind = record[:2], "map" if positions is None else "log"
     head: Dict[str, Any] = {"type": record.actor_type, "id": record.actor_id, kind: name}
 
@@ -89,12 +109,10 @@ def collection_lines(rows: _quark.Rows, record: Record, name: str, positions: Op
 
     if positions is None:
         yield msgspec.json.encode(head)
-        after = None
-        while pairs := rows.pairs(actor, name, after):
+        while pairs:
             yield from (line({"key": msgspec.Raw(key)}, item) for key, item in pairs)
-            after = pairs[-1][0]
+            pairs = rows.pairs(actor, name, pairs[-1][0]) if has_more else []
         return
-    entries = rows.entries(actor, name, positions[0])
     start = entries[0][0] if entries else positions[1]
     yield msgspec.json.encode({**head, "start": start})
     # The log may grow faster than it is read.
@@ -103,20 +121,21 @@ def collection_lines(rows: _quark.Rows, record: Record, name: str, positions: Op
             warn(f"the log {name} of {'/'.join(actor)} was trimmed while it was read, so an import would stop at its gap")
         yield from (line({"position": position}, item) for position, item in entries)
         start = entries[-1][0] + 1
-        entries = rows.entries(actor, name, start)
+        entries = rows.entries(actor, name, start) if has_more and start < positions[1] else []
 
 
 def _message_lines(rows: _quark.Rows, actor_type: Optional[str]) -> Iterator[bytes]:
     last = None
     while queues := rows.queues(last):
-        for actor, queue in queues:
-            after = None
-            while actor_type in (None, actor[0]) and (messages := rows.messages(actor, queue, after)):
+        wanted = [listed for listed in queues if actor_type in (None, listed[0][0])]
+        for (actor, queue, left), messages in zip(wanted, _read_ahead(rows.first_messages, [listed[:2] for listed in wanted])):
+            while messages:
                 for _, (message, *rest) in messages:
                     fields = dict(zip(("sender", "sent_ms", "body", "version", "due_ms", "note"), rest))
                     yield msgspec.json.encode({"type": actor[0], "id": actor[1], "message": message, "queue": queue, **fields})
-                after = messages[-1][0]
-        last = queues[-1]
+                left -= len(messages)
+                messages = rows.messages(actor, queue, messages[-1][0]) if left > 0 else []
+        last = queues[-1][:2]
 
 
 def keys(rows: _quark.Rows, actor_type: Optional[str] = None) -> Iterator[Tuple[Tuple[str, str], Tuple[str, int, bytes]]]:
