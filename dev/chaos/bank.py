@@ -1,10 +1,11 @@
-"""The Python program of the bank. It is started as `bank.py STORAGE silo|client …`, like the program in `src/bank.rs`."""
+"""The Python program of the bank. It is started as `bank.py STORAGE PADDING silo|client …`, like the program in `src/bank.rs`."""
 
 import asyncio
+import functools
 import random
 import sys
 from dataclasses import dataclass, field
-from typing import List, Tuple
+from typing import List, Tuple, Type
 
 import quark
 from silo import Load, Record, follow_commands, log_to_stderr, now, start
@@ -14,6 +15,7 @@ ACCOUNTS = 400
 TIMEOUT = 120
 WINDOW = 40
 WINDOW_STEP = 2000
+WAVE = 20
 
 
 class InsufficientFunds(quark.ActorError):
@@ -25,25 +27,34 @@ class Statement:
     balance: int = 100
     debits: List[str] = field(default_factory=list)
     credits: List[str] = field(default_factory=list)
+    padding: str = ""
 
 
 class Account(quark.Actor[Statement]):
     journal = quark.Log[str]()
     received = quark.Map[str, int]()
 
+    def __init__(self, padding: int) -> None:
+        self._padding = padding
+
+    def _pad(self) -> None:
+        self.state.padding = self.state.padding or self.id * (self._padding // len(self.id))
+
     async def transfer(self, call: str, payee: str, amount: int) -> int:
         if amount > self.state.balance:
             raise InsufficientFunds(self.state.balance)
         self.state.balance -= amount
+        self._pad()
         self.state.debits.append(f"{call} {payee} {amount}")
         await self.journal.last(1)
         self.journal.append(f"debit {self.state.debits[-1]}")
         number = len(self.state.debits)
-        self.enqueue(self.silo.actor(Account, payee).deposit, call, number, amount)
+        self.enqueue(self.silo.actor(type_of(payee), payee).deposit, call, number, amount)
         return number
 
     async def deposit(self, call: str, number: int, amount: int) -> None:
         self.state.balance += amount
+        self._pad()
         self.state.credits.append(f"{call} {number} {amount}")
         self.journal.append(f"credit {self.state.credits[-1]}")
         payer = call.split(":")[-2]
@@ -51,6 +62,13 @@ class Account(quark.Actor[Statement]):
 
     async def statement(self) -> Tuple[Statement, Tuple[List[str], List[Tuple[str, int]]]]:
         return self.state, (await self.journal.read(0, 10_000), await self.received.items())
+
+
+TYPES = [type(name, (Account,), {}) for name in ("Checking", "Savings", "Business", "Trust")]
+
+
+def type_of(account: str) -> Type[Account]:
+    return TYPES[int(account[1:]) % len(TYPES)]
 
 
 class Transfers(Load):
@@ -63,7 +81,7 @@ class Transfers(Load):
         key = {"retry": True} if number % 2 else {"idempotency_key": call}
 
         async def transfer() -> str:
-            account = self._node.actor(Account, actor, timeout=TIMEOUT, **key)
+            account = self._node.actor(type_of(actor), actor, timeout=TIMEOUT, **key)
             try:
                 return str(await account.transfer(call, payee, 1 + (37 * number + 11 * payer) % 40))
             except InsufficientFunds:
@@ -74,9 +92,17 @@ class Transfers(Load):
             await self._finish(call, transfer)
 
 
-async def main(storage: str, role: str, silo_id: str, life: str, url: str, cluster: str, host: str, ledger: str, rate: str) -> None:
-    node = await start(role, silo_id, url, cluster, host, actors=[Account], storage=storage)
-    await follow_commands(node, Transfers(node, Record(ledger), f"{silo_id}:{life}"), rate)
+class Waves(Transfers):
+    def _burst(self) -> List[int]:
+        first = now() // WINDOW_STEP
+        return [place % ACCOUNTS for place in range(first, first + WAVE)]
+
+
+async def main(storage: str, padding: str, role: str, silo_id: str, life: str, url: str, cluster: str, host: str, ledger: str, rate: str) -> None:
+    actors = [functools.partial(kind, int(padding)) for kind in TYPES]
+    node = await start(role, silo_id, url, cluster, host, actors=actors, storage=storage)
+    load = Waves if int(padding) else Transfers
+    await follow_commands(node, load(node, Record(ledger), f"{silo_id}:{life}"), rate)
 
 
 log_to_stderr()

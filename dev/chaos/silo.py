@@ -11,7 +11,7 @@ import os
 import random
 import sys
 import time
-from typing import Any, Awaitable, Callable, Dict, Set
+from typing import Any, Awaitable, Callable, Dict, List, Set
 
 import quark
 
@@ -48,12 +48,12 @@ class Load:
 
     async def call_until_stopped(self, rate: float) -> None:
         while not self._stopped:
-            actor = self._pick_actor()
-            for _ in range(BURST):
+            burst = self._burst()
+            for actor in burst:
                 number = self._numbers[actor] = self._numbers.get(actor, 0) + 1
                 # Tasks start in the order in which they are created, and each sends its call when it starts.
                 self._spawn(self._make(f"a{actor}", f"{self._who}:a{actor}:{number}"))
-            await asyncio.sleep(BURST / rate)
+            await asyncio.sleep(len(burst) / rate)
 
     async def all_ended(self) -> None:
         while self._calls:
@@ -61,6 +61,10 @@ class Load:
 
     def summary(self) -> str:
         return f"{self._succeeded} {self._failed}"
+
+    def _burst(self) -> List[int]:
+        """Returns the actor of each call of a burst."""
+        return [self._pick_actor()] * BURST
 
     def _pick_actor(self) -> int:
         return random.randrange(self._actors)

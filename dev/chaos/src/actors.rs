@@ -18,7 +18,6 @@ use crate::load::{CallMode, PlannedCall, Targets, by_id};
 use crate::node::Node;
 use crate::program::Arguments;
 use crate::record::{Record, now};
-use crate::replicated::Replicated;
 use crate::shards::Shards;
 use crate::{Result, post, queues};
 
@@ -57,6 +56,8 @@ pub(crate) enum Storage {
     Redis,
     RedisCluster,
     Postgres,
+    /// PostgreSQL behind PgBouncer.
+    PgBouncer,
 }
 
 impl Storage {
@@ -67,10 +68,11 @@ impl Storage {
             "redis" => Ok(Self::Redis),
             "redis-cluster" => Ok(Self::RedisCluster),
             "postgres" => Ok(Self::Postgres),
-            other => {
-                Err(format!("storage is postgres, sqlite, redis, redis-cluster or none, not {other:?}")
-                    .into())
-            }
+            "pgbouncer" => Ok(Self::PgBouncer),
+            other => Err(format!(
+                "storage is postgres, pgbouncer, sqlite, redis, redis-cluster or none, not {other:?}"
+            )
+            .into()),
         }
     }
 
@@ -81,17 +83,18 @@ impl Storage {
             Self::Redis => "redis",
             Self::RedisCluster => "redis-cluster",
             Self::Postgres => "postgres",
+            Self::PgBouncer => "pgbouncer",
         }
     }
 
-    /// The URL for the programs; `none` without a store. `folder` holds the SQLite file.
-    pub(crate) fn url(self, folder: &Path, redis: &str) -> String {
+    /// The URL for the programs; `none` without a store. `folder` holds the SQLite file, and `server` is the URL of a Redis or
+    /// a PostgreSQL.
+    pub(crate) fn url(self, folder: &Path, server: &str) -> String {
         match self {
             Self::None => self.name().to_owned(),
             Self::Sqlite => format!("sqlite:{}", folder.join("states.db").display()),
-            Self::Redis => redis.to_owned(),
+            Self::Redis | Self::Postgres | Self::PgBouncer => server.to_owned(),
             Self::RedisCluster => Shards::url(),
-            Self::Postgres => Replicated::url(),
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The Rust program of the bank, like `bank.py`: accounts that move money with keyed calls and messages.
 //!
-//! It is started as `quark-chaos bank STORAGE silo|client …`, with the remaining arguments described in `program.rs`. The id of a
-//! call decides everything about its transfer. The reply is the number of the debit among those of its account, or `refused`.
+//! It is started as `quark-chaos bank STORAGE PADDING silo|client …`, with the remaining arguments described in `program.rs`.
+//! PADDING is the number of bytes that an account adds to its state. With any, the calls come in waves. The id of a call
+//! decides everything about its transfer. The reply is the number of the debit among those of its account, or `refused`.
 
 pub(crate) mod books;
 mod journal;
@@ -9,9 +10,9 @@ mod journal;
 use std::time::Duration;
 
 use quark_actors::host::Options;
-use quark_actors::messages::{Addressee as _, Enqueue as _};
+use quark_actors::messages::{Enqueue as _, Letter};
 use quark_actors::storage::open;
-use quark_actors::{Refusal, Turn, WithActors as _, actor};
+use quark_actors::{ActorRef, Refusal, Turn, WithActors as _, actor};
 use quark_core::Caller;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
@@ -25,6 +26,8 @@ use crate::queues;
 use crate::record::Record;
 
 const ACCOUNTS: u32 = 400;
+/// The types that the accounts `a0`, `a1`, … have in turn. Each type commits by itself, so their statements meet on a connection.
+const TYPES: [&str; 4] = ["Checking", "Savings", "Business", "Trust"];
 pub(crate) const OPENING_BALANCE: i64 = 100;
 pub(crate) const REFUSED: &str = "refused";
 /// Longer than faults keep a silo from the store or from another one.
@@ -42,18 +45,36 @@ struct Statement {
     debits: Vec<String>,
     /// `CALL NUMBER AMOUNT`
     credits: Vec<String>,
+    /// Empty until the first debit or credit.
+    padding: String,
 }
 
 impl Default for Statement {
     fn default() -> Self {
-        Self { balance: OPENING_BALANCE, debits: Vec::new(), credits: Vec::new() }
+        Self { balance: OPENING_BALANCE, debits: Vec::new(), credits: Vec::new(), padding: String::new() }
     }
 }
 
-struct Account;
+/// The behaviour that the [`TYPES`] share.
+#[derive(Clone, Copy)]
+struct Account {
+    padding: usize,
+}
 
-#[actor(state = Statement)]
 impl Account {
+    fn type_of(id: &str) -> &'static str {
+        TYPES[id[1..].parse::<usize>().expect("a letter and a number") % TYPES.len()]
+    }
+
+    fn at(caller: &Caller, id: &str) -> ActorRef {
+        ActorRef::new(caller, Self::type_of(id), id).timeout(TIMEOUT)
+    }
+
+    /// It repeats the id, so that bytes from another account's commit stand out.
+    fn padding_of(self, id: &str) -> String {
+        id.repeat(self.padding / id.len())
+    }
+
     async fn transfer(
         &self,
         own: &mut Turn<Statement>,
@@ -65,9 +86,10 @@ impl Account {
             return Err(InsufficientFunds { balance: own.balance }.into());
         }
         own.balance -= amount;
+        self.pad(own);
         journal::debit(own, format!("{call} {payee} {amount}")).await?;
         let number = own.debits.len();
-        own.enqueue(Account::to(payee).deposit(call, number, amount))?;
+        own.enqueue(Letter::new((Self::type_of(&payee), payee), "deposit", (call, number, amount)))?;
         Ok(number)
     }
 
@@ -79,13 +101,58 @@ impl Account {
         amount: i64,
     ) -> quark_core::Result<()> {
         own.balance += amount;
+        self.pad(own);
         journal::credit(own, &call, number, amount).await
     }
 
-    async fn statement(&self, own: &mut Turn<Statement>) -> quark_core::Result<(Statement, Collections)> {
-        Ok((own.clone(), journal::read(own).await?))
+    fn pad(self, own: &mut Turn<Statement>) {
+        if own.padding.is_empty() {
+            own.padding = self.padding_of(own.id());
+        }
     }
 }
+
+/// Defines an actor type that behaves as an [`Account`].
+macro_rules! account_type {
+    ($name:ident) => {
+        struct $name(Account);
+
+        #[actor(state = Statement)]
+        impl $name {
+            async fn transfer(
+                &self,
+                own: &mut Turn<Statement>,
+                call: String,
+                payee: String,
+                amount: i64,
+            ) -> quark_core::Result<usize> {
+                self.0.transfer(own, call, payee, amount).await
+            }
+
+            async fn deposit(
+                &self,
+                own: &mut Turn<Statement>,
+                call: String,
+                number: usize,
+                amount: i64,
+            ) -> quark_core::Result<()> {
+                self.0.deposit(own, call, number, amount).await
+            }
+
+            async fn statement(
+                &self,
+                own: &mut Turn<Statement>,
+            ) -> quark_core::Result<(Statement, Collections)> {
+                Ok((own.clone(), journal::read(own).await?))
+            }
+        }
+    };
+}
+
+account_type!(Checking);
+account_type!(Savings);
+account_type!(Business);
+account_type!(Trust);
 
 /// Returns true if the caller makes this call again after its end, with the same key.
 pub(crate) fn is_repeated(call: &str) -> bool {
@@ -98,22 +165,29 @@ pub(crate) async fn transfer(caller: &Caller, call: &str) -> quark_core::Result<
     // An account has two payees, so that many messages of one pair are under way at once.
     let payee = format!("a{}", (payer + 1 + (payer + number / 3) % 2) % ACCOUNTS);
     let amount = 1 + i64::from(37 * number + 11 * payer) % 40;
-    let account = Account::at(caller, format!("a{payer}")).timeout(TIMEOUT);
+    let account = Account::at(caller, &format!("a{payer}"));
     let account = if number.is_multiple_of(2) { account.idempotency_key(call) } else { account.retry() };
-    match account.transfer(call.to_owned(), payee, amount).await {
+    match account.call::<usize>("transfer", (call, payee, amount)).await {
         Err(error) if InsufficientFunds::of(&error).is_some() => Ok(REFUSED.to_owned()),
         answer => answer.map(|number| number.to_string()),
     }
 }
 
 pub(crate) async fn run(words: &[&str]) -> Result<()> {
-    let (storage, words) = words.split_first().ok_or("usage: quark-chaos bank STORAGE silo|client …")?;
+    let [storage, padding, words @ ..] = words else {
+        return Err("usage: quark-chaos bank STORAGE PADDING silo|client …".into());
+    };
+    let account = Account { padding: padding.parse()? };
     let given = Arguments::new(words)?;
     let (storage, cluster) = (storage.parse()?, given.node_config.cluster);
     let node = if given.is_silo {
         let options = Options { store: Some(open(&storage, cluster)?), ..Options::default() };
-        let builder = Node::silo_builder(given.id, &given.node_config)?;
-        Node::Silo(builder.actor_with(options, |_| Account).start().await?)
+        let builder = Node::silo_builder(given.id, &given.node_config)?
+            .actor_with(options.clone(), move |_| Checking(account))
+            .actor_with(options.clone(), move |_| Savings(account))
+            .actor_with(options.clone(), move |_| Business(account))
+            .actor_with(options, move |_| Trust(account));
+        Node::Silo(builder.start().await?)
     } else {
         Node::client(&given.node_config).await?
     };
@@ -121,16 +195,22 @@ pub(crate) async fn run(words: &[&str]) -> Result<()> {
         (given.record.clone(), (!given.is_silo).then(|| Followers::begin(node.caller())));
     let read = async |caller: &Caller| {
         queues::drain(&open(&storage, cluster)?, &record).await?;
-        read_accounts(caller, &record, followers.as_ref().ok_or("only a client reads")?).await
+        read_accounts(caller, account, &record, followers.as_ref().ok_or("only a client reads")?).await
     };
-    given.serve(node, Targets::Sliding(ACCOUNTS), by_id(CallMode::Transfer, TIMEOUT), read).await
+    let targets = if account.padding > 0 { Targets::Waves(ACCOUNTS) } else { Targets::Sliding(ACCOUNTS) };
+    given.serve(node, targets, by_id(CallMode::Transfer, TIMEOUT), read).await
 }
 
-async fn read_accounts(caller: &Caller, record: &Record, followers: &Followers) -> Result<()> {
+async fn read_accounts(
+    caller: &Caller,
+    account: Account,
+    record: &Record,
+    followers: &Followers,
+) -> Result<()> {
     let mut reads = JoinSet::new();
     for id in (0..ACCOUNTS).map(|index| format!("a{index}")) {
-        let account = Account::at(caller, id.as_str()).timeout(TIMEOUT);
-        reads.spawn(async move { (id, account.statement().await) });
+        let actor = Account::at(caller, &id);
+        reads.spawn(async move { (id, actor.call::<(Statement, Collections)>("statement", ()).await) });
     }
     while let Some(read) = reads.join_next().await {
         let (id, statement) = read?;
@@ -142,7 +222,10 @@ async fn read_accounts(caller: &Caller, record: &Record, followers: &Followers) 
             Ok(count) => record.write(&format!("bank followed {count}")),
             Err(seen) => record.write(&format!("bank differs {id} its follower has got {seen:?}")),
         }
-        let Statement { balance, debits, credits } = statement;
+        let Statement { balance, debits, credits, padding } = statement;
+        if debits.len() + credits.len() > 0 && padding != account.padding_of(&id) {
+            record.write(&format!("bank differs {id} its padding of {} bytes is damaged", padding.len()));
+        }
         record.write(&format!("bank account {id} {balance}"));
         debits.iter().for_each(|debit| record.write(&format!("bank debit {debit}")));
         credits.iter().for_each(|credit| record.write(&format!("bank credit {credit}")));

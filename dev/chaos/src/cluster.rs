@@ -13,6 +13,7 @@ use crate::Result;
 use crate::plan::Fault;
 use crate::process::{Description, Process};
 use crate::record::{Record, now};
+use crate::replicated::Route;
 use crate::rules::Interference;
 use crate::security::Security;
 use crate::shards::{Failure, Shards};
@@ -55,8 +56,8 @@ pub(crate) struct Layout {
     pub(crate) redis_data: Option<PathBuf>,
     /// A Redis Cluster stores actor state.
     pub(crate) has_shards: bool,
-    /// PostgreSQL stores actor state.
-    pub(crate) has_postgres: bool,
+    /// The way to PostgreSQL, if that stores actor state.
+    pub(crate) postgres: Option<Route>,
 }
 
 /// Returns the language prefix of an id or a name.
@@ -93,11 +94,8 @@ impl Cluster {
         transport: Option<&str>,
     ) -> Result<Self> {
         let security = Security::new(folder, transport)?;
-        let Layout { silos, clients, programs, rate, redis_data, has_shards, has_postgres } = layout;
-        let mut site = Site::new(membership, redis_data.clone(), silos.len(), clients.len())?;
-        if *has_postgres {
-            site.need_postgres()?;
-        }
+        let Layout { silos, clients, programs, rate, redis_data, has_shards, postgres } = layout;
+        let site = Site::new(membership, redis_data.clone(), *postgres, silos.len(), clients.len())?;
         let shards = if *has_shards { Some(Shards::start(&site.hub(), folder).await?) } else { None };
         let process = |(number, id): (usize, &&str)| {
             let is_client = number >= silos.len();
@@ -291,6 +289,9 @@ impl Cluster {
             if let Err(error) = process.lock().await.leave().await {
                 self.problem(error.to_string());
             }
+        }
+        if let Err(error) = self.site.check_logs().await {
+            self.problem(error.to_string());
         }
         (self.interference.take(), self.problems.take())
     }

@@ -53,7 +53,7 @@ pub(crate) async fn run(config: &FaultsConfig) -> Result<()> {
         // The two clusters of a run get different plans.
         let seed = config.seed.wrapping_mul(2) + u64::from(*membership == MembershipKind::Redis);
         let mut planned = config.workload.plan(seed, count, &layout, has_redis);
-        if *membership == MembershipKind::Postgres || layout.has_postgres {
+        if *membership == MembershipKind::Postgres || layout.postgres.is_some() {
             plan::mix_in_postgres(seed, &mut planned);
         }
         println!("== {count} faults, membership by {}", membership.name());

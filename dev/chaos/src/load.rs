@@ -18,11 +18,13 @@ use crate::{bank, post};
 /// The number of actor ids in runs with handlers.
 pub(crate) const ACTORS: u32 = 60;
 /// The number of calls in a burst to one actor. Bursts put the ordering of calls to the test.
-const BURST: u32 = 4;
+const BURST: usize = 4;
 
 /// A sliding choice has this many actors, and moves on by one in this many milliseconds.
 const WINDOW: u32 = 40;
 const WINDOW_STEP: u64 = 2_000;
+/// The number of actors in a wave.
+const WAVE: u32 = 20;
 
 /// The actors that are called, out of this many: `a0`, `a1`, …
 #[derive(Clone, Copy)]
@@ -31,13 +33,18 @@ pub(crate) enum Targets {
     /// A few at a time, the same in all processes. So calls meet, and yet no state grows for the whole run, which would make
     /// each turn slower than the last.
     Sliding(u32),
+    /// Slides too, but a burst calls many actors at once, each one time. So the commits of a silo meet.
+    Waves(u32),
 }
 
 impl Targets {
-    fn pick(self) -> u32 {
+    /// Returns the actor of each call of a burst.
+    fn burst(self) -> Vec<u32> {
+        let first = (now() / WINDOW_STEP) as u32;
         match self {
-            Self::All(actors) => fastrand::u32(..actors),
-            Self::Sliding(actors) => ((now() / WINDOW_STEP) as u32 + fastrand::u32(..WINDOW)) % actors,
+            Self::All(actors) => vec![fastrand::u32(..actors); BURST],
+            Self::Sliding(actors) => vec![(first + fastrand::u32(..WINDOW)) % actors; BURST],
+            Self::Waves(actors) => (first..first + WAVE).map(|place| place % actors).collect(),
         }
     }
 }
@@ -111,14 +118,14 @@ impl Load {
 
     /// Makes `rate` calls per second.
     pub(crate) async fn call_until_stopped(self: Arc<Self>, rate: f64) {
-        let mut bursts = tokio::time::interval(Duration::from_secs_f64(f64::from(BURST) / rate));
+        let mut bursts =
+            tokio::time::interval(Duration::from_secs_f64(self.targets.burst().len() as f64 / rate));
         bursts.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         let mut numbers = HashMap::<u32, u32>::new();
         while !self.stopped.load(Ordering::Acquire) {
             bursts.tick().await;
-            let place = self.targets.pick();
-            let actor = format!("a{place}");
-            for _ in 0..BURST {
+            for place in self.targets.burst() {
+                let actor = format!("a{place}");
                 let number = numbers.entry(place).or_default();
                 *number += 1;
                 self.make(&actor, format!("{}:{actor}:{number}", self.who));
@@ -154,7 +161,7 @@ impl Load {
             CallMode::Append { actor_type } => (actor_type, "append"),
             CallMode::OneWay | CallMode::Cancelled => (ACTOR_TYPE, "echo"),
             CallMode::Transfer => return drop(tokio::spawn(self.clone().transfer(id))),
-            CallMode::Post => return drop(tokio::spawn(self.clone().post(id))),
+            CallMode::Post => return drop(tokio::spawn(self.clone().post(id, timeout))),
         };
         let load = self.clone();
         if mode == CallMode::OneWay {
@@ -185,8 +192,8 @@ impl Load {
         self.ended_with(&id, bank::transfer(&self.caller, &id).await);
     }
 
-    async fn post(self: Arc<Self>, id: String) {
-        self.ended_with(&id, post::send(&self.caller, &id).await);
+    async fn post(self: Arc<Self>, id: String, timeout: Duration) {
+        self.ended_with(&id, post::send(&self.caller, &id, timeout).await);
     }
 
     fn ended_with(&self, id: &str, result: quark_core::Result<String>) {

@@ -136,11 +136,11 @@ fn main() -> ExitCode {
             }
             _ => Err("usage: quark-chaos silo|client … | actors STORAGE ACTORS LONG_TURN TIMEOUT silo|client … | \
                       faults C PYTHON SCRIPT FOLDER COUNT SEED redis|gossip|both|postgres \
-                      plain|http2|http3|http2+http3 [sqlite|redis|postgres|none | bank STORAGE] | \
-                      bank STORAGE silo|client … | \
+                      plain|http2|http3|http2+http3 [sqlite|redis|postgres|pgbouncer|none | bank STORAGE] | \
+                      bank STORAGE PADDING silo|client … | \
                       restarts C PYTHON SCRIPT FOLDER SILOS ROUNDS LONGEST_PAUSE_MS none+sqlite | \
                       soak C PYTHON SCRIPT MINUTES | \
-                      mixed FOLDER EARLIER SECONDS redis|gossip|both plain|http2|http3|http2+http3 handlers+sqlite | \
+                      mixed FOLDER EARLIER SECONDS redis|gossip|both|postgres plain|http2|http3|http2+http3 handlers+sqlite | \
                       steady MINUTES RATE | observed silo|client … | hog | \
                       detect FOLDER MINUTES redis|gossip|both FIGURE|all"
                 .into()),

@@ -1,13 +1,13 @@
 //! `mixed`: upgrades silos from an earlier version to the current one, one after another, then rolls them back, while
 //! all processes make calls. Silos only leave as planned, so no call may fail. With actors, both versions share
 //! a store and hand actors to each other; no answered change of a state may be lost or made twice.
-//! With messages, current silos also enqueue messages and make keyed calls, and a second update ends the run.
+//! With messages, the silos of both versions also enqueue messages and make keyed calls.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use quark_testbed::Redis;
+use quark_testbed::{Postgres, Redis};
 
 use crate::Result;
 use crate::actors::{Settings, Storage};
@@ -31,8 +31,8 @@ const SILOS: [&str; 5] = ["rust-1", "rust-2", "rust-3", "rust-4", "rust-guest"];
 const STEADY: usize = 4;
 /// Calls per second of each process.
 const RATE: u32 = 80;
-/// With messages, which wait for an update and then come at once.
-const MESSAGE_RATE: u32 = 8;
+/// With messages. A silo sends as many of them beside its calls, and most take two turns.
+const MESSAGE_RATE: u32 = 20;
 /// The time limit for both versions to see all silos.
 const AGREEMENT_LIMIT: Duration = Duration::from_secs(60);
 /// Calls with a shorter timeout, in milliseconds, may time out on a loaded machine.
@@ -83,13 +83,42 @@ impl Load {
         }
     }
 
+    fn storage(self) -> Option<Storage> {
+        match self {
+            Self::Handlers => None,
+            Self::Actors(storage) | Self::Messages(storage) => Some(storage),
+        }
+    }
+
     /// The first arguments of a program that serves it.
-    fn arguments(self, version: Version, folder: &Path, redis: &str) -> Vec<String> {
-        let (Self::Actors(storage) | Self::Messages(storage)) = self else { return Vec::new() };
-        let storage = storage.url(folder, redis);
+    fn arguments(self, folder: &Path, servers: &Servers) -> Vec<String> {
+        let Some(storage) = self.storage() else { return Vec::new() };
+        let server = if storage == Storage::Postgres { servers.postgres_url() } else { servers.redis.url() };
+        let storage = storage.url(folder, &server);
         let settings = Settings { storage, actors: ACTORS, long_turn: LONG_TURN, timeout: TIMEOUT };
-        let flag = matches!((self, version), (Self::Messages(_), Version::Today)).then_some(post::MESSAGES);
+        let flag = matches!(self, Self::Messages(_)).then_some(post::MESSAGES);
         ["actors"].into_iter().chain(flag).map(str::to_owned).chain(settings.arguments()).collect()
+    }
+}
+
+/// The empty servers of one cluster. Its first silos are earlier ones, so these create the schema.
+struct Servers {
+    redis: Redis,
+    postgres: Option<Postgres>,
+}
+
+impl Servers {
+    fn start(membership: MembershipKind, load: Load) -> Result<Self> {
+        let needs_postgres =
+            membership == MembershipKind::Postgres || load.storage() == Some(Storage::Postgres);
+        Ok(Self {
+            redis: Redis::start(&[])?,
+            postgres: needs_postgres.then(|| Postgres::start("")).transpose()?,
+        })
+    }
+
+    fn postgres_url(&self) -> String {
+        self.postgres.as_ref().expect("started for the clusters that use it").url()
     }
 }
 
@@ -118,19 +147,14 @@ pub(crate) async fn run(config: &MixedConfig) -> Result<()> {
         println!("== {title}");
         let folder = config.folder.join(format!("{}-{}", membership.name(), load.name()));
         fresh_folder(&folder)?;
-        let redis = Redis::start(&[])?;
-        let mut cluster = MixedCluster::start(config, membership, load, &redis.url(), folder).await?;
+        let servers = Servers::start(membership, load)?;
+        let mut cluster = MixedCluster::start(config, membership, load, &servers, folder).await?;
         let began = Instant::now();
         while cluster.steps.is_empty() || began.elapsed() < config.lasting {
             if let Err(error) = cluster.upgrade_and_roll_back().await {
                 cluster.problems.push(error.to_string());
                 break;
             }
-        }
-        // The messages that the rollback has left wait for this update.
-        if let (Load::Messages(_), true) = (load, cluster.problems.is_empty()) {
-            let updated = cluster.roll_out(Version::Today).await;
-            cluster.problems.extend(updated.err().map(|error| error.to_string()));
         }
         outcomes.push(cluster.end(title).await?);
     }
@@ -148,8 +172,8 @@ type Quieted = HashMap<String, u64>;
 struct MixedCluster<'a> {
     config: &'a MixedConfig,
     load: Load,
-    /// The first arguments of silos and clients, for each version.
-    arguments: [Vec<String>; 2],
+    /// The first arguments of silos and clients.
+    arguments: Vec<String>,
     current: CurrentLives,
     silos: Vec<Process>,
     /// One client of each version. They make calls all the time.
@@ -170,17 +194,17 @@ impl<'a> MixedCluster<'a> {
         config: &'a MixedConfig,
         membership: MembershipKind,
         load: Load,
-        redis: &str,
+        servers: &Servers,
         folder: PathBuf,
     ) -> Result<Self> {
-        let arguments = VERSIONS.map(|version| load.arguments(version, &folder, redis));
+        let arguments = load.arguments(&folder, servers);
         let security = Security::new(&folder, config.transport.as_deref())?;
         let gossip = free_endpoints(SILOS.len())?;
         let describe = |id: String, version: Version, role: Option<&str>| {
             let place = SILOS.iter().position(|silo| *silo == id);
             let url = match membership {
-                MembershipKind::Redis => redis.to_owned(),
-                MembershipKind::Postgres => unreachable!("the release has no membership in PostgreSQL"),
+                MembershipKind::Redis => servers.redis.url(),
+                MembershipKind::Postgres => servers.postgres_url(),
                 MembershipKind::Gossip => {
                     let own = place.map_or("127.0.0.1:0", |place| gossip[place].as_str());
                     let seeds = gossip[..STEADY].iter().filter(|seed| *seed != own);
@@ -188,8 +212,7 @@ impl<'a> MixedCluster<'a> {
                     format!("gossip://{own}?{}", seeds.join("&"))
                 }
             };
-            let words =
-                role.map_or_else(|| arguments[version as usize].clone(), |role| vec![role.to_owned()]);
+            let words = role.map_or_else(|| arguments.clone(), |role| vec![role.to_owned()]);
             Process::new(Description {
                 is_client: place.is_none(),
                 program: config.program(version, &words),
@@ -256,11 +279,10 @@ impl<'a> MixedCluster<'a> {
 
     async fn join(&mut self, silo: usize, version: Version) -> Result<()> {
         self.step(format!("{} joins, {}", SILOS[silo], version.name()));
-        self.silos[silo].become_program(self.config.program(version, &self.arguments[version as usize]));
-        let began = now();
+        self.silos[silo].become_program(self.config.program(version, &self.arguments));
         self.silos[silo].start().await?;
         if let Version::Today = version {
-            self.current.insert(self.silos[silo].name(), began);
+            self.current.insert(self.silos[silo].name());
         }
         self.agree().await
     }
@@ -334,7 +356,7 @@ impl<'a> MixedCluster<'a> {
             self.quieted.insert(process.name(), now());
             self.problems.extend(process.quiet().await.err().map(|error| error.to_string()));
         }
-        let has_actors = !matches!(self.load, Load::Handlers);
+        let has_actors = self.load.storage().is_some();
         if let Some(client) = running.last_mut().filter(|_| has_actors) {
             self.problems.extend(client.read_states().await.err().map(|error| error.to_string()));
         }

@@ -1,4 +1,4 @@
-//! Messages and keyed calls for the actors of `actors.rs`, which current silos send while earlier ones run those actors.
+//! Messages and keyed calls for the actors of `actors.rs`, which the silos of both versions send in a mixed cluster.
 //!
 //! Each appends its id to the state of its actor, like a plain call. The number in the id decides the way.
 
@@ -15,8 +15,6 @@ use crate::node::ACTOR_TYPE;
 pub(crate) const MESSAGES: &str = "--messages";
 /// Follows the id of a silo in the ids of these calls.
 pub(crate) const SUFFIX: &str = "-post";
-/// Short, so that some keyed calls end before their actor's silo is updated.
-const KEYED_TIMEOUT: Duration = Duration::from_secs(4);
 const COURIERS: u32 = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,7 +31,7 @@ impl Way {
     }
 }
 
-/// An actor type that only current silos run.
+/// Sends messages from its turns.
 pub(crate) struct Courier;
 
 #[actor(state = u64)]
@@ -50,12 +48,12 @@ fn letter(to: &str, call: &str) -> Letter {
 }
 
 /// Sends the message or keyed call with this id.
-pub(crate) async fn send(caller: &Caller, call: &str) -> quark_core::Result<String> {
+pub(crate) async fn send(caller: &Caller, call: &str, timeout: Duration) -> quark_core::Result<String> {
     let (index, number) = actor_and_number(call);
     let to = format!("a{index}");
     match Way::of(number) {
         Way::Keyed => {
-            let actor = ActorRef::new(caller, ACTOR_TYPE, to).timeout(KEYED_TIMEOUT);
+            let actor = ActorRef::new(caller, ACTOR_TYPE, to).timeout(timeout);
             actor.idempotency_key(call).call("append", (call, 0)).await
         }
         Way::FromOutside => messages::enqueue(caller, letter(&to, call)).await.map(|()| "-".to_owned()),

@@ -80,7 +80,6 @@ pub(crate) enum Rule {
     CreditedWithoutDebit,
     KeyedCallFailed,
     MessagesLeft,
-    RanOnEarlierVersion,
     ShowsNothing,
 }
 
@@ -113,7 +112,6 @@ impl fmt::Display for Rule {
             Self::CreditedWithoutDebit => "is credited without such a debit",
             Self::KeyedCallFailed => "failed although it had a key",
             Self::MessagesLeft => "has messages that wait or were set aside",
-            Self::RanOnEarlierVersion => "ran on a silo that knows no keys",
             Self::ShowsNothing => "shows nothing",
         })
     }

@@ -7,7 +7,7 @@ use quark_testbed::{HUB_ADDRESS, Network, Place, Redis, Undo};
 use tokio::sync::Mutex;
 
 use crate::Result;
-use crate::replicated::Replicated;
+use crate::replicated::{Replicated, Route};
 
 const GOSSIP_PORT: u16 = 7946;
 
@@ -36,16 +36,18 @@ pub(crate) struct Site {
     silos: usize,
     redis: Option<Mutex<Redis>>,
     postgres: Option<Mutex<Replicated>>,
+    route: Route,
     places: Vec<Place>,
     network: Network,
 }
 
 impl Site {
     /// Creates the namespaces. Starts a Redis if membership uses it or a `data` folder is given. With that folder, each
-    /// write is synced to disk before it is acknowledged.
+    /// write is synced to disk before it is acknowledged. Starts a PostgreSQL if membership uses it or a `route` is given.
     pub(crate) fn new(
         membership: MembershipKind,
         data: Option<PathBuf>,
+        route: Option<Route>,
         silos: usize,
         clients: usize,
     ) -> Result<Self> {
@@ -57,20 +59,19 @@ impl Site {
         let server =
             needs_redis.then(|| Redis::start_in(&network.hub(), &durable.collect::<Vec<_>>())).transpose()?;
         let places = (0..silos + clients).map(|_| network.add_place()).collect::<std::io::Result<_>>()?;
-        let mut site =
-            Self { membership, silos, redis: server.map(Mutex::new), postgres: None, places, network };
-        if membership == MembershipKind::Postgres {
-            site.need_postgres()?;
-        }
-        Ok(site)
+        let needs_postgres = membership == MembershipKind::Postgres || route.is_some();
+        let route = route.unwrap_or(Route::Direct);
+        let postgres = needs_postgres.then(|| Replicated::start(&network.hub(), route)).transpose()?;
+        let (redis, postgres) = (server.map(Mutex::new), postgres.map(Mutex::new));
+        Ok(Self { membership, silos, redis, postgres, route, places, network })
     }
 
-    /// Starts a PostgreSQL with its standby, unless there is one.
-    pub(crate) fn need_postgres(&mut self) -> Result<()> {
-        if self.postgres.is_none() {
-            self.postgres = Some(Mutex::new(Replicated::start(&self.hub())?));
+    /// Fails if the log of a PostgreSQL shows that its clients went wrong.
+    pub(crate) async fn check_logs(&self) -> Result<()> {
+        match &self.postgres {
+            Some(postgres) => postgres.lock().await.check_logs(),
+            None => Ok(()),
         }
-        Ok(())
     }
 
     pub(crate) fn postgres(&self) -> &Mutex<Replicated> {
@@ -91,7 +92,7 @@ impl Site {
     pub(crate) fn url(&self, number: usize) -> String {
         match self.membership {
             MembershipKind::Redis => Self::redis_url(),
-            MembershipKind::Postgres => Replicated::url(),
+            MembershipKind::Postgres => self.route.url(),
             MembershipKind::Gossip => self.gossip_url(number),
         }
     }

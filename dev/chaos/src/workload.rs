@@ -8,6 +8,7 @@ use crate::actors::{ALL_TYPES, Settings, Storage};
 use crate::cluster::{Layout, Programs};
 use crate::ledger::Ledger;
 use crate::plan::{self, PlannedFault};
+use crate::replicated::Route;
 use crate::rules::{self, Broken, Interference};
 use crate::site::Site;
 
@@ -15,6 +16,8 @@ use crate::site::Site;
 const HANDLER_RATE: u32 = 80;
 const ACTOR_RATE: u32 = 8;
 const BANK_RATE: u32 = 2;
+/// The bytes that are added to each account behind PgBouncer, so that a commit reaches it in several pieces.
+const LARGE_STATE: usize = 50_000;
 /// The number of actors that the calls pass through in a run with a store.
 const STORED_ACTORS: u32 = 400;
 /// Few actors, so that many calls wait for the same one.
@@ -70,19 +73,24 @@ impl Workload {
                 rate: HANDLER_RATE,
                 redis_data: None,
                 has_shards: false,
-                has_postgres: false,
+                postgres: None,
             };
         };
         let has_store = storage != Storage::None;
+        let (postgres, padding) = match storage {
+            Storage::Postgres => (Some(Route::Direct), 0),
+            Storage::PgBouncer => (Some(Route::PgBouncer), LARGE_STATE),
+            _ => (None, 0),
+        };
         let settings = Settings {
-            storage: storage.url(folder, &Site::redis_url()),
+            storage: storage.url(folder, &postgres.map_or_else(Site::redis_url, Route::url)),
             actors: if has_store { STORED_ACTORS } else { ACTORS },
             long_turn: LONG_TURN,
             timeout: TIMEOUT,
         };
         let types = has_store.then(|| ALL_TYPES.to_owned());
         let (programs, rate) = match self {
-            Self::Bank(_) => (programs.with(&[settings.storage]), BANK_RATE),
+            Self::Bank(_) => (programs.with(&[settings.storage, padding.to_string()]), BANK_RATE),
             _ => (programs.with(types.as_slice()).with(&settings.arguments()), ACTOR_RATE),
         };
         Layout {
@@ -92,7 +100,7 @@ impl Workload {
             rate,
             redis_data: (storage == Storage::Redis).then(|| folder.to_owned()),
             has_shards: storage == Storage::RedisCluster,
-            has_postgres: storage == Storage::Postgres,
+            postgres,
         }
     }
 

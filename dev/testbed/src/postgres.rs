@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{Error, Result, Write as _};
+use std::net::TcpStream;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -160,6 +161,11 @@ impl Postgres {
         self.place.as_ref().map_or(LOOPBACK, Place::address)
     }
 
+    /// Returns what the server has logged since its last start.
+    pub fn log(&self) -> Result<String> {
+        Ok(String::from_utf8_lossy(&fs::read(self.folder.path().join("log"))?).into_owned())
+    }
+
     /// The folder of the server's socket.
     pub fn socket_folder(&self) -> &Path {
         self.folder.path()
@@ -256,43 +262,69 @@ impl Drop for Postgres {
     }
 }
 
-/// A PgBouncer in transaction mode, on loopback.
+/// A PgBouncer in transaction mode.
 #[derive(Debug)]
 pub struct PgBouncer {
-    port: u16,
+    /// `HOST:PORT`.
+    address: String,
     process: Child,
-    _folder: Folder,
+    folder: Folder,
 }
 
 impl PgBouncer {
-    /// Returns the program, if it is installed.
+    /// Returns the program: `QUARK_TEST_PGBOUNCER`, else the installed one, if there is one.
     pub fn program() -> Option<PathBuf> {
+        if let Some(given) = std::env::var_os("QUARK_TEST_PGBOUNCER") {
+            return Some(given.into());
+        }
         let path = std::env::var_os("PATH").unwrap_or_default();
         let folders = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
         folders.map(|folder| folder.join("pgbouncer")).find(|program| program.is_file())
     }
 
-    /// Starts a pooler with so many connections to the server at `HOST:PORT`, and waits until it listens.
+    /// Starts a pooler on loopback with so many connections to the server at `HOST:PORT`, and waits until it listens.
     pub fn start(server: &str, connections: usize) -> Result<Self> {
-        let (folder, port) = (own_folder()?, free_port());
-        let (host, to) =
-            server.split_once(':').ok_or_else(|| Error::other("the server's address has no port"))?;
+        Self::create(None, free_port(), server, connections)
+    }
+
+    /// Starts a pooler at this port of a namespace.
+    pub fn start_at(place: &Place, port: u16, server: &str, connections: usize) -> Result<Self> {
+        Self::create(Some(place), port, server, connections)
+    }
+
+    fn create(place: Option<&Place>, port: u16, server: &str, connections: usize) -> Result<Self> {
+        let (folder, host) = (own_folder()?, place.map_or(LOOPBACK, Place::address));
+        Self::write_databases(&folder, server)?;
         let config = format!(
-            "[databases]\n* = host={host} port={to} user=postgres\n[pgbouncer]\nlisten_addr = {LOOPBACK}\nlisten_port = {port}\n\
+            "%include databases.ini\n[pgbouncer]\nlisten_addr = {host}\nlisten_port = {port}\n\
              unix_socket_dir =\nauth_type = any\npool_mode = transaction\ndefault_pool_size = {connections}\nmax_client_conn = 900\n\
-             server_round_robin = 1\n"
+             server_round_robin = 1\nserver_login_retry = 1\n"
         );
         let mut command =
             unprivileged(Self::program().ok_or_else(|| Error::other("pgbouncer is not installed"))?, &folder);
         command.arg(folder.file("pgbouncer.ini", &config));
-        let process =
-            launch(command, None, &folder, || std::net::TcpStream::connect((LOOPBACK, port)).is_ok())?;
-        Ok(Self { port, process, _folder: folder })
+        let address = format!("{host}:{port}");
+        let connect = || place.map_or_else(|| TcpStream::connect(&address), |place| place.connect(&address));
+        let process = launch(command, place, &folder, || connect().is_ok())?;
+        Ok(Self { address, process, folder })
+    }
+
+    /// Sends later transactions to the server at `HOST:PORT`, as an operator does after a promotion: by a changed file and a reload.
+    pub fn redirect(&self, server: &str) -> Result<()> {
+        Self::write_databases(&self.folder, server)?;
+        send_signal(self.process.id(), libc::SIGHUP)
+    }
+
+    fn write_databases(folder: &Folder, server: &str) -> Result<()> {
+        let (host, port) =
+            server.split_once(':').ok_or_else(|| Error::other("the server's address has no port"))?;
+        let databases = format!("[databases]\n* = host={host} port={port} user=postgres\n");
+        fs::write(folder.path().join("databases.ini"), databases)
     }
 
     /// The URL of the database `postgres`.
     pub fn url(&self) -> String {
-        format!("postgresql://postgres@{LOOPBACK}:{}/postgres", self.port)
+        format!("postgresql://postgres@{}/postgres", self.address)
     }
 }
 

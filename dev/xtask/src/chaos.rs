@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use quark_testbed::Network;
+use quark_testbed::{Network, PgBouncer};
 
 use crate::args::Args;
 use crate::process::{self, Failure, Result, cargo, compile_c, step, target};
@@ -17,6 +17,8 @@ use crate::{postgres, redis};
 const HANDLERS: &str = "dev/chaos/silo.py";
 const ACTORS: &str = "dev/chaos/actors.py";
 const BANK: &str = "dev/chaos/bank.py";
+/// The name that `quark-chaos` has for the storage in PostgreSQL behind PgBouncer.
+const PGBOUNCER: &str = "pgbouncer";
 /// How long a call may wait during restarts, in addition to waiting for the running turn.
 const LONGEST_PAUSE_MS: u64 = 1_000;
 
@@ -31,7 +33,15 @@ pub(crate) fn chaos(mut args: Args) -> Result<()> {
         (true, true) => return Err(Failure::new("--actors and --bank exclude each other")),
     };
     let with_actors = script != HANDLERS;
+    let is_pooled = args.flag("--pgbouncer");
     let storage = match args.value("--storage")? {
+        None if is_pooled && with_actors => Some(PGBOUNCER.to_owned()),
+        Some(given) if is_pooled && with_actors && given == "postgres" => Some(PGBOUNCER.to_owned()),
+        _ if is_pooled => {
+            return Err(Failure::new(
+                "--pgbouncer needs --actors or --bank, and no other storage than postgres",
+            ));
+        }
         Some(_) if !with_actors => {
             return Err(Failure::new("--storage needs --actors, --bank or --restarts"));
         }
@@ -42,7 +52,7 @@ pub(crate) fn chaos(mut args: Args) -> Result<()> {
         Some(seed) => seed,
         None => fresh_seed(),
     };
-    let is_in_postgres = storage.as_deref() == Some("postgres");
+    let is_in_postgres = is_pooled || storage.as_deref() == Some("postgres");
     let usual = if is_in_postgres { "postgres" } else { "both" };
     let membership = args.value("--membership")?.unwrap_or_else(|| usual.to_owned());
     let transport = args.value("--transport")?.unwrap_or_else(|| "plain".to_owned());
@@ -54,12 +64,25 @@ pub(crate) fn chaos(mut args: Args) -> Result<()> {
         false => check_storage(storage.as_deref(), if script == BANK { "redis-cluster" } else { "none" })?,
     }
     // Fail before the slow build.
+    if is_pooled {
+        show_pgbouncer()?;
+    }
     network()?;
     let built = build()?;
     redis::install()?;
     let mut chaos = built.command("faults", script);
     chaos.arg(target().join("chaos")).args([&faults.to_string(), &seed.to_string(), &membership, &transport]);
     process::run(chaos.args((script == BANK).then_some("bank")).args(storage))
+}
+
+/// Prints the version of PgBouncer, on which the outcome of a run may depend.
+fn show_pgbouncer() -> Result<()> {
+    let hint = "install the package pgbouncer, or name the program in QUARK_TEST_PGBOUNCER";
+    let program =
+        PgBouncer::program().ok_or_else(|| Failure::new("--pgbouncer needs PgBouncer").hint(hint))?;
+    let version = process::run_quietly(process::command(program).arg("--version"))?;
+    println!("{}", String::from_utf8_lossy(&version.stdout).lines().next().unwrap_or_default());
+    Ok(())
 }
 
 /// Runs rolling restarts of silos with actors, using a temporary Redis.
@@ -148,7 +171,7 @@ pub(crate) fn provide_membership(membership: &str) -> Result<()> {
     }
 }
 
-pub(crate) fn check_membership(membership: &str) -> Result<()> {
+fn check_membership(membership: &str) -> Result<()> {
     if ["redis", "gossip", "both"].contains(&membership) {
         return Ok(());
     }

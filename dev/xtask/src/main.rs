@@ -83,6 +83,8 @@ cargo xtask COMMAND
   chaos --bank [--storage postgres|sqlite|redis|redis-cluster] [--faults N] …
                                  the same with transfers between accounts: each takes effect once and in order,
                                  and no keyed call may fail; postgres is the membership too, and fails over to a standby
+  chaos --bank --pgbouncer [--faults N] …
+                                 the same in PostgreSQL behind PgBouncer, with states of 50 kB
   chaos --restarts [--silos N] [--rounds N] [--storage sqlite|redis|none]
                                  restarts silos one after another, with 2,000 actors under load, without a store
                                  and then with one: no call may fail or wait for more than 1 s beside a turn
@@ -90,8 +92,8 @@ cargo xtask COMMAND
                                  sends R messages a second (default 100) through PostgreSQL for N minutes
                                  (default 20); fails if the size of the tables or the latency doubles
   soak [--minutes N]             runs the same programs for a long time and looks for leaks
-  mixed [--with COMMIT] [--seconds N] [--membership redis|gossip|both] [--transport plain|http2|http3|http2+http3]
-        [--load handlers|sqlite|redis|none|messages-sqlite|messages-redis]
+  mixed [--with COMMIT] [--seconds N] [--membership redis|gossip|both|postgres] [--transport plain|http2|http3|http2+http3]
+        [--load handlers|postgres|sqlite|redis|none|messages-postgres|messages-sqlite|messages-redis]
                                  rolling update from the release, or from COMMIT, to the current source and back,
                                  with handlers and with actors in each store, each for at least N seconds
                                  (default 10); no call may fail, and no state or message may be lost
@@ -130,7 +132,8 @@ cargo xtask COMMAND
 
 Variables: QUARK_PYTHON selects the Python (3.9 or later), QUARK_TEST_REDIS the URL of an existing Redis, and
 QUARK_TEST_REDIS_SERVER the program of those that are started. QUARK_TEST_POSTGRES and QUARK_TEST_POSTGRES_BIN (the
-folder of initdb) do the same for PostgreSQL. With QUARK_TEST_NEEDS_DOCKER, the tests fail if their Redis cannot be a container.
+folder of initdb) do the same for PostgreSQL. QUARK_TEST_PGBOUNCER names the program of PgBouncer. With
+QUARK_TEST_NEEDS_DOCKER, the tests fail if their Redis cannot be a container.
 ";
 
 fn main() -> ExitCode {

@@ -3,32 +3,35 @@
 //! The crate `quark-chaos`, built once for each version, runs the silos.
 
 use crate::args::Args;
-use crate::chaos::{check_membership, check_transport};
+use crate::chaos::{check_transport, provide_membership};
 use crate::earlier_commit::{Earlier, release};
 use crate::process::{self, Failure, Result, cargo, step, target};
-use crate::redis;
+use crate::{postgres, redis};
 
 /// Handlers, or actors with this store.
 const LOADS: [&str; 4] = ["handlers", "sqlite", "redis", "none"];
-/// Actors that also get messages and keyed calls. Only the release is sure to know neither.
-const MESSAGE_LOADS: [&str; 2] = ["messages-sqlite", "messages-redis"];
+/// Actors in PostgreSQL, and actors that also get messages and keyed calls. Commits before the release may know neither.
+const LATER_LOADS: [&str; 4] = ["messages-sqlite", "messages-redis", "postgres", "messages-postgres"];
 
 pub(crate) fn run(mut args: Args) -> Result<()> {
     let commit = args.value("--with")?;
-    let mut known = LOADS.to_vec();
-    if commit.is_none() {
-        known.extend(MESSAGE_LOADS);
-    }
+    let known = [LOADS, LATER_LOADS].concat();
+    let usual = if commit.is_some() { LOADS.join("+") } else { known.join("+") };
     let commit = commit.map_or_else(release, Ok)?;
-    let seconds = args.number("--seconds")?.unwrap_or(10);
-    let membership = args.value("--membership")?.unwrap_or_else(|| "both".to_owned());
+    let seconds = args.number("--seconds")?.unwrap_or(10).to_string();
+    let membership = args.value("--membership")?;
     let transport = args.value("--transport")?.unwrap_or_else(|| "plain".to_owned());
-    let loads = args.value("--load")?.unwrap_or_else(|| known.join("+"));
+    let loads = args.value("--load")?.unwrap_or(usual);
     args.finish()?;
-    check_membership(&membership)?;
+    membership.as_deref().map(provide_membership).transpose()?;
     check_transport(&transport)?;
     if let Some(load) = loads.split('+').find(|load| !known.contains(load)) {
         return Err(Failure::new(format!("--load is one of {}, not {load:?}", known.join(", "))));
+    }
+    let (in_postgres, others): (Vec<_>, Vec<_>) =
+        loads.split('+').partition(|load| load.ends_with("postgres"));
+    if !in_postgres.is_empty() {
+        postgres::install()?;
     }
     redis::install()?;
     let earlier = Earlier::of(&commit)?;
@@ -36,7 +39,14 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     let build = ["build", "--locked", "--package", "quark-chaos", "--features", &features];
     earlier.cargo(&build)?;
     step("the current program", || process::run(&mut cargo(&build)))?;
-    let mut mixed = process::command(target().join("debug/quark-chaos"));
-    mixed.arg("mixed").arg(target().join("mixed")).arg(earlier.build.join("debug/quark-chaos"));
-    process::run(mixed.args([seconds.to_string(), membership, transport, loads]))
+    // Who stores in PostgreSQL usually has the membership there too.
+    for (loads, usual) in [(in_postgres, "postgres"), (others, "both")] {
+        if !loads.is_empty() {
+            let mut mixed = process::command(target().join("debug/quark-chaos"));
+            mixed.arg("mixed").arg(target().join("mixed")).arg(earlier.build.join("debug/quark-chaos"));
+            let membership = membership.as_deref().unwrap_or(usual);
+            process::run(mixed.args([&seconds, membership, &transport, &loads.join("+")]))?;
+        }
+    }
+    Ok(())
 }

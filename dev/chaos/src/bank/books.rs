@@ -4,7 +4,7 @@
 //! bank account ACTOR BALANCE          its debits and credits follow, each in the order in which they took effect
 //! bank debit CALL PAYEE AMOUNT
 //! bank credit CALL NUMBER AMOUNT      NUMBER is that of the debit in the payer's account, from 1
-//! bank differs ACTOR TEXT…            its log, its map or its follower does not have what its state has
+//! bank differs ACTOR TEXT…            its log, its map or its follower does not have what its state has, or the state is damaged
 //! bank followed COUNT                 a follower has got all entries of its log
 //! ```
 

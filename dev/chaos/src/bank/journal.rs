@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quark_actors::collections::{KeyRange, Log, Map, Start};
-use quark_actors::{ActorRef, Caller, Result, Turn};
+use quark_actors::{Caller, Result, Turn};
 use tokio::time::{Instant, sleep};
 
-use super::{ACCOUNTS, Statement, TIMEOUT};
+use super::{ACCOUNTS, Account, Statement, TIMEOUT};
 
 /// `debit …` and `credit …`, with the texts of the state.
 const JOURNAL: Log<String> = Log::new("journal");
@@ -64,8 +64,7 @@ pub(super) struct Followers(BTreeMap<String, Arc<Mutex<Vec<String>>>>);
 impl Followers {
     pub(super) fn begin(caller: &Caller) -> Self {
         let follow = |id: String| {
-            let mut entries =
-                JOURNAL.follow(&ActorRef::new(caller, "Account", id.as_str()).timeout(TIMEOUT), Start::At(0));
+            let mut entries = JOURNAL.follow(&Account::at(caller, &id), Start::At(0));
             let seen = Arc::new(Mutex::new(Vec::new()));
             let own = seen.clone();
             tokio::spawn(async move {

@@ -80,7 +80,7 @@ pub(crate) struct DetectionCluster {
 
 impl DetectionCluster {
     pub(crate) async fn start(membership: MembershipKind, folder: &Path) -> Result<Self> {
-        let site = Site::new(membership, None, SILOS, 1)?;
+        let site = Site::new(membership, None, None, SILOS, 1)?;
         let program = std::env::current_exe()?.to_str().ok_or("a path that is no UTF-8")?.to_owned();
         let mut members = Vec::new();
         for number in 0..=SILOS {
