@@ -26,11 +26,12 @@ import msgspec
 import numpy as np
 import pydantic
 import pytest
-from pydantic import BaseModel, Field, SecretStr
+from pydantic import BaseModel, Field, JsonValue, SecretStr
+from typing_extensions import TypeAliasType
 
 import quark
 from fake_silos import BlockingSilo
-from quark._actors.encoding import State
+from quark._actors.encoding import State, Values
 
 T = TypeVar("T")
 BERLIN = dt.datetime(2026, 3, 28, 9, tzinfo=ZoneInfo("Europe/Berlin"))
@@ -202,6 +203,31 @@ def changed(value, **attributes):
     return value
 
 
+Nested = TypeAliasType("Nested", "Union[T, List[Nested[T]], Dict[str, Nested[T]]]", type_params=(T,))
+Folder = TypeAliasType("Folder", "Dict[str, Union[Event, Folders]]")
+Folders = TypeAliasType("Folders", "List[Folder]")
+Branches = TypeAliasType("Branches", "typing.DefaultDict[str, Branches]")
+Route = TypeAliasType("Route", "Union[int, Tuple[Route, ...]]")
+Itself = TypeAliasType("Itself", "Itself")
+Endless = TypeAliasType("Endless", "List[Endless[List[T]]]", type_params=(T,))
+Misspelt = TypeAliasType("Misspelt", "Dict[str, Mispelt]")  # noqa: F821
+Quoted = Union[int, List["Quoted"], Dict[str, "Quoted"]]
+JSON = {"a": [1, 1.0, True, "1", {"b": None}, []]}
+
+
+@dataclass
+class ToolCall:
+    arguments: Dict[str, JsonValue]
+
+
+class ToolResult(BaseModel):
+    content: JsonValue
+
+
+def branches():
+    return defaultdict(branches)
+
+
 LOGIN = Login(password="a long secret", note="x")
 #: Values of types that earlier releases take, too.
 RELEASED = [
@@ -246,7 +272,7 @@ def holder(annotation, encoding="json", **settings):
         return held
 
     swap.__annotations__ = {"value": annotation, "return": Optional[annotation]}
-    names = {"swap": swap, "encoding": encoding, **settings}
+    names = {"__module__": __name__, "swap": swap, "encoding": encoding, **settings}
     return types.new_class("Holder", (quark.Actor[Optional[annotation]],), {}, lambda space: space.update(names))
 
 
@@ -281,6 +307,56 @@ def test_earlier_releases_and_this_one_read_each_others_states(annotation, value
     if annotation not in (Login, Account, Private):  # Earlier releases could not read these from themselves.
         stored = module.encode(value, enc_hook=lambda model: model.model_dump(mode="json", by_alias=True))
         assert state.read(stored)[0] == earlier(stored)
+
+
+@ENCODINGS
+@pytest.mark.parametrize(
+    "annotation, value",
+    [
+        (JsonValue, JSON),
+        (List[Union[ToolCall, ToolResult]], [ToolCall(JSON), ToolResult(content=JSON)]),
+        (Nested[Path], {"a": [Path("b"), {"c": [Path("d")]}]}),
+        (Folder, {"a": [{"b": [{"c": Paid("ann", 1)}]}]}),
+        (Dict[Route, Route], {(1, (2,)): ((3,),)}),
+        (Quoted, {"a": [{"b": [1]}]}),
+    ],
+    ids=["JsonValue", "in classes", "generic", "two aliases", "as a key", "in quotes"],
+)
+def test_an_alias_may_contain_itself(annotation, value, encoding):
+    assert same(there_and_back(annotation, value, encoding, exact_values=True)[0], value)
+
+
+def test_a_json_value_is_stored_as_plain_json():
+    assert there_and_back(JsonValue, JSON)[1] == msgspec.json.encode(JSON)
+
+
+def test_a_defaultdict_that_contains_itself_still_grows_after_a_load():
+    got, _ = there_and_back(Branches, defaultdict(branches, a=branches()), exact_values=True)
+    assert got["a"]["b"]["c"] == {} and got == {"a": {"b": {"c": {}}}}
+
+
+def test_a_type_that_contains_itself_may_have_metadata_without_a_hash():
+    state = Values(holder(int), Tree[Annotated[int, {"unit": "m"}]], 1, "Holder", "value")
+    assert state.read(state.changed(Tree(1, [Tree(2)]), None))[0] == Tree(1, [Tree(2)])
+
+
+@pytest.mark.parametrize(
+    "annotation, text",
+    [(Itself, "it contains itself"), (Endless[int], "grow without end"), (Misspelt, "'Mispelt' is not defined")],
+    ids=["only itself", "endless", "misspelt"],
+)
+def test_an_alias_without_a_meaning_is_named_at_the_start(annotation, text):
+    class Stored(quark.Actor[annotation]):
+        def run(self) -> None: ...
+
+    class Logged(quark.Actor):
+        lines = quark.Log[annotation]()
+
+        def run(self) -> None: ...
+
+    for kind, subject in ((Stored, "Stored: the state"), (Logged, "Logged.lines: the value")):
+        with pytest.raises(TypeError, match=rf"^{subject} \S*{annotation.__name__}\S* cannot be stored: .*{text}"):
+            BlockingSilo(kind)
 
 
 def test_plain_values_are_stored_without_a_note_and_aliases_for_display_are_read():

@@ -416,12 +416,16 @@ class Values:
 
     def __init__(self, kind: Any, annotation: Any, schema: int, owner: str, noun: str) -> None:
         self._owner, self._noun, self._codec, self.schema = owner, noun, CODECS[kind.encoding], schema
-        self._prepare(kind, annotation)
+        try:
+            self._converter = Converter(annotation, self._codec, Role.STATE, kind, f"{owner}: the {noun}")
+            self._has_fields = self._converter.has_fields
+        except Exception as error:
+            raise TypeError(f"{owner}: the {noun} {name_of(annotation)} cannot be stored: {problem(error)}") from error
+        self._prepare(annotation)
         self._converter.check_types()
-        self._has_fields = self._converter.has_fields
 
-    def _prepare(self, kind: Any, annotation: Any) -> None:
-        self._converter = Converter(annotation, self._codec, Role.STATE, kind, f"{self._owner}: the {self._noun}")
+    def _prepare(self, annotation: Any) -> None:
+        """Lets a state make its default."""
 
     def _fields(self, encoded: bytes) -> Dict[str, Any]:
         """Returns the encoded fields of a state. In place of the note stands the class that it names, or None."""
@@ -506,13 +510,12 @@ class State(Values):
     def __init__(self, kind: Any) -> None:
         super().__init__(kind, _state_annotation(kind), kind.schema, kind.type_name, "state")
 
-    def _prepare(self, kind: Any, annotation: Any) -> None:
+    def _prepare(self, annotation: Any) -> None:
         try:
-            super()._prepare(kind, annotation)
             self.default = self._converter.write(self._converter.create(), reports=False)
         except Exception as error:
             text = f"the state {name_of(annotation)} needs a default that can be stored"
-            raise TypeError(f"{kind.type_name}: {text}: {problem(error)}") from error
+            raise TypeError(f"{self._owner}: {text}: {problem(error)}") from error
 
 
 def _state_annotation(kind: Any) -> Any:

@@ -39,6 +39,8 @@ _CONCRETE: Dict[Any, Any] = {
 #: Modules whose classes are created from their own text.
 _WITH_TEXT = ("pathlib", "ipaddress", "fractions", "zoneinfo")
 _MAPPINGS = (collections.Counter, collections.defaultdict, collections.OrderedDict, dict)
+#: Only an alias such as ``type A[T] = list[A[list[T]]]`` nests its arguments deeper.
+_MAX_DEPTH = 16
 
 
 class Catalog:
@@ -49,6 +51,8 @@ class Catalog:
         self.anything = forms.Anything(self, Any, object)
         #: The forms of classes and aliases. These may contain themselves, so each must have only one.
         self._named: Dict[Any, Form] = {Any: self.anything, object: self.anything}
+        #: The same for annotations that have metadata without a hash.
+        self._unhashable: List[Form] = []
 
     @staticmethod
     def is_scalar(cls: type) -> bool:
@@ -73,7 +77,7 @@ class Catalog:
             return self.form(getattr(annotation, "__supertype__", str), default)
         if isinstance(annotation, typing.TypeVar):
             return self.form(substituted(annotation, {}))
-        if isinstance(annotation, (str, typing.ForwardRef)):  # What remains of an alias that contains itself.
+        if isinstance(annotation, (str, typing.ForwardRef)):  # What remains of a plain alias that names itself in quotes.
             return self.anything
         origin = _CONCRETE.get(origin, origin)
         if origin in _MAPPINGS and (arguments or default):
@@ -83,12 +87,18 @@ class Catalog:
             return containers.Deque(self, annotation, origin, item, getattr(_example(default), "maxlen", None))
         try:
             known = self._named.get(annotation)
-        except TypeError:  # It has metadata without a hash.
-            return self._new(annotation, origin, arguments)
+        except TypeError:
+            known = next((form for form in self._unhashable if form.annotation == annotation), None)
+            if known is None:
+                known = self._new(annotation, origin, arguments)
+                self._unhashable.append(known)
+            return known
         return known or self._named.setdefault(annotation, self._new(annotation, origin, arguments))
 
     def _new(self, annotation: Any, cls: Any, arguments: Tuple[Any, ...]) -> Form:
         if type(cls).__name__ == "TypeAliasType":
+            if _depth(annotation) > _MAX_DEPTH:
+                raise Unfit(f"the arguments of {cls.__name__} grow without end; let it name itself with the same ones")
             given = dict(zip(cls.__type_params__, arguments))
             return forms.Wrapper(self, annotation, lambda: self.form(substituted(resolved(cls.__value__, cls.__module__), given)))
         if not isinstance(cls, type):
@@ -158,7 +168,7 @@ class Catalog:
             cls = type(example)
         key, item = (*arguments, Any, Any)[:2]
         inner = self.form(item, getattr(example, "default_factory", None))
-        return containers.Entries(self, annotation, cls, self.form(key), inner, containers.factory_of(inner, example))
+        return containers.Entries(self, annotation, cls, self.form(key), inner, example)
 
     def _converted(self, annotation: Any, cls: Any) -> Optional[Form]:
         module, text = cls.__module__.partition(".")[0], self.form(str)
@@ -197,6 +207,10 @@ class Catalog:
         is_plain = issubclass(cls, (numpy.integer, numpy.bool_, numpy.str_, numpy.float16, numpy.float32, numpy.float64))
         is_plain &= not issubclass(cls, numpy.timedelta64)
         return Converted(self, cls, self.anything, lambda scalar: scalar.item()) if is_plain else None
+
+
+def _depth(annotation: Any) -> int:
+    return 1 + max(map(_depth, typing.get_args(annotation)), default=0)
 
 
 def _example(default: Optional[Callable[[], Any]]) -> Any:

@@ -183,11 +183,16 @@ def _of_settings(sent: Any, got: Any) -> List[Difference]:
     return _of_other_attributes(sent, got, ())
 
 
-def _make_the_same(one: Any, other: Any) -> bool:
+def _make_the_same(one: Any, other: Any, depth: int = 8) -> bool:
+    """Compares two factories. They may make defaultdicts without end, which are followed to `depth`."""
     if one is other or one is None or other is None:
         return one is other
-    code = getattr(one, "__code__", _MISSING)
-    return code is getattr(other, "__code__", None) or not differences(one(), other())
+    if depth == 0 or getattr(one, "__code__", _MISSING) is getattr(other, "__code__", None):
+        return True
+    made, again = one(), other()
+    if type(made) is type(again) is defaultdict and not made and not again:
+        return _make_the_same(made.default_factory, again.default_factory, depth - 1)
+    return not differences(made, again)
 
 
 def _of_fields(sent: Any, got: Any, names: Tuple[str, ...]) -> List[Difference]:

@@ -124,9 +124,22 @@ class Positions(Form):
 class Entries(Form):
     """A mapping. It is stored as an object, or as an array of pairs if the keys cannot be those of an object."""
 
-    def __init__(self, catalog: "Catalog", annotation: Any, cls: Any, key: Form, item: Form, factory: Any) -> None:
+    def __init__(self, catalog: "Catalog", annotation: Any, cls: Any, key: Form, item: Form, example: Any) -> None:
         super().__init__(catalog, annotation, cls)
-        self._key, self._item, self._factory = key, item, factory
+        self._key, self._item, self._example = key, item, example
+
+    @cached_property
+    def _factory(self) -> Optional[Callable[[], Any]]:
+        """The ``default_factory`` of a defaultdict: that of the field's default, or else the type of its values. It is found on
+        first use, because that type may be an alias that contains this form.
+        """
+        if isinstance(self._example, defaultdict):
+            return self._example.default_factory
+        item = unwrapped(self._item)
+        if item.cls is object:
+            return None
+        create: Callable[[], Any] = item.create if item.cls is defaultdict else item.cls
+        return create
 
     @cached_property
     def is_native(self) -> bool:  # type: ignore[override]
@@ -218,14 +231,3 @@ class Entries(Form):
 
 
 _KEYS = (int, float, datetime.date, datetime.time)
-
-
-def factory_of(item: Form, example: Any) -> Optional[Callable[[], Any]]:
-    """Returns the ``default_factory`` of a defaultdict: that of the field's default, or else the type of its values."""
-    if isinstance(example, defaultdict):
-        return example.default_factory
-    item = unwrapped(item)
-    if item.cls is object:
-        return None
-    create: Callable[[], Any] = item.create if item.cls is defaultdict else item.cls
-    return create
