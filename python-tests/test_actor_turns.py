@@ -1,8 +1,11 @@
 """Turns of actors: storing and undoing their changes, and the interleaved methods that run beside them."""
 
 import asyncio
+import contextlib
+import contextvars
 import threading
-from typing import Any, Dict, List
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, AsyncIterator, Awaitable, Callable, Dict, List
 
 import pytest
 
@@ -347,3 +350,108 @@ async def test_each_method_has_a_running_task_of_its_own_even_without_await(quar
     tasks = {task for task, _ in Tasks.seen}
     assert len(tasks) == len(Tasks.seen) == 10 and asyncio.current_task() not in tasks
     assert not any(was_done for _, was_done in Tasks.seen)
+
+
+class Flushing(Actor[int]):
+    """Begins tasks and threads within the turns of its interleaved methods."""
+
+    lines = quark.Log[int]()
+    left: Any = None
+
+    @interleaved
+    async def after_the_turn(self, error: str) -> List[Any]:
+        with contextlib.suppress(ValueError):
+            async with self.turn():
+                self.state += 1
+                task = asyncio.create_task(self._flush())
+                if error:
+                    raise ValueError(error)
+        return await task
+
+    async def _flush(self) -> List[Any]:
+        async with self.turn():
+            self.state += 10
+            self.lines.append(self.state)
+        return [self.state, await self.lines.last(5)]
+
+    @interleaved
+    async def only_reading(self) -> List[Any]:
+        async def read() -> List[Any]:
+            with pytest.raises(RuntimeError, match="state can be set only in a turn"):
+                self.state = 5
+            return [self.state, await self.lines.last(5)]
+
+        stored = asyncio.Event()
+        async with self.turn():
+            self.state += 1
+            self.lines.append(self.state)
+            task = asyncio.create_task(later(stored, read))
+        stored.set()
+        return await task
+
+    @interleaved
+    def on_a_thread(self) -> int:
+        def flush() -> int:
+            with self.turn():
+                self.state += 10
+            return self.state
+
+        with self.turn():
+            self.state += 1
+            context = contextvars.copy_context()
+        with ThreadPoolExecutor(1) as threads:
+            return threads.submit(context.run, flush).result()
+
+    @interleaved
+    async def during_the_turn(self) -> None:
+        async with self.turn():
+            await asyncio.create_task(self._flush())
+
+    @interleaved
+    async def leave_tasks(self) -> None:
+        async def read() -> int:
+            return self.state
+
+        go = asyncio.Event()
+        async with self.turn():
+            self.state += 1
+            inside = asyncio.create_task(later(go, read))
+        Flushing.left = go, [inside, asyncio.create_task(later(go, read))]
+
+
+async def later(event: asyncio.Event, work: Callable[[], Awaitable[Any]]) -> Any:
+    await event.wait()
+    return await work()
+
+
+@pytest.fixture
+async def flushing(quark_cluster) -> AsyncIterator[Any]:
+    async with quark_cluster.silo("a", actors=[Flushing]) as silo:
+        yield silo.actor(Flushing, "1")
+
+
+@pytest.mark.parametrize("error, count", [("", 11), ("undone", 10)])
+async def test_a_task_begun_in_a_turn_takes_turns_after_it(flushing: Any, error: str, count: int):
+    assert await flushing.after_the_turn(error) == [count, [count]]
+
+
+async def test_a_task_begun_in_a_turn_reads_like_its_method_after_it(flushing: Any):
+    assert await flushing.only_reading() == [1, [1]]
+
+
+async def test_a_thread_with_the_context_of_a_turn_takes_turns_after_it(flushing: Any):
+    assert await flushing.on_a_thread() == 11
+
+
+async def test_a_task_cannot_take_a_turn_while_the_turn_that_began_it_may_wait_for_it(flushing: Any):
+    with pytest.raises(quark.HandlerFailedError, match="turns do not nest"):
+        await flushing.during_the_turn()
+
+
+async def test_tasks_that_outlive_an_interleaved_method_get_no_default_in_place_of_the_state(flushing: Any):
+    await flushing.leave_tasks()
+    go, tasks = Flushing.left
+    go.set()
+    for task in tasks:
+        with pytest.raises(RuntimeError, match="state is available only in its methods"):
+            await task

@@ -9,7 +9,7 @@ from typing import List, Optional, Sequence, Tuple, Type, Union, overload
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import Done
 from .._runtime.types import Seconds
-from .interleaving import Turn, View, running
+from .interleaving import Turn, running, view_of
 
 if TYPE_CHECKING:
     from typing import Literal
@@ -173,11 +173,11 @@ class Actor(Generic[StateT]):
     @property
     def state(self) -> StateT:
         """The data that outlives the actor: initially the default value of the state's class."""
-        scope = running.get()
-        if scope is self._quark_turn:
+        if running.get() is self._quark_turn:
             return self._quark_state
-        if isinstance(scope, View) and scope.actor is self:
-            copy: StateT = scope.state()
+        view = view_of(self)
+        if view is not None and view.job.actor_id is not None:  # A method that has ended knows no state.
+            copy: StateT = view.state()
             return copy
         raise RuntimeError(f"{self!r}: state is available only in its methods; pass it to threads and to later tasks")
 

@@ -12,7 +12,7 @@ from .._values.annotations import resolved, substituted, type_arguments
 from .._values.messages import name_of, shortened
 from .encoding import Values, cached
 from .following import Entries, count
-from .interleaving import View, running
+from .interleaving import View, running, view_of
 from .refusals import own
 
 if TYPE_CHECKING:
@@ -177,9 +177,11 @@ class _Collection:
                 actor._quark_collections = InStep(scope.collections())
             step: InStep = actor._quark_collections
             return step
-        if change or not isinstance(scope, View) or scope.actor is not actor:
+        view = view_of(actor)
+        if change or view is None:
             actor._quark_require_turn(f"{self._attribute}{change} works" if change else f"{self._attribute} can be read in its methods")
-        return InStep(scope.job.collections(), scope)
+        assert view is not None
+        return InStep(view.job.collections(), view)
 
     def _values(self) -> Values:
         return values_of(self._declared, type(self._actor))

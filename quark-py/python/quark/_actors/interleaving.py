@@ -118,14 +118,25 @@ class View:
             asyncio.get_running_loop().call_soon(self._after_turns)
 
 
+def view_of(actor: Any) -> Optional[View]:
+    """Returns the view of the actor's interleaved method to which the running code belongs; None within a turn.
+
+    A task that was begun within a turn of such a method keeps that turn in its context. After its end, the task belongs to the method.
+    """
+    owner = running.get()
+    if owner is not actor._quark_turn and getattr(owner, "ticket", None) is not None:
+        owner = owner.ticket._view
+    return owner if isinstance(owner, View) and owner.actor is actor else None
+
+
 class Turn:
     """A turn that an interleaved method takes. Returned by :meth:`Actor.turn`."""
 
     __slots__ = ("_actor", "_view", "_wake", "_job", "_proceed", "_is_abandoned", "_is_last", "task")
 
     def __init__(self, actor: Any, is_last: bool = False) -> None:
-        view = running.get()
-        if not isinstance(view, View) or view.actor is not actor:
+        view = view_of(actor)
+        if view is None:
             raise RuntimeError(f"{actor!r}: turn() is for interleaved methods; the others are turns, and turns do not nest")
         if not isinstance(is_last, bool):
             raise TypeError(f"last={is_last!r}: must be bool, not {type(is_last).__name__}")

@@ -28,7 +28,8 @@ _MAX_STEPS, _MAX_SECONDS = 64, 0.005
 class Job(Protocol):
     """A step in the life of an actor, from the native module."""
 
-    actor_id: str
+    #: None once the step has ended.
+    actor_id: Optional[str]
     #: The live actor; None if it has to be created.
     object: Any
     #: Schema and data of the last stored state; None if there is none.
