@@ -1,8 +1,10 @@
-"""The description that PyPI shows."""
+"""The descriptions that PyPI and `help(quark)` show."""
 
 import importlib.metadata
 import re
+import textwrap
 
+import quark
 from support import ends_well
 
 DESCRIPTION = importlib.metadata.metadata("quark-cluster").get_payload()
@@ -16,4 +18,11 @@ def test_it_has_no_link_into_the_repository():
 def test_its_program_counts_its_runs(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (program,) = re.findall(r"(?s)```python\n(.*?)```", DESCRIPTION)
+    assert [ends_well(program), ends_well(program)] == ["visit 1\n", "visit 2\n"]
+
+
+def test_help_begins_with_the_summary_and_a_program_that_counts_its_runs(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    assert quark.__doc__.startswith(importlib.metadata.metadata("quark-cluster")["Summary"])
+    program = textwrap.dedent("".join(re.findall(r"(?m)^    .*\n", quark.__doc__)))
     assert [ends_well(program), ends_well(program)] == ["visit 1\n", "visit 2\n"]

@@ -1,13 +1,27 @@
-"""Location-transparent messaging to actors.
+"""Actors whose work takes effect once, in your process, on your database.
 
-A program embeds a silo, and silos find each other. A call to an actor reaches the silo that owns it and returns
-the reply. The silos may be written in different languages.
+An actor is an object with an id and a state that takes one call at a time, such as an account, a chat or a device. A silo runs actors
+within your program, and keeps their states in SQLite, PostgreSQL or Redis. This program counts its own runs:
 
-    async with quark.Silo("silo-1", membership="redis://localhost", handler=on_request) as silo:
-        reply = await silo.call("Greeter", "ann", "greet", b"hello")
+    import asyncio, quark
 
-``quark.blocking`` has the same API for programs without an event loop. ``quark.testing`` has a cluster with simulated
-faults for tests.
+    class Visits(quark.Actor[int]):
+        async def count(self) -> int:
+            self.state += 1
+            return self.state  # The reply leaves when the new state is stored.
+
+    async def main():
+        async with quark.Silo(membership="memory://web", storage="sqlite:visits.db", actors=[Visits]) as silo:
+            print("visit", await silo.actor(Visits, "ann").count())
+
+    asyncio.run(main())
+
+With a PostgreSQL or Redis URL as ``membership`` and ``storage``, several processes divide the actors among themselves, and take over
+from one that dies. They may be written in Python, Rust, C++ or C.
+
+Begin with :class:`Actor` and :class:`Silo`. :meth:`Actor.enqueue` sends a message that takes effect once, also through crashes, or
+starts a :func:`job`. :class:`Log` and :class:`Map` hold state that grows. ``quark.blocking`` has silos and clients for programs without
+an event loop, and ``quark.testing`` a cluster with simulated faults.
 """
 
 from typing import TYPE_CHECKING, Any, List
