@@ -10,6 +10,7 @@ import sys
 import threading
 from typing import Any, Dict, Iterator, List, Optional
 
+import quark
 from support import LIMIT
 
 COMMAND = [sys.executable, "-W", "error", "-m", "quark"]
@@ -153,3 +154,9 @@ def wrong(*arguments: str, code: int = 1, **options: Any) -> str:
     lines = ended.stderr.splitlines()
     assert len(lines) == 1 and lines[0].startswith("quark: "), ended.stderr
     return lines[0]
+
+
+def gossip(silo: quark.blocking.Silo) -> str:
+    """Returns the URL by which others find a silo."""
+    [own] = [info for info in silo.silos() if info.silo_id == silo.silo_id]
+    return f"gossip://127.0.0.1:0?seed={own.labels['quark.gossip']}"

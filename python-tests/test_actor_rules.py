@@ -1,18 +1,14 @@
-"""Where two features of actors meet: loans between silos, stops, threads, reminders, and what is written when."""
+"""Methods that go on while their actor moves or their silo stops, and what is written when."""
 
 import asyncio
 import dataclasses
-import logging
 import secrets
-import threading
-from concurrent.futures import ThreadPoolExecutor
 from typing import AsyncIterator, List
 
 import pytest
 
 import quark
-from quark import blocking
-from support import LIMIT, ends_well, until
+from support import LIMIT, until
 
 
 class Ledger(quark.Actor[List[str]]):
@@ -284,164 +280,3 @@ async def test_a_new_field_with_a_random_default_keeps_its_first_value(quark_clu
         async with quark_cluster.silo(name, actors=[After]) as silo:
             tokens += [await silo.actor(After, "1").token(), await silo.actor(After, "2").token()]
     assert tokens[:2] == tokens[2:] and tokens[0] != tokens[1]
-
-
-# ---- Threads
-
-
-@pytest.mark.parametrize("beside", [False, True], ids=["turns", "interleaved"])
-def test_def_actors_that_wait_for_calls_hold_no_thread_that_others_need(beside):
-    everybody = threading.Barrier(2, timeout=LIMIT)
-    arrived = []
-
-    class Node(quark.Actor[int]):
-        def ask(self) -> int:
-            arrived.append(self.id)
-            return self.silo.actor(Node, "root").answer()
-
-        def answer(self) -> int:
-            if not self.state:
-                everybody.wait()
-            self.state += 1
-            return self.state
-
-        if beside:
-            ask = quark.interleaved(ask)
-
-    with blocking.Silo("a", membership="memory://threads", actors=[Node]) as silo, ThreadPoolExecutor(70) as callers:
-        answers = [callers.submit(silo.actor(Node, str(number)).ask) for number in range(70)]
-        asyncio.run(until("more methods wait than the class has threads", lambda: len(arrived) == 70))
-        everybody.wait()
-        assert sorted(answer.result(LIMIT) for answer in answers) == list(range(1, 71))
-
-
-async def test_stuck_def_methods_take_no_threads_from_their_class_or_another(caplog):
-    caplog.set_level(logging.CRITICAL)
-    release, stuck = threading.Event(), []
-
-    class Stuck(quark.Actor[int]):
-        turn_timeout = 1
-
-        async def ping(self) -> None: ...
-
-        def hang(self) -> None:
-            stuck.append(self.id)
-            release.wait(2 * LIMIT)
-
-        def read(self) -> int:
-            return self.state
-
-    class Other(Stuck): ...
-
-    async with quark.Silo("a", membership="memory://stuck", actors=[Stuck, Other]) as silo:
-        calls = asyncio.gather(*(silo.actor(Stuck, str(number)).hang() for number in range(32)), return_exceptions=True)
-        try:
-            await until("all threads are taken", lambda: len(stuck) == 32)
-            assert await silo.actor(Other, "1").read() == 0
-            assert all("turn_timeout=1" in str(error) for error in await calls)
-            assert await silo.actor(Stuck, "1", timeout=LIMIT).read() == 0
-        finally:
-            release.set()
-
-
-def test_a_program_ends_although_a_def_method_beside_coroutines_is_stuck():
-    ends_well("""
-        import asyncio, logging, threading, quark
-        begun = threading.Event()
-
-        class Mixed(quark.Actor[int]):
-            async def ping(self) -> None: ...
-            def hang(self) -> None:
-                begun.set()
-                threading.Event().wait()
-
-        async def main():
-            silo = quark.Silo("a", membership="memory://exit", actors=[Mixed])
-            await silo.start()
-            await silo.actor(Mixed, "1", one_way=True).hang()
-            await asyncio.get_running_loop().run_in_executor(None, begun.wait)
-            await silo.stop(drain=0.05)
-
-        logging.disable()
-        asyncio.run(main())
-    """)
-
-
-# ---- Reminders
-
-
-class Alarm(quark.Actor[int]):
-    running = []
-    hold = None
-
-    async def plan(self, after: float) -> None:
-        self.remind("_ring", after=after)
-
-    async def _ring(self) -> None:
-        self.running.append((self.type_name, self.id))
-        if self.hold is not None:
-            await self.hold.wait()
-
-
-@pytest.fixture
-def alarms():
-    Alarm.running.clear()
-
-    class Held(Alarm):
-        hold = asyncio.Event()
-
-    return Held
-
-
-async def test_a_reminder_for_the_past_comes_at_once(quark_cluster, alarms):
-    async with quark_cluster.silo("a", actors=[Alarm]) as silo:
-        await silo.actor(Alarm, "1").plan(-5)
-        await until("it rings", lambda: Alarm.running)
-
-
-async def test_slow_reminders_of_one_type_do_not_delay_those_of_another(quark_cluster, alarms):
-    async with quark_cluster.silo("a", actors=[alarms, Alarm]) as silo:
-        await asyncio.gather(*(silo.actor(alarms, str(number)).plan(0) for number in range(600)))
-        await until("the type is at its limit", lambda: len(Alarm.running) >= 256)
-        await silo.actor(Alarm, "1").plan(0)
-        await until("the other type rings", lambda: ("Alarm", "1") in Alarm.running)
-        alarms.hold.set()
-        await until("all ring", lambda: len(Alarm.running) == 601)
-
-
-async def overdue(cluster, kind, names):
-    async with cluster.silo("planner", actors=[kind]) as silo:
-        for name in names:
-            await silo.actor(kind, name).plan(100)
-    await cluster.advance(seconds=200)
-
-
-async def test_planned_stops_never_set_a_reminder_aside(quark_cluster, alarms):
-    await overdue(quark_cluster, alarms, "1")
-    for stops in range(7):
-        silo = quark_cluster.silo(f"web-{stops}", actors=[alarms])
-        await silo.start()
-        await until("it rings again", lambda: len(Alarm.running) > stops)
-        await silo.stop(drain=0.01)
-
-
-async def test_reminders_that_ran_in_two_crashes_run_one_at_a_time(quark_cluster, alarms):
-    await overdue(quark_cluster, alarms, "123")
-    for crashes in range(2):
-        silo = quark_cluster.silo(f"web-{crashes}", actors=[alarms])
-        await silo.start()
-        await until("all three ring", lambda: len(Alarm.running) == 3)
-        quark_cluster.kill(silo)
-        Alarm.running.clear()
-    async with quark_cluster.silo("last", actors=[alarms]):
-        await until("one rings", lambda: Alarm.running)
-        await asyncio.sleep(0.2)
-        assert len(Alarm.running) == 1
-        alarms.hold.set()
-        await until("the others follow", lambda: len(Alarm.running) == 3)
-
-
-async def test_a_reminder_whose_type_nobody_runs_is_logged(quark_cluster, alarms, caplog):
-    await overdue(quark_cluster, alarms, "1")
-    async with quark_cluster.silo("a", actors=[Alarm]):
-        await until("the log names it", lambda: "Held" in caplog.text)

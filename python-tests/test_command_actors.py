@@ -8,7 +8,7 @@ import pytest
 
 import quark
 from quark._command import actors, call, error_messages, options
-from command_for_tests import CLUSTER, printed, wrong
+from command_for_tests import CLUSTER, gossip, printed, wrong
 
 
 @dataclasses.dataclass
@@ -37,12 +37,6 @@ class Till(quark.Actor):
         return total > 0
 
     def close(self) -> None: ...
-
-
-def gossip(silo: quark.blocking.Silo) -> str:
-    """Returns the URL by which others find a silo."""
-    [own] = [info for info in silo.silos() if info.silo_id == silo.silo_id]
-    return f"gossip://127.0.0.1:0?seed={own.labels['quark.gossip']}"
 
 
 @pytest.fixture(scope="module")

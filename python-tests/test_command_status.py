@@ -11,8 +11,7 @@ from typing import Any, Dict, Iterator
 import pytest
 
 import quark
-from command_for_tests import CLUSTER, child, printed, run, silo, wrong
-from test_command_actors import gossip
+from command_for_tests import CLUSTER, child, gossip, printed, run, silo, wrong
 
 
 class Room(quark.Actor):

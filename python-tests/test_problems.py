@@ -13,10 +13,9 @@ from typing import Any, AsyncIterator, Callable, Dict, List, Optional
 import pytest
 
 import quark
-from command_for_tests import CLUSTER, on_a_terminal, printed
+from command_for_tests import CLUSTER, gossip, on_a_terminal, printed
 from quark._runtime.event_loop import bridge
 from support import LIMIT, OwnRedis, until
-from test_command_actors import gossip
 
 mended = threading.Event()
 

@@ -22,9 +22,8 @@ import pytest
 import yaml
 
 import quark
-from command_for_tests import CLUSTER
+from command_for_tests import CLUSTER, gossip
 from support import LIMIT, ROOT
-from test_command_actors import gossip
 
 pytestmark = [
     pytest.mark.one_python,

@@ -1,17 +1,13 @@
-"""Rings, envelopes, errors and other values."""
+"""Rings, envelopes and other plain types."""
 
 import copy
 import pickle
-import pickletools
 import random
 import re
 
 import pytest
 import quark
-from quark import _quark
-from quark._runtime import errors
-from quark._silo.metrics import Durations, Metric
-from support import ends_well, vectors
+from support import vectors
 
 
 def test_ring_owners_match_the_test_vectors():
@@ -87,33 +83,6 @@ def test_invalid_envelopes_are_rejected():
         quark.Envelope(payload="x")
 
 
-def test_every_error_code_has_its_own_class():
-    kinds = _quark.error_kinds()
-    assert len(kinds) == len(errors._IN_ORDER) == 24
-    for code, (name, _, delivered, retryable) in kinds.items():
-        error = errors.error_from_code(code, "why", delivered, retryable)
-        assert isinstance(error, quark.QuarkError) and error.code == code and error.name == name
-        assert str(error) == f"{name}: why" and type(error).__name__ in repr(error)
-        again = pickle.loads(pickle.dumps(error))
-        assert type(again) is type(error) and (again.delivered, again.retryable) == (delivered, retryable)
-        expected = name.replace("_", "").lower().replace("timeout", "quarktimeout").replace("cancelled", "callcancelled")
-        assert type(error).__name__.lower() == expected + "error"
-
-
-@pytest.mark.parametrize(
-    "value, names",
-    [
-        (quark.ConflictError("why"), {"quark._errors._restore", "quark.ConflictError"}),
-        (quark.ActorError(left=2), {"quark._actor_errors._restore", "quark.ActorError"}),
-        (Metric("m", "histogram", "s", "", [({}, Durations((1,), 0.5))]), {"quark._metrics.Metric", "quark._metrics.Durations"}),
-    ],
-)
-def test_pickles_use_the_names_that_every_version_knows(value: object, names: "set[str]"):
-    data = pickle.dumps(value, 2)
-    assert {name.replace(" ", ".") for step, name, _ in pickletools.genops(data) if step.name == "GLOBAL"} == names
-    ends_well(f"import pickle; assert repr(pickle.loads({data!r})) == {repr(value)!r}")
-
-
 def test_silo_infos_can_be_compared_hashed_and_pickled():
     info = quark.SiloInfo("a", "127.0.0.1:1", labels={"k": "v"})
     assert pickle.loads(pickle.dumps(info)) == info and hash(info) == hash(quark.SiloInfo("a", "127.0.0.1:1"))
@@ -158,52 +127,3 @@ def test_a_ring_can_be_pickled_and_returns_shares_and_moves():
     assert abs(owners.count("b") / len(owners) - shares["b"]) < 0.008
     assert again.moves(ring) == {("b", "a"): shares["a"]} and ring.moves(ring) == {}
     assert quark.HashRing().moves(again) == {(None, "b"): 1.0}
-
-
-@pytest.mark.parametrize(
-    "message, kind, text",
-    [
-        ("InsufficientFunds: balance: 3", "InsufficientFunds", "balance: 3"),
-        ("KeyError: 'x'\nand more", "KeyError", "'x'\nand more"),
-        ("Empty", "Empty", ""),
-        ("the handler panicked: oops", None, "the handler panicked: oops"),
-        ("", None, ""),
-        ("std::runtime_error: no", None, "std::runtime_error: no"),
-    ],
-)
-def test_type_and_text_of_a_handlers_exception_are_available(message, kind, text):
-    error = pickle.loads(pickle.dumps(quark.HandlerFailedError(message)))
-    assert (error.exception_type, error.exception_text) == (kind, text)
-
-
-def test_blocking_programs_do_not_import_asyncio():
-    ends_well(
-        """
-import sys
-from quark import blocking
-import quark
-
-with blocking.Silo("a", membership="memory://without", handler=lambda request: request.payload) as silo:
-    assert silo.call("T", "1", "m", b"x") == b"x"
-    with quark.testing.Cluster(), blocking.Client(membership="memory://without") as client:
-        assert client.call("T", "1", "m", b"y") == b"y"
-assert "asyncio" not in sys.modules
-with quark.testing.Cluster() as cluster:
-    assert type(cluster.client()).__module__ == "quark"
-assert "Silo" in dir(quark) and quark.Silo.__module__ == "quark" and "asyncio" in sys.modules
-try:
-    quark.Silos
-except AttributeError as error:
-    assert "module 'quark' has no attribute 'Silos'" in str(error), error
-else:
-    raise AssertionError
-"""
-    )
-
-
-def test_public_classes_name_the_module_that_exports_them():
-    for name in quark.__all__:
-        value = getattr(quark, name)
-        if isinstance(value, type):
-            assert value.__module__ == "quark", name
-            assert getattr(quark, value.__name__) is value

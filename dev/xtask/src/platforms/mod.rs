@@ -26,7 +26,7 @@ pub(crate) const PUBLISHED_TARGETS: [&str; 3] = ["x86_64-unknown-linux-gnu", LIN
 const PLATFORMS: [&str; 4] = ["linux-arm64", "macos-arm64", "python3.14", "free-threaded"];
 
 /// The Python tests that need nothing but the wheel, pytest and the servers, and cover all native code in the wheel.
-const PORTABLE_TESTS: [&str; 22] = [
+const PORTABLE_TESTS: [&str; 24] = [
     "test_actor_arguments.py",
     "test_actor_keys.py",
     "test_actor_lives.py",
@@ -42,7 +42,9 @@ const PORTABLE_TESTS: [&str; 22] = [
     "test_collections.py",
     "test_description.py",
     "test_handlers.py",
+    "test_interleaving.py",
     "test_interpreters.py",
+    "test_jobs.py",
     "test_parts.py",
     "test_payloads.py",
     "test_placement.py",
