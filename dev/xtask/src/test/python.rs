@@ -1,25 +1,28 @@
 //! Makes jobs of the Python tests: a process of pytest for each file.
 
-use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::pool::Job;
 use crate::interpreter::Interpreter;
-use crate::process::{self, Failure, Result, root, target};
+use crate::process::{self, Result, root, target};
 use crate::python::{Needs, Venv};
 
 /// Tests of exits, forks and interpreters, which depend on the version of CPython and on how the wheel was linked.
-const OF_PROCESSES: [&str; 4] =
-    ["test_exits.py", "test_loop_exits.py", "test_forks.py", "test_interpreters.py"];
+const OF_PROCESSES: [&str; 4] = [
+    "runtime/test_exits.py",
+    "runtime/test_loop_exits.py",
+    "runtime/test_forks.py",
+    "runtime/test_interpreters.py",
+];
 
 /// Tests that use the C code in the wheel, or the package as a whole.
 const OF_THE_WHEEL: [&str; 6] = [
-    "test_actor_storage.py",
-    "test_actors.py",
-    "test_signals.py",
-    "test_silo.py",
-    "test_tls.py",
-    "test_tutorial.py",
+    "actors/test_storage.py",
+    "actors/test_actors.py",
+    "runtime/test_signals.py",
+    "silo/test_silo.py",
+    "silo/test_tls.py",
+    "package/test_tutorial.py",
 ];
 
 /// Returns the jobs of the tests that match `filter`, with the wheel in `venv`. Without `all`, only of those that depend
@@ -54,17 +57,19 @@ pub(super) fn jobs_of_other_versions(wheel: &Path, all: bool, filter: Option<&st
     Ok(jobs)
 }
 
-/// The files of tests. With a filter it is their folder, because few tests match and each process takes a second.
+/// The files of tests. With a filter it is `python-tests` as a whole, because few tests match and each process takes a second.
 pub(super) fn files(filter: Option<&str>) -> Result<Vec<String>> {
     if filter.is_some() {
         return Ok(vec![String::new()]);
     }
-    let entries =
-        fs::read_dir(root().join("python-tests")).map_err(|e| Failure::new(format!("python-tests: {e}")))?;
-    let names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
-    let mut files: Vec<_> = names.filter(|name| name.starts_with("test_") && name.ends_with(".py")).collect();
-    files.sort();
-    Ok(files)
+    let folder = root().join("python-tests");
+    let is_test = |path: &&PathBuf| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        name.starts_with("test_") && name.ends_with(".py")
+    };
+    let paths = crate::files::below(&folder)?;
+    let tests = paths.iter().filter(is_test).filter_map(|path| path.strip_prefix(&folder).ok());
+    Ok(tests.map(|path| path.display().to_string()).collect())
 }
 
 pub(super) fn job(program: &Path, python: &str, file: &str, filter: Option<&str>) -> Job {

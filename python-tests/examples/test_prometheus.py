@@ -1,7 +1,7 @@
 """A real Prometheus with the files in deploy/. The dashboard and the alerts must identify a slow silo, a busy actor and
 a frozen silo.
 
-Run as a program, this file is the silo that gets frozen: ``test_prometheus.py MEMBERSHIP CLUSTER STORAGE``.
+Run as a program, this file is the silo that gets frozen: ``python -m examples.test_prometheus MEMBERSHIP CLUSTER STORAGE``.
 """
 
 import json
@@ -121,8 +121,8 @@ def prometheus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Prometheus]
         well = cleanup.enter_context(silo("well", "gossip://127.0.0.1:0", CLUSTER, storage))
         slow = cleanup.enter_context(silo("slow", gossip(well), CLUSTER, storage))
         busy = cleanup.enter_context(silo("busy", gossip(well), CLUSTER, storage))
-        command = [sys.executable, __file__, gossip(well), CLUSTER, storage]
-        frozen = cleanup.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
+        command = [sys.executable, "-m", "examples.test_prometheus", gossip(well), CLUSTER, storage]
+        frozen = cleanup.enter_context(subprocess.Popen(command, cwd=ROOT / "python-tests", stdout=subprocess.PIPE, text=True))
         cleanup.callback(frozen.kill)
         assert frozen.stdout is not None
         addresses = {it.silo_id: str(it.http_endpoint) for it in (well, slow, busy)}

@@ -7,7 +7,7 @@ from typing import Any, Callable, List, Set
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "dev" / "released"))
+sys.path.append(str(Path(__file__).parents[2] / "dev" / "released"))
 
 import headers
 import python

@@ -4,7 +4,7 @@ they refer to. Each test runs in its own process with a timeout; the row numbers
 import pytest
 
 from support import ends_well
-from test_lives import COMMON
+from test_leaks import COMMON
 
 #: Silos are deliberately dropped without a stop.
 UNSTOPPED = ("-W", "ignore::ResourceWarning")

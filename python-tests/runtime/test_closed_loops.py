@@ -4,7 +4,7 @@ timeout; the row numbers are those of docs/FAILURES.md."""
 import pytest
 
 from support import ends_well
-from test_loops import LOOPS, program
+from test_event_loops import LOOPS, program
 
 
 @pytest.mark.parametrize("loops", LOOPS)

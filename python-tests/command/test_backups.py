@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import os
 import re
 import subprocess
 import sys
@@ -39,10 +38,11 @@ def follow(row: str, folder: Path, url: str = "") -> None:
 
 def add_and_crash(url: str, text: str) -> None:
     """Leaves the change in the `-wal` file."""
-    program = "import asyncio, os, sys, test_backups\nasync def main():\n async with test_backups.log_in(sys.argv[1]) as log:\n"
+    program = "import asyncio, os, sys\nfrom command import test_backups\n"
+    program += "async def main():\n async with test_backups.log_in(sys.argv[1]) as log:\n"
     program += "  await log.add(sys.argv[2]); os._exit(0)\ntest_backups.CLUSTER = sys.argv[3]; asyncio.run(main())"
     command = [sys.executable, "-c", program, url, text, CLUSTER]
-    subprocess.run(command, cwd=os.path.dirname(__file__), check=True, timeout=LIMIT)
+    subprocess.run(command, cwd=Path(__file__).parents[1], check=True, timeout=LIMIT)
 
 
 async def test_exported_lines_are_restored_into_another_kind_of_store(tmp_path: Path, redis_url: str) -> None:

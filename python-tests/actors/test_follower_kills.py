@@ -41,8 +41,9 @@ async def test_each_follower_sees_exactly_the_log_through_kills_of_its_owner(red
     progress, is_over = asyncio.Event(), False
 
     async def start(name: str) -> None:
-        command = [sys.executable, __file__, name, redis_url, cluster_name, f"sqlite:{tmp_path}/rooms.db"]
-        silos[name] = await asyncio.create_subprocess_exec(*command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        command = [sys.executable, "-m", "actors.test_follower_kills", name, redis_url, cluster_name, f"sqlite:{tmp_path}/rooms.db"]
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+        silos[name] = await asyncio.create_subprocess_exec(*command, cwd=Path(__file__).parents[1], **pipes)
         assert await asyncio.wait_for(silos[name].stdout.readline(), PATIENCE) == b"ready\n"
 
     async def kill(name: str) -> None:
