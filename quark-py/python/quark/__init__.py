@@ -1,13 +1,27 @@
-"""Location-transparent messaging to actors.
+"""Actors whose work takes effect once, in your process, on your database.
 
-A program embeds a silo, and silos find each other. A call to an actor reaches the silo that owns it and returns
-the reply. The silos may be written in different languages.
+An actor is an object with an id and a state that takes one call at a time, such as an account, a chat or a device. A silo runs actors
+within your program, and keeps their states in SQLite, PostgreSQL or Redis. This program counts its own runs:
 
-    async with quark.Silo("silo-1", membership="redis://localhost", handler=on_request) as silo:
-        reply = await silo.call("Greeter", "ann", "greet", b"hello")
+    import asyncio, quark
 
-``quark.blocking`` has the same API for programs without an event loop. ``quark.testing`` has a cluster with simulated
-faults for tests.
+    class Visits(quark.Actor[int]):
+        async def count(self) -> int:
+            self.state += 1
+            return self.state  # The reply leaves when the new state is stored.
+
+    async def main():
+        async with quark.Silo(membership="memory://web", storage="sqlite:visits.db", actors=[Visits]) as silo:
+            print("visit", await silo.actor(Visits, "ann").count())
+
+    asyncio.run(main())
+
+With a PostgreSQL or Redis URL as ``membership`` and ``storage``, several processes divide the actors among themselves, and take over
+from one that dies. They may be written in Python, Rust, C++ or C.
+
+Begin with :class:`Actor` and :class:`Silo`. :meth:`Actor.enqueue` sends a message that takes effect once, also through crashes, or
+starts a :func:`job`. :class:`Log` and :class:`Map` hold state that grows. ``quark.blocking`` has silos and clients for programs without
+an event loop, and ``quark.testing`` a cluster with simulated faults.
 """
 
 from typing import TYPE_CHECKING, Any, List
@@ -18,12 +32,13 @@ from . import _quark
 
 _quark.check_interpreter()  # Must be the first call into the native module.
 
-from . import blocking, testing
-from ._clock import now
-from ._errors import *
-from ._handlers import current_request, operation_id
+from . import _pickles, blocking, testing
+from ._actors.refusals import ActorError
 from ._quark import Envelope, HashRanges, HashRing, Request, __version__, hash
-from ._types import Explanation, Health, MembershipEvent, OwnershipChange, Reminder, SiloInfo, SiloStatus, Tls
+from ._runtime.clock import now
+from ._runtime.errors import *
+from ._runtime.requests import current_request, operation_id
+from ._runtime.types import Explanation, Health, MembershipEvent, OwnershipChange, Reminder, SiloInfo, SiloStatus, Tls
 
 # Written out for type checkers, which do not run the module.
 __all__ = [
@@ -90,24 +105,22 @@ __all__ = [
 ]
 
 if TYPE_CHECKING:
-    from ._actor_errors import ActorError
-    from ._actor_interleaving import interleaved, job
-    from ._actors import Actor, Enqueued, call
-    from ._asyncio_api import Client, Membership, Silo, Transport
-    from ._collections import Log, Map
-    from ._following import Entries, States
-    from ._messages import enqueue
+    from ._actors.base import Actor, Enqueued, call
+    from ._actors.collections import Log, Map
+    from ._actors.following import Entries, States
+    from ._actors.interleaving import interleaved, job
+    from ._actors.messages import enqueue
+    from ._silo.asyncio_api import Client, Membership, Silo, Transport
 else:
     # Imported on first use, because blocking programs do not need asyncio, which takes a third of an idle silo's
     # memory, and programs without actors do not need msgspec.
     _LATER = {
-        **dict.fromkeys(("Client", "Membership", "Silo", "Transport"), "_asyncio_api"),
-        **dict.fromkeys(("Actor", "Enqueued", "call"), "_actors"),
-        **dict.fromkeys(("interleaved", "job"), "_actor_interleaving"),
-        **dict.fromkeys(("Log", "Map"), "_collections"),
-        **dict.fromkeys(("Entries", "States"), "_following"),
-        "enqueue": "_messages",
-        "ActorError": "_actor_errors",
+        **dict.fromkeys(("Client", "Membership", "Silo", "Transport"), "_silo.asyncio_api"),
+        **dict.fromkeys(("Actor", "Enqueued", "call"), "_actors.base"),
+        **dict.fromkeys(("interleaved", "job"), "_actors.interleaving"),
+        **dict.fromkeys(("Log", "Map"), "_actors.collections"),
+        **dict.fromkeys(("Entries", "States"), "_actors.following"),
+        "enqueue": "_actors.messages",
     }
 
     def __getattr__(name: str) -> Any:

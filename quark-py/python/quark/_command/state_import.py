@@ -4,7 +4,7 @@ import itertools
 from typing import Any, BinaryIO, Callable, List, NamedTuple, Tuple
 
 from .. import _quark
-from .._errors import InvalidArgumentError
+from .._runtime.errors import InvalidArgumentError
 from .export_format import as_utf8, data_of, parser
 
 #: Lines that are written together, and their size.

@@ -1,0 +1,264 @@
+"""Interleaved methods and jobs: their copy of the state, and the turns that they take to change it."""
+
+import contextvars
+from typing import TYPE_CHECKING, Any, Callable, Dict, Optional, Tuple, TypeVar
+
+from .._runtime import requests
+from .._runtime.errors import ActivationFailedError, InvalidArgumentError, NotRunningError, QuarkError
+from .._runtime.process import has_running_loop
+from .refusals import own
+
+if TYPE_CHECKING:
+    import asyncio
+
+    from .._host.lifecycle import Job
+    from .._quark import Bridge
+    from .encoding import Values
+
+Function = TypeVar("Function", bound=Callable[..., Any])
+
+#: The owner of the running code: the job of a turn, or the `View` of an interleaved method.
+running: "contextvars.ContextVar[Any]" = contextvars.ContextVar("quark_actor_run", default=None)
+#: The value of `_quark_turn` while the actor has no turn.
+NO_TURN: Any = object()
+#: The number of values of maps in which an interleaved method's changes are noticed. It may read any number.
+_WATCHED = 16
+
+
+def interleaved(method: Function) -> Function:
+    """Lets a method run concurrently with the turns of its actor: it waits for none of them, and none waits for it.
+
+    In it, ``self.state`` is a copy of the state as last stored. ``async with self.turn():``, or ``with`` in a ``def``
+    method, takes a turn to change it.
+    """
+    setattr(method, "_quark_is_interleaved", True)
+    return method
+
+
+def job(method: Function) -> Function:
+    """Makes a method a job: long work that is started with ``enqueue`` and survives crashes.
+
+    It runs beside the turns of its actor and takes turns, like an :func:`interleaved` method. After a crash, a move or a
+    failure it begins again, and sees what its turns have stored. It ends when it returns, or with
+    ``self.turn(last=True)``. The jobs of one actor run one at a time, in order.
+    """
+    setattr(method, "_quark_is_job", True)
+    return method
+
+
+class View:
+    """The state as an interleaved method sees it: a copy, as last stored."""
+
+    __slots__ = ("job", "actor", "_seen", "_copy", "_encoded", "_turns", "_after_turns", "_values")
+
+    def __init__(self, job: "Job", actor: Any) -> None:
+        self.job, self.actor = job, actor
+        #: The number of turns that the method holds or waits for. Counted only for `async with`.
+        self._turns = 0
+        self._after_turns: Optional[Callable[[], object]] = None
+        self._seen: Any = NO_TURN  # Differs from any state.
+        self._copy: Any = None
+        #: The bytes of the copy as it was made.
+        self._encoded: Optional[bytes] = None
+        #: The latest values of maps that were read, by identity: map, converter, value and its bytes.
+        self._values: "Optional[Dict[int, Tuple[str, Values, Any, Optional[bytes]]]]" = None
+
+    def state(self) -> Any:
+        stored = self.job.state
+        if stored != self._seen:
+            self._check_state()
+            self._copy, self._encoded, _ = self.actor._quark_runner.state.load(stored, self.actor.upgrade)
+            self._seen = stored
+        return self._copy
+
+    def watch(self, attribute: str, values: "Values", value: Any, encoded: Optional[bytes]) -> None:
+        """Remembers a value that was read from a map."""
+        watched = self._values = self._values or {}
+        watched[id(value)] = (f"a value of self.{attribute}", values, value, encoded)
+        if len(watched) > _WATCHED:
+            del watched[next(iter(watched))]
+
+    def forget_stored(self) -> None:
+        """Forgets the values that the ending turn has put into a map."""
+        if self._values and self.actor._quark_collections is not None:
+            for value in self.actor._quark_collections.values():
+                self._values.pop(id(value), None)
+
+    def check_unchanged(self) -> None:
+        """Reports changes of the copies, which are about to be dropped."""
+        self._check_state()
+        if self._values:
+            for watched in list(self._values.values()):
+                self._check(*watched)
+
+    def _check_state(self) -> None:
+        if self._encoded is not None:
+            self._check("self.state", self.actor._quark_runner.state, self._copy, self._encoded)
+
+    def _check(self, what: str, values: "Values", copy: Any, encoded: Optional[bytes]) -> None:
+        try:
+            is_unchanged = values.changed(copy, encoded) is None
+        except Exception:
+            is_unchanged = False
+        if not is_unchanged:
+            self.actor._quark_runner.report_lost_change(self.job, what)
+
+    def outside_turn(self, then: Callable[[], object]) -> None:
+        """Calls a function once the method neither has a turn nor waits for one."""
+        if self._turns:
+            self._after_turns = then
+        else:
+            then()
+
+    def count_turn(self, change: int) -> None:
+        import asyncio
+
+        self._turns += change
+        if not self._turns and self._after_turns is not None:
+            asyncio.get_running_loop().call_soon(self._after_turns)
+
+
+def view_of(actor: Any) -> Optional[View]:
+    """Returns the view of the actor's interleaved method to which the running code belongs; None within a turn.
+
+    A task that was begun within a turn of such a method keeps that turn in its context. After its end, the task belongs to the method.
+    """
+    owner = running.get()
+    if owner is not actor._quark_turn and getattr(owner, "ticket", None) is not None:
+        owner = owner.ticket._view
+    return owner if isinstance(owner, View) and owner.actor is actor else None
+
+
+class Turn:
+    """A turn that an interleaved method takes. Returned by :meth:`Actor.turn`."""
+
+    __slots__ = ("_actor", "_view", "_wake", "_job", "_proceed", "_is_abandoned", "_is_last", "task")
+
+    def __init__(self, actor: Any, is_last: bool = False) -> None:
+        view = view_of(actor)
+        if view is None:
+            raise RuntimeError(f"{actor!r}: turn() is for interleaved methods; the others are turns, and turns do not nest")
+        if not isinstance(is_last, bool):
+            raise TypeError(f"last={is_last!r}: must be bool, not {type(is_last).__name__}")
+        if is_last and not view.job.is_job:
+            raise InvalidArgumentError("last=True: only a job has a last turn; give the method @quark.job")
+        self._actor, self._view, self._is_abandoned, self._is_last = actor, view, False, is_last
+        self._job: Any = None
+        #: The task that waits for the turn; None if a thread does.
+        self.task: "Optional[asyncio.Task[Any]]" = None
+
+    def give(self, job: "Job", proceed: "Callable[[Optional[Job]], object]") -> "Optional[Job]":
+        """Begins the turn. If the method no longer waits for it, ends it at once and returns the actor's next job. If
+        the turn fails later, `proceed` gets the next job. A job with a reason means that the turn was denied.
+        """
+        if self._is_abandoned:
+            return job.finish() if job.reason is None else None
+        self._job, self._proceed = job, proceed
+        self._wake()
+        return None
+
+    def cancel(self, reason: str) -> None:
+        """Cancels the method while it has the turn."""
+        if self.task is not None and self._job is not None:
+            self.task.cancel(reason)
+
+    def __enter__(self) -> None:
+        if has_running_loop():
+            raise RuntimeError("`with self.turn()` would block the event loop; use `async with`")
+        self._view.job.await_turn(self, self._set_wake)
+        self._begin()
+
+    def _set_wake(self, wake: Callable[[], object]) -> None:
+        self._wake = wake
+
+    def __exit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
+        finish = self._end(error)
+        if finish is not None:
+            try:
+                finish(None)
+            except QuarkError as problem:
+                raise own(problem)
+
+    async def __aenter__(self) -> None:
+        self._view.count_turn(1)
+        try:
+            await self._wait()
+        except BaseException:
+            self._view.count_turn(-1)
+            raise
+
+    async def _wait(self) -> None:
+        import asyncio
+
+        loop = asyncio.get_running_loop()
+        self.task = asyncio.current_task()
+        given = loop.create_future()
+        self._wake = lambda: None if given.done() else given.set_result(None)
+        self._view.job.ask_turn(self)
+        try:
+            await given
+        except BaseException:
+            self._is_abandoned = True
+            if self._job is not None and self._job.reason is None:  # Granted after the cancellation.
+                self._proceed(self._job.finish())
+            raise
+        self._begin()
+
+    async def __aexit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
+        try:
+            await self._store(self._end(error))
+        finally:
+            self._view.count_turn(-1)
+
+    async def _store(self, finish: "Optional[Callable[[Optional[Bridge]], Any]]") -> None:
+        if finish is not None:
+            from .._runtime.event_loop import bridge
+
+            stored, _ = finish(bridge())
+            try:
+                await stored  # If this is cancelled, the state is still stored, and the actor continues.
+            except QuarkError as problem:
+                raise own(problem)
+
+    def _begin(self) -> None:
+        job, actor = self._job, self._actor
+        try:
+            job.check_granted()
+        except (ActivationFailedError, NotRunningError) as error:
+            raise NotRunningError(f"{actor!r} gives no turn: {error.message}") from None
+        if job.is_loan:
+            try:
+                actor._quark_runner.load(job, actor)
+            except Exception as error:
+                self._proceed(job.fail(requests.describe(error), None, False, True))
+                raise
+        actor._quark_turn = job
+        running.set(job)
+        requests.current.set(job.scope(self._view.job.request))
+
+    def _end(self, error: Optional[BaseException]) -> "Optional[Callable[[Optional[Bridge]], Any]]":
+        """Ends the turn for the method. Returns the function that stores the state and then lets the actor
+        continue; None if the turn failed, because there is nothing to store.
+        """
+        job, actor = self._job, self._actor
+        self._job = None
+        running.set(self._view)
+        requests.current.set(self._view.job.request)
+        self._view.forget_stored()
+        if error is not None:
+            self._undo(job, actor, error)
+            return None
+        try:
+            if self._is_last:
+                job.finish_job()
+            state, end = actor._quark_runner.leave_turn(actor)
+        except Exception as problem:  # The state cannot be encoded.
+            self._undo(job, actor, problem)
+            raise
+        return lambda bridge: job.finish_turn(bridge, state, end)
+
+    def _undo(self, job: "Job", actor: Any, error: BaseException) -> None:
+        """Ends a failed turn as a refusal, because the method may catch the error."""
+        has_changed = actor._quark_runner.undo_turn(actor)
+        message = requests.describe(error)
+        self._proceed(job.fail(message, None, has_changed, True))

@@ -1,0 +1,258 @@
+"""Proxies: objects with the methods of an actor, which call it wherever it lives."""
+
+import functools
+from typing import TYPE_CHECKING, Any, Callable, Dict, Mapping, NamedTuple, Optional, Sequence, Type, TypeVar
+
+from .._runtime.errors import InvalidArgumentError
+from .._runtime.parts import AsyncParts, BlockingParts
+from .._runtime.process import has_async_calls, is_async
+from .._runtime.types import Seconds
+from .._values.codecs import CODECS, Codec
+from .base import Actor
+from .collections import Log, collections_of, values_of
+from .encoding import Method, cached, checked, methods_of, payload_encoder, untyped
+from .following import Decode, Entries, as_plain, follow, typed
+
+if TYPE_CHECKING:
+    from .base import _Encoding
+
+ActorT = TypeVar("ActorT", bound=Actor[Any])
+_Encode = Callable[[Sequence[Any], Mapping[str, Any]], bytes]
+#: The option that gives a call its key.
+_Key = Dict[str, Any]
+
+
+def proxy(
+    caller: Any,
+    actor: Any,
+    actor_id: str,
+    timeout: Optional[Seconds] = None,
+    one_way: bool = False,
+    encoding: "Optional[_Encoding]" = None,
+    idempotency_key: Optional[str] = None,
+    retry: bool = False,
+) -> Any:
+    """Returns an object whose methods call an actor through a silo or client.
+
+    For a class, the object has the methods of that class, and results are converted as annotated. For the name of a
+    type, any method can be called, results are plain values such as dicts, and ``encoding`` must match the type's.
+    ``timeout`` is in seconds and applies to each call. With ``one_way``, calls return None as soon as they are queued.
+    """
+    key = None if idempotency_key is None and retry is False else _key_options(idempotency_key, retry, one_way)
+    if isinstance(actor, str):
+        codec = CODECS.get("json" if encoding is None else encoding)
+        if codec is None:
+            raise InvalidArgumentError(f"encoding={encoding!r}: must be json, msgpack or raw")
+        return _Untyped(caller, actor, actor_id, timeout, one_way, key, codec)
+    if not isinstance(actor, type) or not issubclass(actor, Actor):
+        raise TypeError(f"actor={actor!r}: must be a subclass of quark.Actor or the name of a type")
+    kind: Any = actor
+    if encoding not in (None, kind.encoding):
+        raise InvalidArgumentError(f"encoding={encoding!r}: {kind.type_name} takes {kind.encoding}")
+    return _proxy_class(kind, type(caller))(caller, kind.type_name, actor_id, timeout, one_way, key)
+
+
+def _key_options(idempotency_key: Optional[str], retry: bool, one_way: bool) -> _Key:
+    if not isinstance(retry, bool):
+        raise TypeError(f"retry={retry!r}: must be bool, not {type(retry).__name__}")
+    if idempotency_key is not None and not isinstance(idempotency_key, str):
+        raise TypeError(f"idempotency_key={idempotency_key!r}: must be str, not {type(idempotency_key).__name__}")
+    key: _Key = {"retry": True} if idempotency_key is None else {"idempotency_key": idempotency_key}
+    if one_way:
+        raise _not_repeatable(key, "a one-way call", "; use enqueue")
+    return key
+
+
+def _not_repeatable(key: _Key, what: str, advice: str = "") -> InvalidArgumentError:
+    [(name, value)] = key.items()
+    return InvalidArgumentError(f"{name}={value!r}: {what} cannot be repeated, because nothing is remembered of it{advice}")
+
+
+class Target(NamedTuple):
+    """The method of one actor, to which a message goes."""
+
+    caller: Any
+    actor_type: str
+    actor_id: str
+    name: str
+    encoding: str
+    encode: _Encode
+    #: None if the class is unknown.
+    method: Optional[Method]
+    timeout: Optional[Seconds]
+    key: Optional[str]
+
+
+def target_of(function: Any) -> Optional[Target]:
+    """Returns what the method of a proxy calls; None for anything else."""
+    if isinstance(function, _UntypedMethod):
+        proxy, name, method = function.args[0], function.func.__name__, None
+        codec, encode = proxy._codec, payload_encoder(f"{proxy._type}.{name}", proxy._codec)
+    elif isinstance(getattr(function, "__self__", None), _Proxy) and function.__name__ in function.__self__._methods:
+        proxy, name = function.__self__, function.__name__
+        method = proxy._methods[name]
+        codec, encode = method.codec, method.payload
+    else:
+        return None
+    key = proxy._key and proxy._key.get("idempotency_key")
+    return Target(proxy._caller, proxy._type, proxy._id, name, codec.name, encode, method, proxy._timeout, key)
+
+
+class _Proxy:
+    """Base class of proxies."""
+
+    __slots__ = ("_caller", "_type", "_id", "_timeout", "_one_way", "_key")
+    #: The methods of the actor's class, if that is known.
+    _methods: Mapping[str, Method] = {}
+
+    def __init__(
+        self, caller: Any, actor_type: str, actor_id: str, timeout: Optional[Seconds], one_way: bool, key: Optional[_Key]
+    ) -> None:
+        self._caller, self._type, self._id = caller, actor_type, actor_id
+        self._timeout, self._one_way, self._key = timeout, one_way, key
+
+    def __repr__(self) -> str:
+        return f"<proxy of {self._type} {self._id!r}>"
+
+
+class _Untyped(_Proxy):
+    """A proxy for an actor whose class is unknown."""
+
+    __slots__ = ("_codec",)
+
+    def __init__(
+        self,
+        caller: Any,
+        actor_type: str,
+        actor_id: str,
+        timeout: Optional[Seconds],
+        one_way: bool,
+        key: Optional[_Key],
+        codec: Codec,
+    ) -> None:
+        super().__init__(caller, actor_type, actor_id, timeout, one_way, key)
+        self._codec = codec
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("_"):
+            raise AttributeError(f"{self!r} has no attribute {name!r}")
+        function = _untyped_function(_function, self._type, name, self._codec, is_async(self._caller))
+        return _UntypedMethod(function, self)
+
+
+class _UntypedMethod(functools.partial):  # type: ignore[type-arg]
+    """A method of an actor whose class is unknown."""
+
+    @property
+    def parts(self) -> Callable[..., Any]:
+        """Calls a method that yields: ``async for part in actor.ask.parts("hello")``."""
+        [proxy] = self.args
+        function = _untyped_function(_parts_function, proxy._type, self.func.__name__, proxy._codec, is_async(proxy._caller))
+        return functools.partial(function, proxy)
+
+    def follow(self, *, start: Optional[int] = None, last: Optional[int] = None) -> Entries[Any]:
+        """Follows the log of this name: ``async for position, line in room.lines.follow(start=0)``."""
+        return _FollowedLog(self.args[0], self.func.__name__, as_plain).follow(start=start, last=last)
+
+
+class _FollowedLog:
+    """The log of a proxy."""
+
+    def __init__(self, proxy: _Proxy, name: str, decode: Decode) -> None:
+        self._proxy, self._name, self._decode = proxy, name, decode
+
+    def follow(self, *, start: Optional[int] = None, last: Optional[int] = None) -> Entries[Any]:
+        """See :meth:`Log.follow`."""
+        proxy = self._proxy
+        return follow(proxy._caller, (proxy._type, proxy._id), self._name, start, last, proxy._timeout, self._decode)
+
+    def __getattr__(self, name: str) -> Any:
+        raise AttributeError(f"through a proxy, a log has only follow(), not {name}; give the actor a method for that")
+
+
+def _collection(kind: Any, declared: Any) -> property:
+    """Returns what a proxy has in place of a log or a map."""
+    if not isinstance(declared, Log):
+        return _left_out(f"{declared!r}: only its actor can use it; give the actor a method for that")
+
+    def load(position: int, item: Any) -> Any:
+        return values_of(declared, kind).value(item, declared._upgrade)
+
+    decode = typed(repr(declared), kind.encoding, load)
+    return property(lambda proxy: _FollowedLog(proxy, declared._name, decode))
+
+
+def _new_untyped_function(make: Any, actor_type: str, name: str, codec: Codec, is_awaited: bool) -> Any:
+    full_name = f"{actor_type}.{name}"
+    return make(full_name, name, codec, payload_encoder(full_name, codec), checked(full_name, untyped(codec)), is_awaited)
+
+
+_untyped_function: Callable[..., Any] = functools.lru_cache(maxsize=1024)(_new_untyped_function)
+
+
+def _left_out(reason: str) -> property:
+    def explain(proxy: _Proxy) -> None:
+        raise AttributeError(reason)
+
+    return property(explain)
+
+
+@cached
+def _proxy_class(actor: Any, caller: Any) -> Type[_Proxy]:
+    """Returns the class of the proxies for an actor class and a class of silos or clients."""
+    names: "dict[str, Any]" = {"__slots__": (), "__doc__": actor.__doc__, "_methods": methods_of(actor).callable}
+    names.update({name: _left_out(reason) for name, reason in methods_of(actor).left_out.items()})
+    names.update({name: _collection(actor, declared) for name, declared in collections_of(actor).items() if name[0] != "_"})
+    for name, method in methods_of(actor).callable.items():
+        make = _parts_function if method.has_parts else _function
+        function = make(method.full_name, name, method.codec, method.payload, method.result, has_async_calls(caller))
+        function.__name__, function.__qualname__, function.__doc__ = name, method.full_name, method.function.__doc__
+        names[name] = function
+    return type(actor.__name__, (_Proxy,), names)
+
+
+def _function(
+    full_name: str, name: str, codec: Codec, encode: _Encode, decode: Callable[[bytes], Any], is_awaited: bool
+) -> Callable[..., Any]:
+    """Returns a proxy method with a single reply."""
+    encoding = codec.name
+
+    async def call(proxy: Any, /, *values: Any, **names: Any) -> Any:
+        caller, content = proxy._caller, encode(values, names)
+        if proxy._one_way:
+            return await caller.notify(proxy._type, proxy._id, name, content, timeout=proxy._timeout, encoding=encoding)
+        if proxy._key:
+            options = {"timeout": proxy._timeout, "encoding": encoding, **proxy._key}
+            return decode(await caller.call(proxy._type, proxy._id, name, content, **options))
+        return decode(await caller.call(proxy._type, proxy._id, name, content, timeout=proxy._timeout, encoding=encoding))
+
+    def call_blocking(proxy: Any, /, *values: Any, **names: Any) -> Any:
+        caller, content = proxy._caller, encode(values, names)
+        if proxy._one_way:
+            return caller.notify(proxy._type, proxy._id, name, content, timeout=proxy._timeout, encoding=encoding)
+        if proxy._key:
+            options = {"timeout": proxy._timeout, "encoding": encoding, **proxy._key}
+            return decode(caller.call(proxy._type, proxy._id, name, content, **options))
+        return decode(caller.call(proxy._type, proxy._id, name, content, timeout=proxy._timeout, encoding=encoding))
+
+    function = call if is_awaited else call_blocking
+    function.__name__ = name
+    return function
+
+
+def _parts_function(
+    full_name: str, name: str, codec: Codec, encode: _Encode, decode: Callable[[bytes], Any], is_awaited: bool
+) -> Callable[..., Any]:
+    """Returns a proxy method whose answer comes in parts."""
+    kind: Any = AsyncParts if is_awaited else BlockingParts
+
+    def call(proxy: Any, /, *values: Any, **names: Any) -> Any:
+        if proxy._one_way:
+            raise TypeError(f"{full_name}: answers in parts, which one_way=True does not wait for")
+        if proxy._key:
+            raise _not_repeatable(proxy._key, f"{full_name} answers in parts, and")
+        message = (proxy._type, proxy._id, name, encode(values, names))
+        options = {"timeout": proxy._timeout, "encoding": codec.name}
+        return kind(functools.partial(proxy._caller._begin_parts, *message, **options), decode)
+
+    return call

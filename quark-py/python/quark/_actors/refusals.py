@@ -1,0 +1,229 @@
+"""Passes exceptions from actor methods to callers. Refusals (``ActorError``) keep their class and fields."""
+
+import contextlib
+import weakref
+from typing import TYPE_CHECKING, Any, Dict, List, MutableMapping, Optional, Tuple, Type, get_type_hints
+
+from .._runtime import logging, requests
+from .._runtime.errors import HandlerFailedError, InvalidArgumentError, QuarkError, error_from_code
+
+if TYPE_CHECKING:
+    from .._values.converter import Converter
+
+
+class ArgumentsError(InvalidArgumentError):
+    """The arguments of a call do not fit the method, which therefore did not run."""
+
+
+class ActorError(Exception):
+    """A refusal: an actor method raises it to decline a request, which is not a failure.
+
+    The changes of the turn are undone as after any exception, but no traceback is logged and ``on_failure`` does not
+    apply. The actor restarts only if the turn had changed its state.
+
+    The caller gets an exception of the same class with the same fields, which is also a
+    :class:`quark.HandlerFailedError`, even through other actors that do not catch it.
+
+        class OutOfStock(quark.ActorError):
+            item: str
+            left: int = 0
+
+        raise OutOfStock("apple", left=2)
+
+    Fields are annotated as in a dataclass. In a class with its own ``__init__``, they are the attributes without a
+    leading ``_``. If the caller's program has no class of this name, it gets an :class:`ActorError` with the class's
+    name in ``name`` and the fields in ``data``.
+    """
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        if not issubclass(cls, HandlerFailedError):
+            _classes[cls.__name__] = _classes[_full_name(cls)] = cls
+
+    def __init__(self, *values: object, **fields: object) -> None:
+        kind, names = type(self), _field_names(type(self))
+        if not names:
+            super().__init__(*values)
+            vars(self).update(fields)
+            return
+        super().__init__()
+        if len(values) > len(names):
+            raise TypeError(f"{kind.__name__} has {len(names)} fields ({', '.join(names)}), not {len(values)}")
+        given = dict(zip(names, values))
+        for name, value in fields.items():
+            if name not in names or name in given:
+                raise TypeError(f"{kind.__name__}: {name} {'is given twice' if name in given else 'is not a field'}")
+            given[name] = value
+        for name in names:
+            if name not in given and not hasattr(kind, name):
+                raise TypeError(f"{kind.__name__}: {name} is missing")
+            vars(self)[name] = given[name] if name in given else getattr(kind, name)
+
+    def __str__(self) -> str:
+        names = _field_names(type(self))
+        if not names and self.args:
+            return Exception.__str__(self)
+        names = names or [name for name in vars(self) if not name.startswith("_")]
+        return ", ".join(f"{name}={getattr(self, name, None)!r}" for name in names)
+
+    def __reduce__(self) -> Tuple[Any, ...]:
+        raised = vars(type(self)).get("_quark_raised")
+        return _restore, (raised or type(self), raised is not None, self.args, vars(self))
+
+
+#: This program's refusal classes, by name, and by module and name. The latest definition wins.
+_classes: "MutableMapping[str, Type[ActorError]]" = weakref.WeakValueDictionary()
+
+
+def _full_name(kind: type) -> str:
+    return f"{kind.__module__}.{kind.__qualname__}"
+
+
+def _field_names(kind: Type[ActorError]) -> List[str]:
+    """Returns the annotated fields of a class, those of its bases first."""
+    bases = (base for base in reversed(kind.__mro__) if issubclass(base, ActorError) and base is not ActorError)
+    found: Dict[str, Any] = {}
+    for base in bases:
+        if "_quark_raised" not in vars(base):  # In Python 3.9, it would inherit the annotations of `HandlerFailedError`.
+            found.update(getattr(base, "__annotations__", {}))
+    return [name for name, kind in found.items() if not name.startswith("_") and "ClassVar" not in str(kind)]
+
+
+def _restore(
+    raised: Type[ActorError], is_received: bool, arguments: Tuple[Any, ...], fields: Dict[str, Any]
+) -> ActorError:
+    """Creates a refusal without calling its ``__init__``, whose arguments are unknown."""
+    kind = _received_class(raised) if is_received else raised
+    error = kind.__new__(kind, *arguments)
+    vars(error).update(fields)
+    return error
+
+
+def _received_class(raised: Type[ActorError]) -> Type[ActorError]:
+    """Returns the class that callers get for a refusal. It is derived from the refusal's own class."""
+    found: Optional[Type[ActorError]] = vars(raised).get("_quark_received")
+    if found is None:
+        names = {"__module__": raised.__module__, "__qualname__": raised.__qualname__, "__doc__": raised.__doc__}
+        found = type(raised.__name__, (raised, HandlerFailedError), {**names, "_quark_raised": raised})
+        setattr(raised, "_quark_received", found)
+    return found
+
+
+def own(error: QuarkError) -> QuarkError:
+    """Marks an error from saving the actor's state. Unlike errors from nested calls, it reaches the caller unchanged."""
+    vars(error)["_quark_is_own"] = True
+    return error
+
+
+def is_own(error: QuarkError) -> bool:
+    """Returns whether an exception is marked by :func:`own`."""
+    return "_quark_is_own" in vars(error)
+
+
+def failure(error: BaseException) -> Tuple[str, Optional[bytes], bool]:
+    """Returns the message and data of an exception for callers, and whether it is a refusal."""
+    if not isinstance(error, ActorError):
+        return requests.describe(error), _cause_data(error), False
+    sent: Optional[Tuple[str, bytes]] = vars(error).get("_quark_sent")
+    if sent is not None:  # Passed on unchanged, even if this program does not have its class.
+        return sent[0], sent[1], True
+    import msgspec
+
+    message = requests.describe(error)
+    kind = vars(type(error)).get("_quark_raised", type(error))
+    content = {"type": kind.__name__, "class": _full_name(kind), "text": message.partition(": ")[2]}
+    fields = {name: _encoded(kind, name, value) for name, value in vars(error).items() if not name.startswith("_")}
+    return message, msgspec.json.encode({**content, "fields": fields}), True
+
+
+def _cause_data(error: BaseException) -> Optional[bytes]:
+    """Returns the data that tells callers about the error of a nested call, in the form of all languages."""
+    inner = error.inner if isinstance(error, HandlerFailedError) else error
+    if not isinstance(inner, QuarkError):
+        return None
+    import json
+
+    return json.dumps({"cause": {"code": inner.code, "message": inner.message, "delivered": inner.delivered}}).encode()
+
+
+def _converter(kind: Type[ActorError], name: str) -> "Converter":
+    """Returns the converter for a field of a refusal."""
+    if "_quark_converters" not in vars(kind):
+        setattr(kind, "_quark_converters", {})
+    converters: "Dict[str, Converter]" = vars(kind)["_quark_converters"]
+    if name not in converters:
+        from .._values.codecs import CODECS
+        from .._values.converter import Converter, Role
+
+        try:
+            hint = {**get_type_hints(kind.__init__), **get_type_hints(kind)}.get(name, Any)
+        except Exception:
+            hint = Any
+        converters[name] = Converter(hint, CODECS["json"], Role.REFUSAL, _Lenient, f"{kind.__name__}.{name}")
+    return converters[name]
+
+
+class _Lenient:
+    """The owner of the fields of refusals, which are never refused in turn."""
+
+
+def _encoded(kind: Type[ActorError], name: str, value: Any) -> Any:
+    """Encodes a field. One that cannot be encoded becomes text, because the refusal matters more than its fields."""
+    import msgspec
+
+    from .._values.messages import problem
+
+    try:
+        return msgspec.Raw(_converter(kind, name).write(value))
+    except Exception as error:
+        if f"_quark_warned_{name}" not in vars(kind):
+            setattr(kind, f"_quark_warned_{name}", True)
+            logging.logger("quark.handler").warning("%s.%s arrives as text: %s", kind.__name__, name, problem(error))
+    try:
+        return requests.encodable(str(value))
+    except Exception:
+        return type(value).__name__
+
+
+def error_from_core(
+    code: int, message: str, delivered: str, retryable: bool, view_version: Optional[int] = None, data: Optional[bytes] = None
+) -> QuarkError:
+    """Creates the exception for an error that the native module reports, which may be a refusal."""
+    if data is not None and code == HandlerFailedError.code:
+        return received(message, data, delivered=delivered, retryable=retryable)
+    return error_from_code(code, message, delivered, retryable, view_version, data)
+
+
+def received(message: str, data: bytes, *, delivered: str = "yes", retryable: bool = False) -> HandlerFailedError:
+    """Returns the exception for a call that failed: the refusal if `data` contains one."""
+    import msgspec
+
+    try:
+        sent = msgspec.json.decode(data)
+        name, text, fields = str(sent["type"]), str(sent["text"]), dict(sent["fields"])
+    except Exception:
+        failed = HandlerFailedError(message, delivered=delivered, retryable=retryable)
+        with contextlib.suppress(Exception):
+            cause = msgspec.json.decode(data)["cause"]
+            failed.inner = failed.__cause__ = error_from_code(cause["code"], cause["message"], cause["delivered"], False)
+        return failed
+    raised = _classes.get(str(sent.get("class"))) or _classes.get(name, ActorError)
+    attributes = {"message": message, "delivered": delivered, "retryable": retryable, "view_version": None}
+    attributes.update(name=name, data=fields, _quark_sent=(message, data))
+    if raised is not ActorError:
+        attributes.update(_typed(raised, fields))
+    error: Any = _restore(raised, True, (text,), attributes)
+    return error  # type: ignore[no-any-return]
+
+
+def _typed(kind: Type[ActorError], fields: Dict[str, Any]) -> Dict[str, Any]:
+    """Converts fields to their annotated types where possible. Another program version may send other types."""
+    import msgspec
+
+    typed = {name: value for name, value in fields.items() if not name.startswith("_")}
+    for name, value in typed.items():
+        try:
+            typed[name] = _converter(kind, name).read(msgspec.json.encode(value))
+        except Exception:
+            pass
+    return typed

@@ -1,0 +1,178 @@
+"""Checks the actor classes given to a silo, and decides whether each runs on threads or on the event loop."""
+
+import functools
+import inspect
+import sys
+import weakref
+from typing import Any, Callable, Dict, Iterable, List, Optional, Tuple, Type
+
+from .._actors.base import OPERATION_SETTINGS, Actor, hidden_by_actor
+from .._actors.collections import check_collections
+from .._actors.encoding import Method, State, methods_of, own_method
+from .._actors.functions import functions_of, member_of
+from .._runtime import logging, requests
+from .._runtime.errors import InvalidArgumentError
+from .._runtime.process import is_async
+from .._values.converter import warn
+from .lifecycle import Hook, Runner, run_on_loop
+
+#: Type name, function that runs jobs, whether it also takes the bridge of its event loop, and options.
+NativeActor = Tuple[str, Callable[..., None], bool, Dict[str, Any]]
+
+#: The class attributes that the silo applies.
+_SETTINGS = (
+    "idle", "mailbox", "on_failure", "turn_timeout", "start_timeout", "silence_timeout", "encoding", "schema", "save_every"
+)
+
+
+def native_actors(
+    actors: Optional[Iterable[Any]], handler_context: requests.HandlerContext, silo: Any
+) -> List[NativeActor]:
+    """Returns a silo's actor classes in the form that the native module expects. Each is given as a class or a
+    ``functools.partial`` of it.
+    """
+    if actors is None:
+        return []
+    if isinstance(actors, (type, functools.partial)) or not isinstance(actors, Iterable):
+        raise TypeError(f"actors={actors!r}: must be a list of classes, as in [Cart]")
+    silo_reference = weakref.ref(silo)  # The silo owns what is created here. A reference back would keep it alive.
+    kinds: Dict[str, Type[Actor[Any]]] = {}
+    found = []
+    for given in actors:
+        create = given if isinstance(given, functools.partial) else functools.partial(given)
+        kind = create.func
+        if not isinstance(kind, type) or not issubclass(kind, Actor) or kind is Actor:
+            raise TypeError(f"actors: {given!r} is not a subclass of quark.Actor")
+        if kind.type_name in kinds:
+            names = f"{kinds[kind.type_name].__qualname__} and {kind.__qualname__}"
+            raise TypeError(f"actors: {names} have the same type_name {kind.type_name!r}")
+        kinds[kind.type_name] = kind
+        found.append(_native_actor(create, handler_context, silo_reference))
+    return found
+
+
+def _native_actor(
+    create: "functools.partial[Any]",
+    handler_context: requests.HandlerContext,
+    silo: Callable[[], Any],
+) -> NativeActor:
+    """Returns an actor class in the form that the native module expects."""
+    kind: Any = create.func
+    has_loop = is_async(silo())
+    methods = _methods(kind, has_loop)
+    if not methods:
+        raise TypeError(f"{kind.__name__} has no methods without a leading _")
+    try:
+        _signature(create).bind()
+    except TypeError as error:
+        how = f"pass dependencies as functools.partial({kind.__name__}, …)"
+        raise TypeError(f"{kind.__name__}: {error}; {how}") from error
+    given_hooks = [_hook(kind, name, has_loop) for name in ("on_activate", "on_deactivate")]
+    needs_loop = [method.function for method in methods.values() if method.is_async]
+    coroutine = next(iter(needs_loop + list(filter(inspect.iscoroutinefunction, given_hooks))), None)
+    if coroutine is not None and not has_loop:
+        raise TypeError(f"{coroutine.__qualname__} is an `async def`, which needs an event loop: use quark.Silo")
+    if has_loop and coroutine is None:  # Timers may call coroutine functions with a leading `_`.
+        members = functions_of(kind).values()
+        coroutine = next((member.value for member in members if member.kind() is inspect.iscoroutinefunction), None)
+    for method in methods.values():
+        method.check_types()
+    hooks = [
+        Hook(_do_nothing if coroutine is not None and function in vars(Actor).values() else function)
+        for function in given_hooks
+    ]
+    state = State(kind)
+    runner = Runner(create, methods, (hooks[0], hooks[1]), state, handler_context, silo, coroutine is not None)
+    options = {name: getattr(kind, name) for name in _SETTINGS}
+    jobs = [runner.runnable(own_method(kind, name)) for name, member in functions_of(kind).items() if member.is_job]
+    for job in jobs:
+        if job.name not in methods:
+            job.check_types()
+    options.update(_operation_settings(kind, bool(jobs)))
+    options["jobs"] = [job.name for job in jobs]
+    options["parameters"] = [(method.name, method.spellings()) for method in methods.values()]
+    options["has_collections"], options["logs"] = check_collections(kind)
+    options["default_state"] = state.default
+    options["interleaved"] = [method.name for method in methods.values() if method.is_interleaved]
+    options["methods"] = [(method.name, method.signature_text) for method in methods.values()]
+    has_supervisor = kind.supervisor not in (None, Actor.supervisor)
+    options["supervisor"] = functools.partial(_supervisor, kind.supervisor) if has_supervisor else None
+    start = runner.run_on_thread if coroutine is None else run_on_loop(runner)
+    return kind.type_name, start, coroutine is not None, options
+
+
+def _operation_settings(kind: Any, has_jobs: bool) -> Dict[str, Any]:
+    """Returns the valid settings for keys, messages, jobs and overlapping saves. A class without jobs may be older than their
+    names, and mean something else by them, so an invalid one does not stop it.
+    """
+    settings = {}
+    for name, (is_valid, expected) in OPERATION_SETTINGS.items():
+        value = inspect.getattr_static(kind, name)
+        if is_valid(value):
+            settings[name] = value
+        elif not hasattr(value, "__get__"):
+            problem = f"{kind.__name__}.{name}={value!r}: must be {expected}"
+            if has_jobs:
+                raise InvalidArgumentError(problem)
+            logging.logger("quark.handler").warning("%s to be a setting; Quark uses %s", problem, getattr(Actor, name))
+    return settings
+
+
+def _supervisor(find: Callable[[str], Any], actor_id: str) -> Optional[Tuple[str, str]]:
+    """Returns the type name and id of an actor's supervisor, or None."""
+    found = find(actor_id)
+    return None if found is None else (getattr(found[0], "type_name", found[0]), found[1])
+
+
+def _methods(kind: Any, has_loop: bool) -> Dict[str, Method]:
+    """Returns the methods that a silo can run, and warns of everything else that looks like one."""
+    found = methods_of(kind)
+    methods, reasons = {}, [*found.left_out.values(), *hidden_by_actor(kind)]
+    for name, method in found.callable.items():
+        method = method if has_loop else method.without_loop()
+        if method.is_async and not has_loop and not (method.member.is_ordinary and _is_async(method.member.value)):
+            reasons.append(f"{method.full_name} cannot be called: it needs an event loop, so use quark.Silo")
+        else:
+            methods[name] = method
+    for reason in reasons:
+        warn(kind, reason)
+    return methods
+
+
+def _is_async(function: Any) -> bool:
+    return inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
+
+
+def _hook(kind: Any, name: str, has_loop: bool) -> Callable[..., Any]:
+    member = member_of(kind, name)
+    if member.kind() in (inspect.isgeneratorfunction, inspect.isasyncgenfunction) and member.is_ordinary:
+        warn(kind, f"{kind.__name__}.{name} yields, so its code never runs; a hook must return")
+    if not any(map(inspect.isfunction, member.layers())):
+        function: Callable[..., Any] = getattr(kind, name)
+        return function
+    function = member.function if has_loop or inspect.iscoroutinefunction(member.declared) else member.plain
+    if member.owner is Actor or inspect.iscoroutinefunction(function):
+        return function
+
+    @functools.wraps(function)
+    def checked(*values: Any) -> None:
+        result = function(*values)
+        if inspect.iscoroutine(result):
+            result.close()
+            way_out = "make it an `async def`, and give its decorators functools.wraps"
+            warn(kind, f"{kind.__name__}.{name} returned a coroutine, which does not run; {way_out}")
+
+    return checked
+
+
+async def _do_nothing(*arguments: object) -> None:
+    """Replaces the default hooks on an event loop, because as `def` functions they would need a thread."""
+
+
+def _signature(function: Callable[..., Any]) -> inspect.Signature:
+    """Returns a signature without evaluating its annotations, which may name what only type checkers import."""
+    if sys.version_info >= (3, 14):
+        import annotationlib
+
+        return inspect.signature(function, annotation_format=annotationlib.Format.STRING)
+    return inspect.signature(function)

@@ -1,0 +1,82 @@
+"""State of this process: silos and clients, bridges of event loops, and handlers for exits and forks.
+
+Separate from ``event_loop`` so that blocking programs do not import asyncio, which takes a third of an idle silo's memory.
+"""
+
+import atexit
+import functools
+import inspect
+import os
+import sys
+import threading
+import weakref
+from typing import TYPE_CHECKING, Any, Callable, Generator, Optional
+
+from .. import _quark
+from . import logging
+from .errors import NotRunningError
+
+if TYPE_CHECKING:
+    import asyncio
+
+#: The bridges by event loop, and their lock.
+bridges: "weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, _quark.Bridge]" = weakref.WeakKeyDictionary()
+lock = threading.Lock()
+
+#: All silos and clients. Used by ``quark.testing``.
+silos_and_clients: "weakref.WeakSet[Any]" = weakref.WeakSet()
+
+
+def close_dead_bridges() -> None:
+    """Drops the events of closed loops, so that nothing waits for them."""
+    with lock:
+        dead = [bridge for loop, bridge in bridges.items() if loop.is_closed()]
+    for bridge in dead:
+        bridge.close()
+
+
+def current_bridge() -> "Optional[_quark.Bridge]":
+    """Returns the bridge of the event loop running on this thread, if any."""
+    asyncio = sys.modules.get("asyncio")
+    loop = None if asyncio is None else asyncio._get_running_loop()
+    return None if loop is None else bridges.get(loop)
+
+
+def has_running_loop() -> bool:
+    """Returns whether an event loop is running on this thread. If so, the thread must not block."""
+    asyncio = sys.modules.get("asyncio")
+    return asyncio is not None and asyncio._get_running_loop() is not None
+
+
+def is_async(caller: Any) -> bool:
+    """Returns whether the calls of a silo or client have to be awaited."""
+    return has_async_calls(type(caller))
+
+
+#: Like `is_async`, for a class.
+has_async_calls: Callable[[Any], bool] = functools.lru_cache(maxsize=None)(lambda kind: inspect.iscoroutinefunction(kind.call))
+
+
+class Done:
+    """An already completed awaitable, for methods that work with or without ``await``."""
+
+    def __await__(self) -> Generator[Any, None, None]:
+        yield from ()
+
+
+def _on_exit() -> None:
+    _quark.begin_exit()
+    try:
+        logging.close()
+    except NotRunningError:
+        pass  # In a forked child, in which nothing can log.
+
+
+def _after_fork_in_child() -> None:
+    _quark.after_fork_in_child()
+    if not _quark.is_forked():
+        bridges.clear()  # They belong to the parent.
+
+
+atexit.register(_on_exit)
+os.register_at_fork(after_in_child=_after_fork_in_child)

@@ -1,0 +1,113 @@
+"""The request that the running code handles: its context, and its answer."""
+
+import contextvars
+import inspect
+import os
+import traceback
+from typing import Any, NoReturn, Optional, Union
+
+from .. import _quark
+from .._quark import Request, Scope
+from . import clock, logging
+from .errors import HandlerFailedError
+
+#: The request handled by the running code, or the scope of an actor's step that is not a method. Calls inherit its
+#: correlation id and trace and, until it is answered, its deadline and the chain of waiting actors.
+current: "contextvars.ContextVar[Union[Request, Scope, None]]" = contextvars.ContextVar("quark_request", default=None)
+
+
+def current_request() -> Optional[Request]:
+    """Returns the request handled by the running code, or None. Also works in tasks and contexts created by the
+    handler.
+
+    Calls inherit its correlation id, trace and deadline. The deadline no longer applies once the request is answered.
+    """
+    found = current.get()
+    return found.request if isinstance(found, Scope) else found
+
+
+def operation_id() -> str:
+    """Returns an id that is unique in the cluster, and the same in each run of one message, job, call with a key or due
+    reminder. Other calls, hooks and timers get a new one, because they are never repeated.
+
+    Make keys for nested calls and for other services from it: ``f"{quark.operation_id()}:charge"``.
+    """
+    found = current.get()
+    if found is None:
+        raise RuntimeError("operation_id() is available only in the methods of actors and in handlers")
+    return found._operation_id
+
+
+def is_in_handler_of(handler_context: "HandlerContext") -> bool:
+    """Returns whether the running code is part of an unfinished handler or actor step under ``handler_context``."""
+    found = current.get()
+    if found is None or _running_context.get() is not handler_context:
+        return False
+    return not (found.is_over if isinstance(found, Scope) else found.is_answered)
+
+
+def answer(request: Request, reply: Any, bridge: Optional[_quark.Bridge] = None) -> None:
+    """Replies with the result of a handler; None is an empty reply. `bridge` belongs to the running loop, if any."""
+    try:
+        if type(reply) is not bytes and inspect.iscoroutine(reply):
+            reply.close()
+            raise TypeError("the handler returned a coroutine and is no coroutine function: make it an `async def`")
+        request._reply(b"" if reply is None else reply, bridge)
+        logging.handler_succeeded()
+    except Exception as error:
+        fail(request, error)
+
+
+def fail(request: Request, error: BaseException, log: bool = True) -> None:
+    try:
+        request._fail(describe(error))
+    except Exception:
+        pass  # Already answered, because its reply was too large.
+    if log:
+        logging.log_failure("quark.handler", request.actor_type, error, "%r failed", request)
+
+
+def describe(error: BaseException) -> str:
+    message = getattr(error, "message", None) if isinstance(error, HandlerFailedError) else None
+    if isinstance(message, str):
+        return encodable(message)  # From a call made by the handler: pass the original error on.
+    try:
+        text = encodable(str(error))
+    except Exception as problem:
+        text = f"its __str__ raised {type(problem).__name__}"
+    return f"{type(error).__name__}: {text}" if text else type(error).__name__
+
+
+def encodable(text: str) -> str:
+    """Escapes surrogates, which cannot be sent as UTF-8. File names may contain them."""
+    return text.encode("utf-8", "backslashreplace").decode("utf-8")
+
+
+class HandlerContext:
+    """The context in which handlers run: a copy of the context in which their silo or transport was started."""
+
+    def __init__(self) -> None:
+        #: The name in ``memory://NAME``, which selects the simulated clock; None for other memberships.
+        self.network: Optional[str] = None
+        self.capture()
+
+    def capture(self) -> None:
+        """Captures the current context."""
+        self.context = contextvars.copy_context()
+        self.context.run(_running_context.set, self)
+        self.context.run(clock.cluster.set, self.network)
+
+
+#: The context of the silo or transport to which the running code belongs.
+_running_context: "contextvars.ContextVar[Optional[HandlerContext]]" = contextvars.ContextVar("quark_context", default=None)
+
+
+def exit_child(error: Optional[BaseException]) -> "NoReturn":
+    """Exits a forked child when the handler that forked returns. The handler's thread is the only one in the child,
+    and the request belongs to the parent.
+    """
+    if isinstance(error, SystemExit):
+        os._exit(error.code if isinstance(error.code, int) else 0 if error.code is None else 1)
+    if error is not None:
+        traceback.print_exception(type(error), error, error.__traceback__)
+    os._exit(0 if error is None else 1)

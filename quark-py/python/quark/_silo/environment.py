@@ -1,0 +1,47 @@
+"""Options of silos and clients from environment variables."""
+
+from typing import Any, Dict, Iterable
+
+from .. import _quark
+from .._runtime.errors import InvalidArgumentError
+from .._runtime.types import Tls
+from . import local_cluster
+
+
+def silo_options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:
+    """Returns the constructor arguments for ``Silo.from_env``."""
+    found = _options(given, names)
+    if "membership" not in found:
+        raise InvalidArgumentError("membership is missing, and QUARK_MEMBERSHIP is not set")
+    if not found.get("actors") and "storage" not in given:
+        found.pop("storage", None)  # QUARK_STORAGE may be set for other programs on this machine.
+    return found
+
+
+def client_options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:
+    """Returns the constructor arguments for ``Client.from_env``."""
+    found = _options(given, names)
+    # QUARK_HTTP is meant for a silo on the same machine.
+    found = {name: value for name, value in found.items() if name in given or name != "http"}
+    if "membership" not in found:
+        raise InvalidArgumentError(f"membership is missing, and QUARK_MEMBERSHIP is not set{_local_run()}")
+    return found
+
+
+def _local_run() -> str:
+    """Returns how to reach a ``quark run`` in this folder, if there is one. A library must not pick a cluster by itself."""
+    for run in local_cluster.runs():
+        cluster = "" if run.cluster == "quark" else f" QUARK_CLUSTER='{run.cluster}'"
+        return f"; QUARK_MEMBERSHIP='{local_cluster.membership([run])}'{cluster} finds the `quark run` in this folder"
+    return ""
+
+
+def _options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:
+    """Reads the options in ``names`` from the environment, and merges in ``given``, which takes precedence."""
+    found: Dict[str, Any] = dict(_quark.environment())
+    files = [found.pop(f"tls_{name}", None) for name in ("authority", "certificate", "key")]
+    if "tls" not in given and any(files):
+        if files[0] is None:
+            raise InvalidArgumentError("QUARK_TLS_AUTHORITY is missing")
+        found["tls"] = Tls(*files)
+    return {**{name: value for name, value in found.items() if name in names}, **given}
