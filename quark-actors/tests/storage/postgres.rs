@@ -17,10 +17,10 @@ use quark_testbed::{PgBouncer, Postgres, free_port};
 
 use crate::{ann, commit, fence, left_out, record, refusal, store, unavailable};
 
-const LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 const PASSWORD: &str = "canary-s3cret";
 
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let waiting = async {
         while !holds().await {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -29,7 +29,7 @@ async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     tokio::time::timeout(LIMIT, waiting).await.unwrap_or_else(|_| panic!("not in time: {what}"));
 }
 
-fn someone() -> Commit {
+pub(crate) fn someone() -> Commit {
     fence(ActorKey::new("Cart", MessageId::random().to_string()), Tag::random())
 }
 
@@ -56,7 +56,7 @@ async fn recovers(store: &dyn Store, expected: &Record) {
 }
 
 /// Opens a store, and saves a record of Ann.
-async fn with_ann(url: &str) -> (Arc<dyn Store>, Record) {
+pub(crate) async fn with_ann(url: &str) -> (Arc<dyn Store>, Record) {
     let (store, record) = (store(url), record("{}"));
     assert!(store.save(ann(), None, record.clone()).await.unwrap());
     (store, record)
@@ -73,7 +73,7 @@ async fn set(server: &Postgres, name: &str, value: &str) {
 }
 
 /// Runs statements in a transaction that stays open until the standard input of the result is closed.
-fn open_transaction(server: &Postgres, statements: &str) -> Child {
+pub(crate) fn open_transaction(server: &Postgres, statements: &str) -> Child {
     let mut psql = server.psql().stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     writeln!(
         psql.stdin.as_ref().unwrap(),
@@ -94,7 +94,7 @@ impl Counter {
     }
 }
 
-async fn silo(id: &str, url: &str) -> quark_actors::Result<Silo> {
+pub(crate) async fn silo(id: &str, url: &str) -> quark_actors::Result<Silo> {
     let silo = Silo::builder(id).membership(url.parse()?).listen("127.0.0.1:0".parse()?);
     silo.configure(|config| config.timing.start_timeout = LIMIT).storage(url).actor(|_| Counter).start().await
 }
@@ -132,9 +132,9 @@ async fn a_server_in_trouble_is_named_and_loses_nothing() {
             "ALTER ROLE ann VALID UNTIL 'infinity'",
         ),
         (
-            "UPDATE quark.format SET format = 4",
-            "the format 4 of a later release",
-            "UPDATE quark.format SET format = CASE part WHEN 'store' THEN 3 ELSE 1 END",
+            "UPDATE quark.format SET format = 5 WHERE part = 'store'",
+            "the format 5 of a later release",
+            "UPDATE quark.format SET format = 3 WHERE part = 'store'",
         ),
         (
             "UPDATE quark.format SET id = reverse(id)",
@@ -199,8 +199,16 @@ async fn a_full_disk_is_named() {
 
 #[tokio::test]
 async fn a_commit_counts_only_once_the_standby_has_it_and_the_store_follows_a_failover() {
-    // Quark overrides the second setting.
-    let mut primary = Postgres::start("synchronous_standby_names = '*'\nsynchronous_commit = off").unwrap();
+    waits_for_the_standby("synchronous_commit = off").await;
+}
+
+#[tokio::test]
+async fn a_commit_waits_for_the_standby_also_if_the_server_skips_it_and_hides_its_warnings() {
+    waits_for_the_standby("synchronous_commit = local\nclient_min_messages = error").await;
+}
+
+async fn waits_for_the_standby(settings: &str) {
+    let mut primary = Postgres::start(&format!("synchronous_standby_names = '*'\n{settings}")).unwrap();
     let mut standby = primary.standby(free_port()).unwrap();
     assert!(refusal(&*store(&standby.url())).await.contains("is a read-only standby"));
     let (store, record) =
@@ -229,6 +237,7 @@ async fn a_commit_counts_only_once_the_standby_has_it_and_the_store_follows_a_fa
 async fn a_role_without_the_right_to_create_uses_the_tables_of_an_administrator() {
     let server = Postgres::start("").unwrap();
     server.sql(&format!("CREATE ROLE shop LOGIN PASSWORD '{PASSWORD}'")).unwrap();
+    server.sql("ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC").unwrap();
     let url = url_of(&server, &format!("shop:{PASSWORD}"));
     let error = silo("a", &url).await.err().unwrap();
     assert!(error.message().contains("how an administrator creates the tables"), "{error}");
@@ -241,6 +250,7 @@ async fn a_role_without_the_right_to_create_uses_the_tables_of_an_administrator(
     for grant in grants {
         let error = silo("a", &url).await.err().unwrap();
         assert!(error.message().contains("lists the rights"), "before {grant} {error}");
+        assert!(!grant.contains("EXECUTE") || error.message().contains("lacks the right EXECUTE"), "{error}");
         server.sql(grant).unwrap();
     }
     let silo = silo("a", &url).await.unwrap();
@@ -265,81 +275,6 @@ async fn a_role_without_the_right_to_create_uses_the_tables_of_an_administrator(
         asked.store(round, Ordering::Relaxed);
         until("writes work", async || commit(&*store, vec![someone()]).await[0].is_ok()).await;
     }
-}
-
-#[tokio::test]
-async fn tls_verifies_as_much_as_the_url_demands() {
-    let mut server = Postgres::start("").unwrap();
-    assert!(
-        refusal(&*store(&format!("{}?sslmode=require", server.url()))).await.contains("does not support TLS")
-    );
-    let authority = |name: &str| {
-        let mut params = rcgen::CertificateParams::default();
-        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        params.distinguished_name.push(rcgen::DnType::CommonName, name);
-        let authority =
-            rcgen::CertifiedIssuer::self_signed(params, rcgen::KeyPair::generate().unwrap()).unwrap();
-        (server.private_file(name, &authority.pem()).unwrap().display().to_string(), authority)
-    };
-    let ((ca, issuer), (other, _)) = (authority("ca.pem"), authority("other.pem"));
-    let issue = |name: &str| {
-        let (mut params, key) =
-            (rcgen::CertificateParams::new([name.to_owned()]).unwrap(), rcgen::KeyPair::generate().unwrap());
-        params.distinguished_name.push(rcgen::DnType::CommonName, name);
-        let both = params.signed_by(&key, &issuer).unwrap().pem() + &key.serialize_pem();
-        server.private_file(name, &both).unwrap().display().to_string()
-    };
-    let (own, bobs) = (issue("db.test"), issue("bob"));
-    let access = "local all postgres trust\nhostssl all bob all cert\nhostssl all all all scram-sha-256\n";
-    let access = server.private_file("access", access).unwrap().display().to_string();
-    server
-        .sql(&format!(
-            "CREATE ROLE ann SUPERUSER LOGIN PASSWORD '{PASSWORD}'; CREATE ROLE bob SUPERUSER LOGIN"
-        ))
-        .unwrap();
-    let settings = format!(
-        "ssl = on\nssl_cert_file = '{own}'\nssl_key_file = '{own}'\nssl_ca_file = '{ca}'\nhba_file = '{access}'"
-    );
-    server.configure(&settings).unwrap();
-    server.stop();
-    server.start_again().unwrap();
-
-    let at = |host: &str, options: &str| {
-        format!("postgresql://ann:{PASSWORD}@{host}:{}/postgres?hostaddr=127.0.0.1&{options}", server.port())
-    };
-    for url in [
-        at("other.test", ""),
-        at("other.test", "sslmode=require&channel_binding=require"),
-        at("other.test", &format!("sslmode=verify-ca&sslrootcert={ca}")),
-        at("db.test", &format!("sslmode=verify-full&sslrootcert={ca}")),
-        at("db.test", &format!("user=bob&sslcert={bobs}&sslkey={bobs}")),
-        format!(
-            "host={} port={} user=postgres sslmode=require",
-            server.socket_folder().display(),
-            server.port()
-        ),
-    ] {
-        store(&url).id().await.unwrap();
-    }
-    for (url, said) in [
-        (at("db.test", "sslmode=disable"), "no encryption"),
-        (at("db.test", "password=wrong"), "the password is wrong"),
-        (at("db.test", "user=bob"), "requires a valid client certificate"),
-        (at("db.test", "sslmode=verify-full"), "UnknownIssuer"),
-        (at("db.test", &format!("sslmode=require&sslrootcert={other}")), "UnknownIssuer"),
-        (at("other.test", &format!("sslmode=verify-full&sslrootcert={ca}")), "not valid for name"),
-    ] {
-        let error = store(&url).id().await.unwrap_err();
-        assert!(
-            unavailable(&error).contains(said)
-                && !error.is_retryable()
-                && !error.message().contains(PASSWORD),
-            "{error}"
-        );
-    }
-    let error =
-        open_with(&at("db.test", "sslrootcert=/no/such").parse().unwrap(), "quark", StoreOptions::default());
-    assert!(error.err().unwrap().message().contains("sslrootcert=/no/such: No such file"));
 }
 
 #[tokio::test]
@@ -421,7 +356,7 @@ async fn readers_create_nothing_and_the_view_survives_any_state() {
     );
 }
 
-fn letter(to: &ActorKey, queue: &Queue) -> RowChange {
+pub(crate) fn letter(to: &ActorKey, queue: &Queue) -> RowChange {
     let (id, sent) = (MessageId::random(), SystemTime::UNIX_EPOCH);
     let message =
         StoredMessage { id, sender: queue.clone(), sent, body: "x".into(), progress: Progress::default() };

@@ -5,6 +5,7 @@ use std::fmt;
 
 use tokio_postgres::error::{DbError, Severity};
 
+use crate::tls::postgres_tls_problem;
 use crate::types::error::{Delivered, Error, ErrorKind};
 
 const TLS_FAILED: &str = "TLS has failed";
@@ -28,7 +29,9 @@ pub(super) enum Cause {
     Obstacle,
     /// The statement has a value that the server refuses.
     Data,
-    /// The password, the certificates, the rights or the tables are wrong.
+    /// The role lacks a right for the statement, and the connection is good.
+    Forbidden,
+    /// The password, the certificates or the tables are wrong.
     Setup,
 }
 
@@ -43,12 +46,50 @@ impl PostgresError {
         Self::new(Cause::Setup, format!("has an unreadable {what}")).in_doubt(true)
     }
 
+    /// Creates the error for a failed read or write, which TLS may have caused.
+    pub(super) fn of_socket(error: &std::io::Error) -> Self {
+        match postgres_tls_problem(error) {
+            Some(problem) => Self::new(Cause::Setup, format!("{TLS_FAILED}: {problem}")),
+            None => Self::new(Cause::Disconnect, format!("the connection was lost: {error}")),
+        }
+    }
+
     pub(super) fn in_doubt(self, is_in_doubt: bool) -> Self {
         Self { is_in_doubt, ..self }
     }
 
     pub(super) fn cause(&self) -> Cause {
         self.cause
+    }
+
+    pub(super) fn leaves_connection_good(&self) -> bool {
+        !self.is_in_doubt && matches!(self.cause, Cause::Obstacle | Cause::Data | Cause::Forbidden)
+    }
+
+    /// Returns the same error with a cause after which the connection is closed.
+    pub(super) fn ending_connection(self) -> Self {
+        match self.cause {
+            Cause::Obstacle => Self { cause: Cause::Outage, ..self },
+            Cause::Data | Cause::Forbidden => Self { cause: Cause::Setup, ..self },
+            _ => self,
+        }
+    }
+
+    /// Returns true if only a person can mend it.
+    #[must_use]
+    pub fn is_permanent(&self) -> bool {
+        matches!(self.cause, Cause::Setup | Cause::Forbidden)
+    }
+
+    /// Returns true if the role lacks a right.
+    #[must_use]
+    pub fn is_forbidden(&self) -> bool {
+        self.cause == Cause::Forbidden
+    }
+
+    /// For a look at the server's own views, which may be hidden from the role: then it finds nothing.
+    pub(super) fn unless_forbidden<T>(self) -> Result<Vec<T>, Self> {
+        if self.is_forbidden() { Ok(Vec::new()) } else { Err(self) }
     }
 
     pub(super) fn is_about_tls(&self) -> bool {
@@ -66,7 +107,7 @@ impl PostgresError {
 impl From<PostgresError> for Error {
     fn from(error: PostgresError) -> Self {
         let delivered = if error.is_in_doubt { Delivered::Unknown } else { Delivered::No };
-        let may_pass = !error.is_in_doubt && !matches!(error.cause, Cause::Data | Cause::Setup);
+        let may_pass = !error.is_in_doubt && !error.is_permanent() && !error.is_about_data();
         Self::new(ErrorKind::StorageUnavailable, error.message)
             .with_delivered(delivered)
             .with_retryable(may_pass)
@@ -80,14 +121,7 @@ impl From<tokio_postgres::Error> for PostgresError {
         }
         let io = error.source().and_then(|source| source.downcast_ref::<std::io::Error>());
         let error = match (io, error.source()) {
-            (Some(io), _) if matches!(io.get_ref(), Some(inner) if inner.is::<rustls::Error>()) => Self::new(
-                Cause::Setup,
-                format!(
-                    "{TLS_FAILED}: {io}; sslrootcert= names the authorities, the certificate must name the host for \
-                     sslmode=verify-full, and the server needs TLS 1.3"
-                ),
-            ),
-            (Some(io), _) => Self::new(Cause::Disconnect, format!("the connection was lost: {io}")),
+            (Some(io), _) => Self::of_socket(io),
             _ if error.is_closed() => Self::new(Cause::Disconnect, "the connection was closed"),
             (None, Some(source)) => Self::new(Cause::Setup, format!("{error}: {source}")),
             (None, None) => Self::new(Cause::Outage, format!("{error}; is this a PostgreSQL?")),
@@ -116,7 +150,7 @@ impl From<&DbError> for PostgresError {
             (_, "57014") => (Cause::Obstacle, ""),
             (_, "28P01") => (Cause::Setup, "; the user or the password is wrong"),
             (_, "42501") => (
-                Cause::Setup,
+                Cause::Forbidden,
                 "; docs/POSTGRES.md lists the rights, and how an administrator creates the tables",
             ),
             // PgBouncer has one code for all its errors.
