@@ -151,37 +151,3 @@ def test_a_silo_that_leaves_does_not_wait_for_a_thread_after_its_drain_time(clus
         with pytest.raises(quark.QuarkError):
             call.result(LIMIT)
         SlowHooks.ends.set()
-
-
-async def test_threads_limits_the_def_methods_that_run_at_once(quark_cluster: Any) -> None:
-    pairs = threading.Barrier(2, timeout=LIMIT)
-
-    class Invoices(quark.Actor[None]):
-        threads = 2
-
-        def write(self) -> int:
-            pairs.wait()
-            time.sleep(0.02)  # Long enough for further threads to begin.
-            return threading.get_ident()
-
-    async with quark_cluster.silo("a", actors=[Invoices]) as silo:
-        used = await asyncio.gather(*(quark.call(silo.actor(Invoices, str(number)).write) for number in range(12)))
-    assert len(set(used)) == 2
-
-
-@pytest.mark.parametrize("own", [["general"], None, 0, lambda self: 3, property(lambda self: 3)])
-async def test_a_class_may_mean_something_else_by_threads(quark_cluster: Any, own: Any, caplog: Any) -> None:
-    class Boards:
-        threads = own
-
-    class Forum(quark.Actor[None], Boards):
-        @quark.job
-        async def tidy(self) -> None:
-            pass
-
-        async def has_its_own(self) -> bool:
-            return type(self).threads is own
-
-    async with quark_cluster.silo("a", actors=[Forum]) as silo:
-        assert await silo.actor(Forum, "1").has_its_own()
-    assert ("Forum.threads=0: must be an int from 1 to 1024" in caplog.text) == ("threads" in caplog.text) == (own == 0)

@@ -287,7 +287,7 @@ def test_an_actor_takes_the_values_of_a_range_and_nothing_else() -> None:
             return False
 
     for setting in settings("Actors"):
-        # A class may have `threads` for something else, so the silo only warns of it; see test_actor_limits.py.
+        # A class may have `threads` for something else, so the silo only warns of it; see host/test_actor_threads.py.
         if not setting.is_in("Python") or setting.name == "threads":
             continue
         for choice in code_in(setting.range):

@@ -132,7 +132,7 @@ impl Prices {
 
     #[interleaved]
     async fn follow(&self, _: Beside<()>) {
-        tokio::time::sleep(std::time::Duration::from_millis(1_200)).await;
+        tokio::time::sleep(Duration::from_millis(1_200)).await;
     }
 }
 
