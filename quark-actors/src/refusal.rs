@@ -180,7 +180,7 @@ mod tests {
             price: f64,
         }
         let error = BadPrice { price: f64::NAN }.to_error();
-        assert!(error.message().contains("cannot be encoded: NaN") && !super::is_refusal(&error), "{error}");
+        assert!(error.message().contains("no float NaN, at .price") && !super::is_refusal(&error), "{error}");
     }
 
     #[test]
