@@ -69,7 +69,7 @@ def native(stubs: Path) -> types.ModuleType:
     module = types.ModuleType("quark._quark")
     module.__dict__.update(final=lambda kind: kind, disjoint_base=lambda kind: kind, __version__="")
     exec(compile(source, str(stubs), "exec", flags=AS_TEXT), module.__dict__)
-    module.__dict__["error_kinds"] = dict
+    module.__dict__.update(error_kinds=dict, actor_settings=list)
     return module
 
 

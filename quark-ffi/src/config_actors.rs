@@ -106,8 +106,12 @@ pub(crate) unsafe fn set_value(
     name: &str,
     value: SettingValue,
 ) -> quark_status_t {
+    // The error begins with the name of the setting, which has a prefix in C.
+    let renamed = |error: Error| Error::new(error.kind(), format!("actor_{}", error.message()));
     // SAFETY: required of the caller.
-    unsafe { set(config, &format!("actor_{name}"), actor_type, |actors| actors.set(name, value)) }
+    unsafe {
+        set(config, &format!("actor_{name}"), actor_type, |actors| actors.set(name, value).map_err(renamed))
+    }
 }
 
 /// Converts milliseconds, of which 0 stands for the default.

@@ -305,6 +305,7 @@ fn wants_new(function: &Function) -> bool {
         "_fail",
         "_cancel",
         "_refuse",
+        "_refuse_explicitly",
         "_reject",
         "_pass_on",
         "_fail_unchanged",
@@ -521,8 +522,16 @@ fn call(
         let given = if value.starts_with("make_") && !function.name.ends_with("_free") {
             let object = object(kind);
             writeln!(text, "        quark_{object}_t *made = {value};").expect("a string");
-            let consumes =
-                ["_reply", "_fail", "_refuse", "_reject", "_pass_on", "_fail_unchanged", "_activated"];
+            let consumes = [
+                "_reply",
+                "_fail",
+                "_refuse",
+                "_refuse_explicitly",
+                "_reject",
+                "_pass_on",
+                "_fail_unchanged",
+                "_activated",
+            ];
             let is_consumed = consumes.iter().any(|end| function.name.ends_with(end));
             if let Some(setting) = function.name.strip_prefix("quark_config_set_") {
                 let setting = setting.trim_end_matches("_ms");

@@ -381,10 +381,11 @@ def _check_for(kind: str, most: int) -> _Check:
 
 #: The settings that all languages share.
 SETTINGS = {name: _check_for(kind, most) for name, kind, most in _quark.actor_settings()}
+_FIRST_SETTINGS = {"idle", "mailbox", "save_every", "turn_timeout", "start_timeout", "silence_timeout"}
 #: The class attributes that belong to ``Actor``. No name is added here, because a program may have it for something else.
 _ATTRIBUTES: Dict[str, _Check] = {
     "type_name": (lambda value: isinstance(value, str) and value != "", "a name"),
-    **{name: SETTINGS[name] for name in ("idle", "mailbox", "save_every", "turn_timeout", "start_timeout", "silence_timeout")},
+    **{name: check for name, check in SETTINGS.items() if name in _FIRST_SETTINGS},
     "on_failure": (lambda value: value in ("resume", "restart", "stop"), "resume, restart or stop"),
     "supervisor": (lambda value: value is None or callable(value), "None or a function of the id"),
     "encoding": (lambda value: value in ("json", "msgpack", "raw"), "json, msgpack or raw"),
