@@ -113,8 +113,6 @@ Step = Tuple[Any, Union[Method, Hook], Sequence[Any], Mapping[str, Any]]
 class Runner:
     """Runs the jobs of one actor class of a silo."""
 
-    enqueue = staticmethod(enqueue_in_turn)
-
     def __init__(
         self,
         create: "functools.partial[Any]",
@@ -128,7 +126,7 @@ class Runner:
         kind: Any = create.func
         self._has_loop = has_loop
         self._kind, self.actor_type = kind, kind.type_name
-        self.state, self.silo = state, silo
+        self.state, self.silo, self.enqueue = state, silo, enqueue_in_turn
         #: The interleaved methods that were reported for a change outside of a turn.
         self._careless: Set[str] = set()
         self._create, self._methods, self._handler_context = create, methods, handler_context
