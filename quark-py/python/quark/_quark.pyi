@@ -39,6 +39,7 @@ __all__ = [
     "now",
     "set_log",
     "set_log_level",
+    "actor_settings",
     "certs",
     "check_store",
     "postgres_schema",
