@@ -75,13 +75,33 @@ async fn a_later_format_is_used_unless_it_needs_a_later_release() {
     let set = |part, format| {
         server.sql(&format!("UPDATE quark.format SET format = {format} WHERE part = '{part}'"))
     };
-    set("store newest", 9).and(set("store", 4)).unwrap();
+    server.sql("CREATE FUNCTION quark.store_format_5() RETURNS void LANGUAGE sql AS ''").unwrap();
+    set("store", 4).unwrap();
     let before = server.dump().unwrap();
     server.sql(&postgres_schema()).unwrap();
     assert_eq!(server.dump().unwrap(), before);
     formats::write_records(&*store_of_records(&server)).await;
     set("store", 5).unwrap();
     assert!(refusal(&*store_of_records(&server)).await.contains("the format 5 of a later release"));
+}
+
+#[tokio::test]
+async fn an_update_to_format_4_needs_the_owner_and_changes_no_row_that_replication_would_copy() {
+    let server = Postgres::start("").unwrap();
+    server.sql(&std::fs::read_to_string(testdata("format-3.postgres.sql")).unwrap()).unwrap();
+    server
+        .sql(
+            "CREATE ROLE shop LOGIN PASSWORD 'word'; GRANT ALL ON SCHEMA quark TO shop;
+            GRANT ALL ON ALL TABLES IN SCHEMA quark TO shop; GRANT USAGE ON ALL SEQUENCES IN SCHEMA quark TO shop",
+        )
+        .unwrap();
+    let (guest, rows) =
+        (store(&server.url().replace("postgres@", "shop:word@")), || server.sql("TABLE quark.format"));
+    assert!(refusal(&*guest).await.contains("only the owner of its tables"));
+    let before = rows().unwrap();
+    server.sql(&postgres_schema()).unwrap();
+    assert_eq!(rows().unwrap(), before);
+    assert!(crate::commit(&*guest, vec![crate::postgres::someone()]).await[0].is_ok());
 }
 
 #[tokio::test]

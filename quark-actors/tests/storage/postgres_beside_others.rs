@@ -75,6 +75,21 @@ async fn actors_stay_apart_on_a_server_that_got_the_rows_without_the_sequence() 
 }
 
 #[tokio::test]
+async fn no_range_of_numbers_is_begun_twice_by_commits_that_wait_for_each_other_and_roll_back() {
+    let server = Postgres::start("").unwrap();
+    server.sql(&postgres_schema()).unwrap();
+    let mut first = open_transaction(&server, "SELECT quark.begin_numbers_4('new')");
+    let attempt =
+        "BEGIN; SELECT FROM quark.begin_numbers_4('new'); SELECT nextval('quark.numbers'); ROLLBACK";
+    let later = [(); 2].map(|()| server.psql().args(["-c", attempt]).stdout(Stdio::piped()).spawn().unwrap());
+    let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
+    until("both wait", async || server.sql(waiting).unwrap() == "2").await;
+    first.wait().unwrap();
+    let [one, other] = later.map(|psql| psql.wait_with_output().unwrap().stdout);
+    assert_ne!(one, other);
+}
+
+#[tokio::test]
 async fn tables_that_a_publication_would_take_in_are_left_to_the_administrator() {
     let server = Postgres::start("wal_level = logical").unwrap();
     server.sql("CREATE PUBLICATION reports FOR ALL TABLES").unwrap();

@@ -15,19 +15,20 @@ type Result<T> = std::result::Result<T, PostgresError>;
 type IdCheck = Box<dyn Fn(Option<&str>) -> std::result::Result<(), String> + Send + Sync>;
 
 const HAS_FORMATS: &str = "SELECT FROM pg_tables WHERE schemaname = 'quark' AND tablename = 'format'";
-const FORMATS: &str = "SELECT id, format, greatest(format, (SELECT format FROM quark.format WHERE part = $2))
+const FORMATS: &str = "SELECT id, format,
+    greatest(format, (SELECT max(n) FROM generate_series(1, $3) n WHERE to_regproc('quark.' || $2 || n) IS NOT NULL))
     FROM quark.format WHERE part = $1";
 const PUBLICATION: &str = "SELECT pubname::text FROM pg_publication WHERE puballtables LIMIT 1";
 const LACKING_RIGHTS: &str =
     "SELECT r, t FROM unnest($1) t, unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) r
     WHERE NOT has_table_privilege(t, r)
     UNION ALL SELECT 'USAGE', s FROM unnest($2) s WHERE NOT has_sequence_privilege(s, 'USAGE')
-    UNION ALL SELECT 'EXECUTE', f FROM unnest($3) f WHERE NOT has_function_privilege(to_regproc(f), 'EXECUTE') LIMIT 1";
+    UNION ALL SELECT 'EXECUTE', f FROM unnest($3) f WHERE has_function_privilege(to_regproc(f), 'EXECUTE') IS NOT TRUE LIMIT 1";
 
 /// A part that a database has.
 pub(super) struct Installed {
     pub(super) id: String,
-    /// Its newest format, which may be that of a later release.
+    /// The newest of its formats that this release knows.
     pub(super) format: i32,
 }
 
@@ -59,7 +60,9 @@ impl Installation {
     pub(super) async fn find(&self, connection: &Connection) -> Result<Option<Installed>> {
         let mut rows = self.read(connection, HAS_FORMATS, &[]).await?;
         if !rows.is_empty() {
-            rows = self.read(connection, FORMATS, &[&self.part.name, &&*self.part.newest_row()]).await?;
+            rows = self
+                .read(connection, FORMATS, &[&self.part.name, &&*self.part.sign(), &self.part.format()])
+                .await?;
         }
         let Some(row) = rows.first() else { return (self.check_id)(None).map(|()| None).map_err(setup) };
         let (id, oldest, own): (String, i32, _) = (row.try_get(0)?, row.try_get(1)?, self.part.format());

@@ -5,7 +5,8 @@
 //! 1. A new format only adds. It may drop what an earlier release needs only if the membership shows no silo of that
 //!    `version`, and never in the release that replaces that one. Functions and types are never changed, but get a new name.
 //! 2. The part's row in `quark.format` has the oldest format that may still use it, and a silo refuses only a number above its
-//!    own. If the part has a newer format than that, the row `PART newest` has it.
+//!    own. Each newer format leaves a function `PART_format_N` as its sign. A row would not do: logical replication copies it
+//!    without what it stands for.
 //! 3. Only silos update a part. Commands may create one, and leave an existing one as it is.
 //! 4. All formats take their locks in the same order.
 
@@ -27,9 +28,9 @@ impl PostgresPart {
         self.steps.len() as i32
     }
 
-    /// Returns the name of the row with the newest format.
-    pub(super) fn newest_row(&self) -> String {
-        format!("{} newest", self.name)
+    /// Returns the name of the function that is the sign of a format, without the number.
+    pub(super) fn sign(&self) -> String {
+        format!("{}_format_", self.name)
     }
 
     /// Returns a script that creates the part, or brings it up to date. Any number of sessions may run it at once.
@@ -37,15 +38,21 @@ impl PostgresPart {
     /// It does without `IF NOT EXISTS`, which fails in a race, and needs the right to create even if there is nothing to do.
     #[must_use]
     pub fn script(&self) -> String {
-        let (name, newest) = (self.name, self.newest_row());
+        let (name, sign) = (self.name, self.sign());
         let step = |(format, statements)| {
-            let row = if format <= self.oldest { name } else { &newest };
+            let record = match format <= self.oldest {
+                true => format!(
+                    "INSERT INTO quark.format VALUES ('{name}', {format}, replace(gen_random_uuid()::text, '-', ''))
+ON CONFLICT (part) DO UPDATE SET format = {format};"
+                ),
+                false => format!("CREATE FUNCTION quark.{sign}{format}() RETURNS void LANGUAGE sql AS '';"),
+            };
             format!(
-                "IF NOT EXISTS (SELECT FROM quark.format WHERE part IN ('{name}', '{newest}') AND format >= {format}) THEN
+                "IF NOT EXISTS (SELECT FROM quark.format WHERE part = '{name}' AND format >= {format})
+AND NOT EXISTS (SELECT FROM pg_proc WHERE proname = '{sign}{format}' AND pronamespace = 'quark'::regnamespace) THEN
 
 {statements}
-INSERT INTO quark.format VALUES ('{row}', {format}, replace(gen_random_uuid()::text, '-', ''))
-ON CONFLICT (part) DO UPDATE SET format = {format};
+{record}
 END IF;
 "
             )

@@ -193,6 +193,17 @@ async fn a_self_signed_certificate_is_its_own_root_while_it_is_valid() {
 }
 
 #[tokio::test]
+async fn the_key_of_a_trusted_server_vouches_for_no_other_name() {
+    let known = party("other.shop.test", None, |params| params.is_ca = IsCa::ExplicitNoCa);
+    let mut params = known.params.clone();
+    params.subject_alt_names = vec![rcgen::SanType::DnsName("db.shop.test".try_into().unwrap())];
+    let (der, key) = (params.self_signed(&known.key).unwrap().der().to_vec(), known.key.serialize_pem());
+    trusting(&[&known])
+        .refuses(&[&Party { params, key: KeyPair::from_pem(&key).unwrap(), der }], MAY_NOT_SIGN)
+        .await;
+}
+
+#[tokio::test]
 async fn the_limits_of_authorities_hold() {
     type Change = fn(&mut CertificateParams);
     fn only_in(domain: &str) -> Option<NameConstraints> {

@@ -95,7 +95,7 @@ impl Authorities {
             let below: Vec<_> = path.intermediate_certificates().map(webpki::Cert::der).collect();
             let at = anchors.iter().position(|anchor| std::ptr::eq(anchor, path.anchor()));
             let end = at.and_then(|at| Certificate::of(ends[at])).ok_or(Error::BadDer)?;
-            let is_own_root = below.is_empty() && end.key() == certificate.key();
+            let is_own_root = below.is_empty() && end.der() == certificate.der();
             let may_issue =
                 |der: &CertificateDer<'_>| Certificate::of(der).is_some_and(|one| one.may_issue(0));
             match (is_own_root || end.may_issue(below.len())) && below.iter().all(may_issue) {

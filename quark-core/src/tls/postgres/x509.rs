@@ -74,6 +74,10 @@ impl<'a> Certificate<'a> {
         Some(Self { der, signed, fields, extensions })
     }
 
+    pub(super) fn der(&self) -> &'a [u8] {
+        self.der
+    }
+
     pub(super) fn key(&self) -> &'a [u8] {
         self.fields[5].whole
     }

@@ -1,5 +1,9 @@
 -- Format 4: what each commit needs of its server, and the sweep.
 
+IF NOT has_sequence_privilege('quark.numbers', 'UPDATE') THEN
+    RAISE insufficient_privilege USING MESSAGE = 'the schema quark needs an update, which only the owner of its tables can make';
+END IF;
+
 -- Moves `quark.numbers` to a range that no server has used, unless `server` has done so.
 --
 -- Logical replication copies no sequences, and a standby may lack the last numbers. So the row 'numbers' of `quark.format` names the
@@ -7,12 +11,13 @@
 -- The function has its owner's rights, so that a silo needs no right to set a sequence.
 CREATE FUNCTION quark.begin_numbers_4(server text) RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
-DECLARE size CONSTANT int8 := 1e10; its_range int4 := greatest(quark.now_1() / 60000, nextval('quark.numbers') / size + 1);
+DECLARE size CONSTANT int8 := 1e10; its_range int4;
 BEGIN
-    INSERT INTO quark.format AS f VALUES ('numbers', its_range, server)
-    ON CONFLICT (part) DO UPDATE SET format = greatest(f.format + 1, its_range), id = server WHERE f.id <> server
-    RETURNING format INTO its_range;
+    INSERT INTO quark.format AS f VALUES ('numbers', 0, server) ON CONFLICT (part) DO UPDATE SET id = server WHERE f.id <> server;
     IF FOUND THEN
+        -- Only under the lock of the row: one who held it before may have set the sequence, which its rollback has not undone.
+        UPDATE quark.format SET format = greatest(format + 1, quark.now_1() / 60000, nextval('quark.numbers') / size + 1)
+        WHERE part = 'numbers' RETURNING format INTO its_range;
         PERFORM setval('quark.numbers', its_range * size);
     END IF;
 END $$;
