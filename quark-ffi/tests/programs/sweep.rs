@@ -305,6 +305,7 @@ fn wants_new(function: &Function) -> bool {
         "_fail",
         "_cancel",
         "_refuse",
+        "_refuse_explicitly",
         "_reject",
         "_pass_on",
         "_fail_unchanged",
@@ -410,6 +411,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
             "silo_id" | "target" => "quark_silo_id(lend_silo())",
             "endpoint" if setter.is_empty() => "quark_silo_endpoint(lend_silo())",
             "endpoint" => "\"127.0.0.1:0\"",
+            "place" => "\"/0/tags\"",
             "url" => "\"memory://sweep\"",
             "traceparent" => "\"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01\"",
             "tracestate" => "\"vendor=value\"",
@@ -520,8 +522,16 @@ fn call(
         let given = if value.starts_with("make_") && !function.name.ends_with("_free") {
             let object = object(kind);
             writeln!(text, "        quark_{object}_t *made = {value};").expect("a string");
-            let consumes =
-                ["_reply", "_fail", "_refuse", "_reject", "_pass_on", "_fail_unchanged", "_activated"];
+            let consumes = [
+                "_reply",
+                "_fail",
+                "_refuse",
+                "_refuse_explicitly",
+                "_reject",
+                "_pass_on",
+                "_fail_unchanged",
+                "_activated",
+            ];
             let is_consumed = consumes.iter().any(|end| function.name.ends_with(end));
             if let Some(setting) = function.name.strip_prefix("quark_config_set_") {
                 let setting = setting.trim_end_matches("_ms");

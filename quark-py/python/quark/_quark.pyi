@@ -39,6 +39,7 @@ __all__ = [
     "now",
     "set_log",
     "set_log_level",
+    "actor_settings",
     "certs",
     "check_store",
     "postgres_schema",
@@ -59,6 +60,7 @@ _Handler = Tuple[Optional[str], Callable[[Request], None], bool]
 _Current = Union[Request, Scope, None]
 _Message = Tuple[str, str, str, Payload, Optional[str], Optional[str], Optional[str], Optional[str]]
 
+def actor_settings() -> List[Tuple[str, str, int]]: ...
 def certs(words: List[str]) -> str: ...
 def check_store(dispatch: Callable[[str, Tuple[Any, ...]], Any]) -> Optional[str]: ...
 def environment() -> Dict[str, Union[str, int, bool]]: ...
