@@ -104,20 +104,24 @@ async fn tables_that_a_publication_would_take_in_are_left_to_the_administrator()
 }
 
 #[tokio::test]
-async fn a_read_that_is_given_up_leaves_no_server_process_waiting_for_its_lock() {
+async fn a_read_that_is_given_up_is_cancelled_at_the_server_but_never_through_a_pooler() {
     let server = Postgres::start("").unwrap();
     let pooler = PgBouncer::program().map(|_| PgBouncer::start(&server.address(), 4).unwrap());
     let (store, _) = with_ann(&server.url()).await;
     let through_socket =
         format!("host={} port={} user=postgres", server.socket_folder().display(), server.port());
-    let others = [through_socket].into_iter().chain(pooler.iter().map(PgBouncer::url));
+    let pooled = pooler.iter().map(|pooler| format!("{}?application_name=pooled", pooler.url()));
+    let others = [through_socket].into_iter().chain(pooled);
     let stores: Vec<_> = others.map(|url| crate::store(&url)).chain([store.clone()]).collect();
     let mut psql = open_transaction(&server, "LOCK quark.actor");
     for loaded in join_all(stores.iter().map(|store| store.load(ann()))).await {
         assert!(unavailable(&loaded.unwrap_err()).contains("waits for a lock"));
     }
-    let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
-    until("no process waits", async || server.sql(waiting).unwrap() == "0").await;
+    let waiting = || {
+        server.sql("SELECT application_name FROM pg_stat_activity WHERE wait_event_type = 'Lock'").unwrap()
+    };
+    until("no direct connection waits", async || !waiting().contains("quark")).await;
+    assert_eq!(waiting() == "pooled", pooler.is_some());
     psql.wait().unwrap();
     assert!(store.load(ann()).await.unwrap().is_some());
 }

@@ -24,8 +24,8 @@ use super::statement::Statement;
 /// The time limit of a request to cancel.
 const CANCEL_LIMIT: Duration = Duration::from_secs(3);
 
-/// Sends a request to cancel to the server of a connection.
-pub(super) type Canceller = Box<dyn Fn(CancelToken) -> BoxFuture<'static, ()> + Send + Sync>;
+/// Sends a request to cancel to the server process with this id, if the connection leads straight to it.
+pub(super) type Canceller = Box<dyn Fn(CancelToken, i32) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// What a statement does.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -52,6 +52,7 @@ struct Shared {
     /// Why the connection has ended.
     end: Arc<OnceLock<PostgresError>>,
     canceller: OnceLock<Canceller>,
+    server_process: OnceLock<i32>,
 }
 
 impl Connection {
@@ -76,14 +77,24 @@ impl Connection {
             };
             let _ = reason.set(error);
         });
-        let shared =
-            Arc::new(Shared { client, driver: driver.abort_handle(), end, canceller: OnceLock::new() });
+        let shared = Arc::new(Shared {
+            client,
+            driver: driver.abort_handle(),
+            end,
+            canceller: OnceLock::new(),
+            server_process: OnceLock::new(),
+        });
         Self { shared, turn: Arc::default(), overrides_isolation: false }
     }
 
     pub(super) fn cancelled_by(self, canceller: Canceller) -> Self {
         let _ = self.shared.canceller.set(canceller);
         self
+    }
+
+    /// Records the id that the server's process has given for itself.
+    pub(super) fn set_server_process(&self, id: i32) {
+        let _ = self.shared.server_process.set(id);
     }
 
     /// Makes writes run at READ COMMITTED on a server with another default.
@@ -168,9 +179,10 @@ impl Shared {
         let error = PostgresError::new(Cause::Outage, problem).in_doubt(true);
         let _ = self.end.set(error.clone());
         tokio::spawn(async move {
-            if let Some(cancel) = self.canceller.get().filter(|_| access != Access::DurableWrite) {
-                // First, because a pooler forgets the server process of a client that has gone.
-                let _ = timeout(CANCEL_LIMIT, cancel(self.client.cancel_token())).await;
+            if access != Access::DurableWrite
+                && let Some((cancel, process)) = self.canceller.get().zip(self.server_process.get())
+            {
+                let _ = timeout(CANCEL_LIMIT, cancel(self.client.cancel_token(), *process)).await;
             }
             self.driver.abort();
         });

@@ -28,7 +28,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 const DESCRIBE: &str = "SELECT pg_is_in_recovery(), current_setting('transaction_read_only') = 'on',
     current_setting('transaction_isolation') = 'read committed', current_setting('server_encoding'),
-    (extract(epoch FROM pg_postmaster_start_time()) * 1e6)::int8, current_setting('server_version_num')::int4 / 10000";
+    (extract(epoch FROM pg_postmaster_start_time()) * 1e6)::int8, current_setting('server_version_num')::int4 / 10000,
+    pg_backend_pid()";
 /// Finds commits that were given up, and still wait for a standby. More of them would only use up the connections.
 const STALLED: &str =
     "SELECT FROM pg_stat_activity WHERE usename = current_user AND datname = current_database()
@@ -105,6 +106,7 @@ impl PostgresDatabase {
         let limit = self.installation.limit();
         let rows = connection.query(Access::Read, DESCRIBE, &[], limit).await?;
         let row = rows.first().ok_or_else(|| PostgresError::unreadable("description"))?;
+        connection.set_server_process(row.try_get(6)?);
         if row.try_get(0)? {
             return Err(PostgresError::new(
                 Cause::Outage,

@@ -1,4 +1,6 @@
 //! Asks a server to cancel the statement of a connection. That takes a new connection, which is encrypted if the first one is.
+//!
+//! A pooler is never asked: PgBouncer 1.18 crashes if the asker goes away while the server is slow to take the request.
 
 use std::io;
 
@@ -15,28 +17,38 @@ use crate::tls::PostgresTls;
 
 pub(super) fn canceller(server: &Server, tls: Option<PostgresTls>) -> Canceller {
     let server = server.clone();
-    Box::new(move |token| {
+    Box::new(move |token, process| {
         let (server, tls) = (server.clone(), tls.clone());
         // It fails only where the server is away, which the statement has reported.
-        Box::pin(async move { drop(cancel(&server, tls, token).await) })
+        Box::pin(async move { drop(cancel(&server, tls, token, process).await) })
     })
 }
 
-async fn cancel(server: &Server, tls: Option<PostgresTls>, token: CancelToken) -> io::Result<()> {
+async fn cancel(
+    server: &Server,
+    tls: Option<PostgresTls>,
+    token: CancelToken,
+    process: i32,
+) -> io::Result<()> {
+    let request = request_to_cancel(token).await?;
+    // A pooler makes up the id of the process.
+    if request.get(8..12) != Some(&process.to_be_bytes()) {
+        return Ok(());
+    }
     if server.is_socket() {
-        return send(UnixStream::connect(server.to_string()).await?, token).await;
+        return send(UnixStream::connect(server.to_string()).await?, &request).await;
     }
     let mut socket = NoSigpipe(TcpStream::connect(address_of(server)).await?);
-    let Some(tls) = tls else { return send(socket, token).await };
+    let Some(tls) = tls else { return send(socket, &request).await };
     if tls.is_direct() || has_tls(&mut socket).await.unwrap_or(false) {
-        send(tls.connect(socket).await?.0, token).await?;
+        send(tls.connect(socket).await?.0, &request).await?;
     }
     Ok(())
 }
 
-/// Waits until the other side closes, because a pooler drops the request of a client that has closed first.
-async fn send(mut socket: impl Socket, token: CancelToken) -> io::Result<()> {
-    socket.write_all(&request_to_cancel(token).await?).await?;
+/// Waits until the server closes, which shows that it has read the request.
+async fn send(mut socket: impl Socket, request: &[u8]) -> io::Result<()> {
+    socket.write_all(request).await?;
     socket.flush().await?;
     socket.read(&mut [0]).await.map(drop)
 }
