@@ -115,7 +115,7 @@ impl Seen {
             Some((_, Damage::Foreign)) => answer = self.last_answer.clone().unwrap(),
             Some((_, Damage::LosesAllRows)) => answer.retain(|message| !is_row(message)),
             Some((_, Damage::LosesTheLastRow)) => {
-                drop(answer.remove(answer.iter().rposition(is_row).unwrap()))
+                drop(answer.remove(answer.iter().rposition(is_row).unwrap()));
             }
             Some((_, Damage::EndsEarly)) => answer.retain(|message| !matches!(message[0], b'D' | b'C')),
         }

@@ -161,7 +161,7 @@ impl Import {
         for Placed { line, .. } in own {
             match &line.content {
                 Content::Pair { map, key, .. } if draft.has_map(map) => {
-                    maps.entry(map).or_default().push(key)
+                    maps.entry(map).or_default().push(key);
                 }
                 Content::Reminder(reminder) => reminders.push(self.stored_reminder(actor, &reminder.name)),
                 _ => {}

@@ -140,10 +140,12 @@ where
     Box::new(batch.iter().map(value).collect::<Vec<_>>())
 }
 
+type Waiting<L> = Batches<(ActorKey, L), Result<Vec<Row>>>;
+
 pub(super) struct Lookups<L> {
     links: Arc<Links>,
     cluster: String,
-    batches: Mutex<Batches<(ActorKey, L), Result<Vec<Row>>>>,
+    batches: Mutex<Waiting<L>>,
 }
 
 impl<L: Lookup> Lookups<L> {
@@ -195,7 +197,7 @@ impl<L: Lookup> Lookups<L> {
         Ok(found)
     }
 
-    fn batches(&self) -> MutexGuard<'_, Batches<(ActorKey, L), Result<Vec<Row>>>> {
+    fn batches(&self) -> MutexGuard<'_, Waiting<L>> {
         self.batches.lock().expect("no panic while locked")
     }
 }

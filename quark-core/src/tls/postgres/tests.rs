@@ -246,7 +246,7 @@ async fn the_limits_of_authorities_hold() {
     let chain = [&old_server("db.shop.test", &server, |_| {}), &server];
     trusting(&[&root]).refuses(&chain, "can sign only as a trusted root").await;
     let for_clients = |params: &mut CertificateParams| {
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
     };
     trusting(&[&root])
         .refuses(&[&party("db.shop.test", Some(&root), for_clients)], "not meant for servers")
