@@ -59,8 +59,11 @@ async fn silos_of_format_3_find_their_number_and_all_their_definitions_in_a_new_
     server.sql(&postgres_schema()).unwrap();
     let formats = "SELECT part, format FROM quark.format WHERE part IN ('membership', 'store') ORDER BY part";
     assert_eq!(server.sql(formats).unwrap(), "membership|1\nstore|3");
-    let (new, old) =
-        (server.dump().unwrap(), std::fs::read_to_string(testdata("format-3.postgres.sql")).unwrap());
+    let new = server.dump().unwrap();
+    // Through the same server, because versions differ in how they print a view.
+    server.sql("DROP SCHEMA quark CASCADE").unwrap();
+    server.sql(&std::fs::read_to_string(testdata("format-3.postgres.sql")).unwrap()).unwrap();
+    let old = server.dump().unwrap();
     let new = definitions(&new).join("\n");
     for definition in definitions(&old).join("\n").split("\nCREATE ").skip(1) {
         let definition = definition.split("\nALTER ").next().unwrap();
