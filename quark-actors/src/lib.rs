@@ -46,6 +46,7 @@ mod operation;
 mod options;
 mod persist;
 mod refusal;
+mod retry;
 mod rows;
 mod rust_actors;
 mod schedule;

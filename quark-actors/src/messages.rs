@@ -35,6 +35,7 @@ use crate::clock::Clock;
 use crate::delivery::messages::{Attempt, intake};
 pub use crate::letter::Letter;
 pub use crate::operation::{Operation, OperationKind};
+pub use crate::retry::{Retry, RetryLater};
 pub use crate::rust_actors::operations::{Addressee, Enqueue, InOperation};
 pub use crate::settings::{OperationOptions, Parameter};
 pub use crate::storage::queues::MessageId;

@@ -59,6 +59,12 @@ impl Operation {
         Self { id, kind, attempt: 1, cause: None, is_own: kind == OperationKind::Reminder }
     }
 
+    /// Returns true if nobody gets the result of the method, so that a host must not encode it.
+    #[must_use]
+    pub fn drops_result(&self) -> bool {
+        self.kind != OperationKind::KeyedCall
+    }
+
     /// Returns true if only an error that the program has made on purpose is a refusal, and all others are failures.
     #[must_use]
     pub fn needs_explicit_refusal(&self) -> bool {

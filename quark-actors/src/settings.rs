@@ -7,6 +7,7 @@ use std::time::Duration;
 use quark_core::{Error, MAX_TIMEOUT, Result, Text};
 
 use crate::options::Options;
+use crate::retry::Retry;
 use crate::sets::Sets;
 
 /// The default of [`Host::silence_timeout`](crate::host::Host::silence_timeout).
@@ -123,6 +124,8 @@ pub struct OperationOptions {
     pub keep_keys: Duration,
     /// A message or job that still fails this long after its first failure is set aside. Default 24 h.
     pub give_up_after: Duration,
+    /// How messages, jobs and reminders are repeated after a failure. Its time limit replaces `give_up_after`.
+    pub retry_policy: Retry,
     /// The number of jobs of the type that a silo runs at once. Default 100.
     pub max_jobs: usize,
     /// The next turn may begin while the last one is saved, and so may see changes that are never stored. Replies still wait for
@@ -160,6 +163,7 @@ impl Default for OperationOptions {
         Self {
             keep_keys: Duration::from_secs(72 * 3600),
             give_up_after: Duration::from_secs(24 * 3600),
+            retry_policy: Retry::new(),
             max_jobs: 100,
             overlap_saves: false,
             jobs: Vec::new(),

@@ -80,7 +80,7 @@ const ACTOR_LAYERS: &[&[&str]] = &[
     &["options"],
     &["rows"],
     &["schedule", "letter", "operation", "sets", "shelves"],
-    &["storage", "typed_calls", "refusal"],
+    &["storage", "typed_calls", "refusal", "retry"],
     &["clock", "codec"],
 ];
 

@@ -173,6 +173,18 @@ struct ErrorInner {
     data: Bytes,
     is_refusal: bool,
     is_explicit_refusal: bool,
+    retry_advice: Option<RetryAdvice>,
+}
+
+/// What the error of a message, a job or a reminder says about its next attempt. It does not leave its silo.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RetryAdvice {
+    /// The method asks for this pause, and has not failed.
+    After(std::time::Duration),
+    /// There is to be none.
+    Never,
+    /// The method ends its process, so the attempt counts as a crash.
+    Crash,
 }
 
 impl PartialEq for ErrorInner {
@@ -198,6 +210,7 @@ impl Error {
             data: Bytes::new(),
             is_refusal: false,
             is_explicit_refusal: false,
+            retry_advice: None,
         }))
     }
 
@@ -267,6 +280,21 @@ impl Error {
     #[must_use]
     pub fn data(&self) -> &Bytes {
         &self.0.data
+    }
+
+    /// Sets what the error says about the next attempt of its operation. For hosts.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_retry_advice(mut self, advice: RetryAdvice) -> Self {
+        self.0.retry_advice = Some(advice);
+        self
+    }
+
+    /// Returns what [`with_retry_advice`](Self::with_retry_advice) has set.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn retry_advice(&self) -> Option<RetryAdvice> {
+        self.0.retry_advice
     }
 
     /// Returns the error for the caller of a method that did not catch this one. Any code but `HANDLER_FAILED` would mislead

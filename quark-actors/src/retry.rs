@@ -1,0 +1,153 @@
+//! When work that has failed is repeated, and when it is given up. No I/O or clocks.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quark_core::host::RetryAdvice;
+use quark_core::{Error, ErrorKind, MAX_TIMEOUT, Result};
+
+/// Longer times are cut to this, so that dates do not overflow.
+const LONGEST: Duration = MAX_TIMEOUT.saturating_mul(100);
+/// The share by which a pause may be shorter, so that work which has failed together is not repeated together.
+const JITTER: f64 = 0.2;
+
+type Never = Arc<dyn Fn(&Error) -> bool + Send + Sync>;
+
+/// The policy by which the messages, jobs and reminders of an actor type are repeated after a failure.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use quark_actors::messages::Retry;
+/// use quark_actors::{Turn, actor};
+///
+/// struct Mailer;
+///
+/// #[actor(retry_policy = Retry::new().attempts(5).pauses(Duration::from_secs(10), Duration::from_secs(600)))]
+/// impl Mailer {
+///     async fn send(&self, _: &mut Turn<()>) {}
+/// }
+/// ```
+#[derive(Clone)]
+#[must_use]
+pub struct Retry {
+    attempts: Option<u32>,
+    give_up_after: Option<Duration>,
+    first_pause: Duration,
+    longest_pause: Duration,
+    never: Option<Never>,
+}
+
+impl Retry {
+    /// Returns the default: any number of attempts for the type's `give_up_after`, with pauses from 1 s to 1 min.
+    pub fn new() -> Self {
+        let (first_pause, longest_pause) = (Duration::from_secs(1), Duration::from_secs(60));
+        Self { attempts: None, give_up_after: None, first_pause, longest_pause, never: None }
+    }
+
+    /// Gives up when the method has failed this often, so 1 means no repetition.
+    pub fn attempts(self, attempts: u32) -> Self {
+        Self { attempts: Some(attempts), ..self }
+    }
+
+    /// Gives up at a failure that comes this long after the first one.
+    pub fn give_up_after(self, time: Duration) -> Self {
+        Self { give_up_after: Some(time.min(LONGEST)), ..self }
+    }
+
+    /// Sets the first pause, and the longest. Each is twice the one before.
+    pub fn pauses(self, first: Duration, longest: Duration) -> Self {
+        Self { first_pause: first.min(LONGEST), longest_pause: longest.min(LONGEST), ..self }
+    }
+
+    /// Gives up at once if this is true for the error of a method.
+    pub fn never(self, is_final: impl Fn(&Error) -> bool + Send + Sync + 'static) -> Self {
+        Self { never: Some(Arc::new(is_final)), ..self }
+    }
+
+    /// Checks the values. A silo does so when it starts.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` that names `attempts` or `pauses`.
+    pub fn check(&self) -> Result<()> {
+        if self.attempts == Some(0) {
+            return Err(Error::invalid("attempts", 0, "must be 1 or more, because it includes the first"));
+        }
+        if self.first_pause.is_zero() || self.first_pause > self.longest_pause {
+            let pauses = (self.first_pause.as_secs_f64(), self.longest_pause.as_secs_f64());
+            return Err(Error::invalid("pauses", pauses, "the first must be above 0, and not above the longest"));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_used_up_by(&self, failures: u32) -> bool {
+        self.attempts.is_some_and(|attempts| failures >= attempts)
+    }
+
+    pub(crate) fn time_limit(&self) -> Option<Duration> {
+        self.give_up_after
+    }
+
+    /// Returns the pause that follows this many earlier ones. `chance`, from 0 to 1, shortens it.
+    pub(crate) fn pause(&self, earlier: u32, chance: f64) -> Duration {
+        let doubled = self.first_pause.saturating_mul(1 << earlier.min(31));
+        doubled.min(self.longest_pause).mul_f64(1.0 - JITTER * chance)
+    }
+
+    /// Marks the error of a method if it is [never](Self::never) repeated. A function that panics marks nothing.
+    pub(crate) fn judge(&self, error: Error) -> Error {
+        let is_final = |never: &Never| {
+            std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| never(&error))).unwrap_or(false)
+        };
+        if error.retry_advice().is_none() && self.never.as_ref().is_some_and(is_final) {
+            return error.with_retry_advice(RetryAdvice::Never);
+        }
+        error
+    }
+}
+
+impl Default for Retry {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl fmt::Debug for Retry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Retry")
+            .field("attempts", &self.attempts)
+            .field("give_up_after", &self.give_up_after)
+            .field("pauses", &(self.first_pause, self.longest_pause))
+            .finish_non_exhaustive()
+    }
+}
+
+/// The error with which a message, a job or a reminder asks to run again later. That counts only towards `give_up_after`.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use quark_actors::messages::RetryLater;
+///
+/// fn check(is_busy: bool) -> quark_actors::Result<()> {
+///     if is_busy { Err(RetryLater::after(Duration::from_secs(30)).into()) } else { Ok(()) }
+/// }
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+pub struct RetryLater(Duration);
+
+impl RetryLater {
+    /// Asks for the next attempt after this pause.
+    pub fn after(pause: Duration) -> Self {
+        Self(pause.min(LONGEST))
+    }
+}
+
+impl From<RetryLater> for Error {
+    fn from(RetryLater(pause): RetryLater) -> Self {
+        let message = format!("RetryLater: after={}", pause.as_secs_f64());
+        Self::new(ErrorKind::HandlerFailed, message).with_retry_advice(RetryAdvice::After(pause))
+    }
+}
