@@ -328,6 +328,19 @@ pub trait CommitStore: Send + Sync + 'static {
     fn problem(&self) -> Option<String> {
         None
     }
+
+    /// Looks after these ascending partitions of one lane. Silos call it at intervals and after each change of the view, before they
+    /// scan. It waits for what the scan needs, and sweeps in the background. What fails is left to the next call.
+    ///
+    /// It changes nothing in a process that has only read.
+    fn maintain(&self, _partitions: Vec<u16>) -> BoxFuture<'static, ()> {
+        Box::pin(std::future::ready(()))
+    }
+
+    /// Returns true while another process uses the store, although this one should be [alone](super::StoreOptions::is_alone).
+    fn has_strangers(&self) -> bool {
+        false
+    }
 }
 
 /// Fails the commits whose states are too large, and has `decide` take the others.

@@ -20,11 +20,20 @@ pub struct StoreOptions {
     /// Lets [`Store::id`](super::Store::id) and writes update a PostgreSQL that has an earlier format. Otherwise they fail there.
     /// Default true.
     pub may_update: bool,
+    /// The membership ends at this process, so no other one should run silos on the store. A SQLite store then reports such a
+    /// process. Default false.
+    pub is_alone: bool,
 }
 
 impl Default for StoreOptions {
     fn default() -> Self {
-        Self { max_state: 1 << 20, redis_credentials: None, postgres_credentials: None, may_update: true }
+        Self {
+            max_state: 1 << 20,
+            redis_credentials: None,
+            postgres_credentials: None,
+            may_update: true,
+            is_alone: false,
+        }
     }
 }
 

@@ -232,6 +232,20 @@ pub trait QueueStore: Send + Sync {
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<(u64, StoredMessage)>>>;
 
+    /// Returns up to `most` queues of these ascending [partitions](ActorKey::partition) whose first message is due by `until`, except
+    /// [`Queue::ASIDE`]: by partition, then by due time, then in a stable order. `after` is the last row of the page before. A page
+    /// that has fewer marks the end.
+    ///
+    /// Queues that are not due are not read. Those that an earlier release has written may be missing until the store is
+    /// [maintained](super::commit::CommitStore::maintain).
+    fn due_queues(
+        &self,
+        partitions: Vec<u16>,
+        until: SystemTime,
+        after: Option<QueueSummary>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<QueueSummary>>>;
+
     /// Returns up to `most` queues of these ascending [partitions](ActorKey::partition), by partition and in a stable order
     /// within each, beginning after `after`. A page that has fewer marks the end.
     fn list_queues(

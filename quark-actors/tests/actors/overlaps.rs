@@ -198,6 +198,15 @@ impl QueueStore for Slow {
     ) -> BoxFuture<'static, Result<Vec<(u64, StoredMessage)>>> {
         self.store.read_queue(actor, queue, after, most)
     }
+    fn due_queues(
+        &self,
+        partitions: Vec<u16>,
+        until: SystemTime,
+        after: Option<QueueSummary>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<QueueSummary>>> {
+        self.store.due_queues(partitions, until, after, most)
+    }
     fn list_queues(
         &self,
         partitions: Vec<u16>,

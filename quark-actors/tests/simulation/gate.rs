@@ -253,6 +253,16 @@ impl QueueStore for Gate {
         self.ask(move |database| database.memory().read_queue(actor, queue, after, most))
     }
 
+    fn due_queues(
+        &self,
+        partitions: Vec<u16>,
+        until: SystemTime,
+        after: Option<QueueSummary>,
+        most: usize,
+    ) -> Answer<Vec<QueueSummary>> {
+        self.ask(move |database| database.memory().due_queues(partitions, until, after, most))
+    }
+
     fn list_queues(
         &self,
         partitions: Vec<u16>,

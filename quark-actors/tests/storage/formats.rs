@@ -1,6 +1,6 @@
 //! The formats of stored data. Every release must read the files in `testdata`, and its own writes must match the files
-//! of the newest format exactly. These files never change; a new format adds others. The files `format-1-marks` and
-//! `format-1-messages` have what releases after 0.1.0 add to format 1.
+//! of the newest format exactly. These files never change; a new format adds others. The files `format-1-marks`,
+//! `format-1-messages` and `format-1-times` have what releases after 0.1.0 add to format 1.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -124,6 +124,8 @@ async fn sqlite_files_of_format_1_are_read() {
     assert_eq!(queues.due_messages(ann(), SystemTime::now(), size).await.unwrap(), DueMessages::default());
     assert_eq!(queues.read_queue(ann(), Queue::JOBS, None, 1).await.unwrap(), []);
     assert_eq!(queues.list_queues(vec![ann().partition()], None, 1).await.unwrap(), []);
+    assert_eq!(queues.due_queues(vec![ann().partition()], SystemTime::now(), None, 1).await.unwrap(), []);
+    commits.maintain(vec![ann().partition()]).await;
     let log = std::fs::metadata(folder.path().join("states.db-wal")).unwrap();
     assert_eq!(log.len(), 0, "reads change nothing");
     assert_eq!(store.id().await.unwrap(), STORE_ID);

@@ -1,5 +1,6 @@
 //! The stored forms of messages and keys. The files `format-1-messages` in `testdata` have what a silo left: messages that wait,
-//! have failed or were set aside, a job that had begun, a reply and a refusal. They never change.
+//! have failed or were set aside, a job that had begun, a reply and a refusal. The files
+//! `format-1-times` have what later releases add to them. They never change.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -13,12 +14,14 @@ use quark_actors::storage::{ActorKey, MemoryStore, PARTITIONS, Store};
 use quark_actors::{Beside, LoopbackNetwork, Refusal, Result, Silo, Turn, WithActors as _, actor};
 use rusqlite::Connection;
 
+use crate::due_times::due;
 use crate::formats::testdata;
 use crate::messages::{change, poll};
 use crate::servers::{Folder, Server};
 use crate::support::{eventually, raw, unique};
 use crate::{sqlite_url, store};
 
+const TIMES: [&str; 2] = ["format-1-times.sql", "format-1-times.redis"];
 const SQL: &str = "format-1-messages.sql";
 const REDIS: &str = "format-1-messages.redis";
 const CENTURY: Duration = Duration::from_secs(100 * 365 * 86_400);
@@ -214,10 +217,38 @@ async fn kept_messages_and_keys_are_read_written_alike_and_take_effect() {
     load_commands(&server, &kept[1]).await;
     let checks = [sqlite_url(&folder), server.url()].map(async |url| {
         let store = store(&url);
-        assert_eq!(files(&rows(&*store).await).await, kept, "{url}");
+        for ((written, kept), times) in files(&rows(&*store).await).await.iter().zip(&kept).zip(TIMES) {
+            let times = std::fs::read_to_string(testdata(times)).unwrap();
+            let (added, others): (Vec<_>, Vec<_>) =
+                written.lines().partition(|line| times.lines().any(|time| time == *line));
+            assert_eq!((added, others), (times.lines().collect(), kept.lines().collect()), "{url}");
+        }
         take_effect(&store).await;
     });
     futures_util::future::join_all(checks).await;
+}
+
+#[tokio::test]
+async fn kept_queues_are_found_by_their_due_times() {
+    let (folder, server) = (Folder::new(), Server::start(&[]).await);
+    let [sql, redis] = [SQL, REDIS].map(|name| std::fs::read_to_string(testdata(name)).unwrap());
+    std::fs::copy(testdata("format-1.db"), folder.path().join("states.db")).unwrap();
+    Connection::open(folder.path().join("states.db")).unwrap().execute_batch(&sql).unwrap();
+    load_commands(&server, &redis).await;
+    for url in [sqlite_url(&folder), server.url()] {
+        let store = store(&url);
+        let mut expected = poll(&*store, (0..PARTITIONS).collect()).await.unwrap();
+        expected.retain(|queue| queue.queue != Queue::ASIDE);
+        assert_eq!(expected.len(), 3);
+        if store.system() == "sqlite" {
+            assert_eq!(due(&*store, SystemTime::now()).await, expected, "without the index");
+        } else {
+            assert_eq!(commands(&server).await, redis, "a process that only reads changes nothing");
+        }
+        store.id().await.unwrap();
+        store.commits().unwrap().maintain((0..PARTITIONS).collect()).await;
+        assert_eq!(due(&*store, SystemTime::now()).await, expected, "{url}");
+    }
 }
 
 /// Writes the files, once, if `QUARK_TEST_WRITE_FORMAT` is `messages`. Does nothing in a regular test run.

@@ -13,7 +13,7 @@ use crate::messages::poll;
 use crate::support::eventually;
 use crate::{kept_collections, kept_messages, refusal, store};
 
-const NEWEST: &str = "format-4.postgres.sql";
+const NEWEST: &str = "format-5.postgres.sql";
 
 fn store_of_records(server: &Postgres) -> std::sync::Arc<dyn Store> {
     open(&server.url().parse().unwrap(), "records").unwrap()
@@ -54,20 +54,26 @@ async fn a_database_of_format_3_is_read_as_it_is_and_updated_by_its_first_writer
 }
 
 #[tokio::test]
-async fn silos_of_format_3_find_their_number_and_all_their_definitions_in_a_new_database() {
+async fn a_database_of_format_4_is_read_as_it_is_and_updated_by_its_first_writer() {
+    goes_on("format-4.postgres.sql", false).await;
+}
+
+#[tokio::test]
+async fn silos_of_formats_3_and_4_find_their_number_and_all_their_definitions_in_a_new_database() {
     let server = Postgres::start("").unwrap();
     server.sql(&postgres_schema()).unwrap();
     let formats = "SELECT part, format FROM quark.format WHERE part IN ('membership', 'store') ORDER BY part";
     assert_eq!(server.sql(formats).unwrap(), "membership|1\nstore|3");
-    let new = server.dump().unwrap();
-    // Through the same server, because versions differ in how they print a view.
-    server.sql("DROP SCHEMA quark CASCADE").unwrap();
-    server.sql(&std::fs::read_to_string(testdata("format-3.postgres.sql")).unwrap()).unwrap();
-    let old = server.dump().unwrap();
-    let new = definitions(&new).join("\n");
-    for definition in definitions(&old).join("\n").split("\nCREATE ").skip(1) {
-        let definition = definition.split("\nALTER ").next().unwrap();
-        assert!(new.contains(definition), "{definition}");
+    let new = definitions(&server.dump().unwrap()).join("\n");
+    for dump in ["format-3.postgres.sql", "format-4.postgres.sql"] {
+        // Through the same server, because versions differ in how they print a view.
+        server.sql("DROP SCHEMA quark CASCADE").unwrap();
+        server.sql(&std::fs::read_to_string(testdata(dump)).unwrap()).unwrap();
+        let old = server.dump().unwrap();
+        for definition in definitions(&old).join("\n").split("\nCREATE ").skip(1) {
+            let definition = definition.split("\nALTER ").next().unwrap();
+            assert!(new.contains(definition), "{definition}");
+        }
     }
 }
 
@@ -78,20 +84,25 @@ async fn a_later_format_is_used_unless_it_needs_a_later_release() {
     let set = |part, format| {
         server.sql(&format!("UPDATE quark.format SET format = {format} WHERE part = '{part}'"))
     };
-    server.sql("CREATE FUNCTION quark.store_format_5() RETURNS void LANGUAGE sql AS ''").unwrap();
-    set("store", 4).unwrap();
+    server.sql("CREATE FUNCTION quark.store_format_6() RETURNS void LANGUAGE sql AS ''").unwrap();
+    set("store", 5).unwrap();
     let before = server.dump().unwrap();
     server.sql(&postgres_schema()).unwrap();
     assert_eq!(server.dump().unwrap(), before);
     formats::write_records(&*store_of_records(&server)).await;
-    set("store", 5).unwrap();
-    assert!(refusal(&*store_of_records(&server)).await.contains("the format 5 of a later release"));
+    set("store", 6).unwrap();
+    assert!(refusal(&*store_of_records(&server)).await.contains("the format 6 of a later release"));
 }
 
 #[tokio::test]
-async fn an_update_to_format_4_needs_the_owner_and_changes_no_row_that_replication_would_copy() {
+async fn an_update_needs_the_owner_and_changes_no_row_that_replication_would_copy() {
+    is_updated_by_its_owner("format-3.postgres.sql").await;
+    is_updated_by_its_owner("format-4.postgres.sql").await;
+}
+
+async fn is_updated_by_its_owner(dump: &str) {
     let server = Postgres::start("").unwrap();
-    server.sql(&std::fs::read_to_string(testdata("format-3.postgres.sql")).unwrap()).unwrap();
+    server.sql(&std::fs::read_to_string(testdata(dump)).unwrap()).unwrap();
     server
         .sql(
             "CREATE ROLE shop LOGIN PASSWORD 'word'; GRANT ALL ON SCHEMA quark TO shop;
@@ -119,7 +130,7 @@ async fn a_command_creates_a_store_but_updates_none() {
     server.sql(&std::fs::read_to_string(testdata("format-3.postgres.sql")).unwrap()).unwrap();
     let before = server.dump().unwrap();
     assert!(!command().list(None, None, 10).await.unwrap().is_empty());
-    assert!(refusal(&*command()).await.contains("has the format 3, and this command writes 4"));
+    assert!(refusal(&*command()).await.contains("has the format 3, and this command writes 5"));
     let error = crate::commit(&*command(), vec![crate::postgres::someone()]).await.remove(0).unwrap_err();
     assert!(error.message().contains("commands update no schema"), "{error}");
     assert_eq!(server.dump().unwrap(), before);

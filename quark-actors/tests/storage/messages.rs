@@ -1,5 +1,6 @@
 //! Messages and keys in SQLite and Redis: sweeps, replicas, and a full server.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::join_all;
@@ -40,9 +41,11 @@ pub(crate) async fn received(store: &dyn Store, from: &ActorKey, to: &ActorKey) 
     }
 }
 
-/// Does what a silo does at intervals.
+/// Does what a silo does at intervals, and returns all queues.
 pub(crate) async fn poll(store: &dyn Store, partitions: Vec<u16>) -> Result<Vec<QueueSummary>> {
-    store.commits().unwrap().queues().unwrap().list_queues(partitions, None, 100).await
+    let commits = store.commits().unwrap();
+    commits.maintain(partitions.clone()).await;
+    commits.queues().unwrap().list_queues(partitions, None, 100).await
 }
 
 /// Returns how often a server has run a command since its statistics were reset.
@@ -102,18 +105,18 @@ async fn a_long_queue_that_was_cleared_is_swept_without_its_successor() {
         let entries: u32 = server.ask("ZCARD quark:{27c}:mail-index").await;
         (rows, entries, server.ask::<u32>("HLEN quark:{27c}:mail").await)
     };
-    assert_eq!(sizes().await, ((2, 1_501), 1_504, 3_004));
+    assert_eq!(sizes().await, ((2, 1_501), 1_505, 3_005));
     for store in &stores {
         poll(&**store, vec![ann().partition()]).await.unwrap();
     }
-    eventually("one message is left", || async { (sizes().await == ((1, 1), 3, 4)).then_some(()) }).await;
+    eventually("one message is left", || async { (sizes().await == ((1, 1), 4, 5)).then_some(()) }).await;
     for store in &stores {
         assert_eq!(received(&**store, &ann(), &ann()).await.unwrap(), [7]);
     }
 }
 
 #[tokio::test]
-async fn messages_that_are_gone_leave_nothing_but_a_counter_in_redis() {
+async fn messages_that_are_gone_leave_nothing_but_counters_in_redis() {
     let server = Server::start(&[]).await;
     let (store, bob) = (store(&server.url()), ActorKey::new("Cart", "bob"));
     let clear = |queue, sender| RowChange::Clear { queue, sender };
@@ -130,7 +133,8 @@ async fn messages_that_are_gone_leave_nothing_but_a_counter_in_redis() {
     let job = RowChange::Remove { queue: Queue::JOBS, id: MessageId(4) };
     let rows = vec![remove(&bob, 1), clear(Queue::of(&bob), None), job, clear(Queue::JOBS, None)];
     change(&*store, &ann(), rows).await.unwrap();
-    assert_eq!(server.ask::<Vec<String>>("HKEYS quark:{27c}:mail").await, ["last"]);
+    let fields: BTreeSet<String> = server.ask("HKEYS quark:{27c}:mail").await;
+    assert_eq!(Vec::from_iter(fields), ["indexed", "last"]);
     assert_eq!(server.ask::<u64>("DBSIZE").await, 2);
 }
 

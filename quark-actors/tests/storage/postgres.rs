@@ -132,8 +132,8 @@ async fn a_server_in_trouble_is_named_and_loses_nothing() {
             "ALTER ROLE ann VALID UNTIL 'infinity'",
         ),
         (
-            "UPDATE quark.format SET format = 5 WHERE part = 'store'",
-            "the format 5 of a later release",
+            "UPDATE quark.format SET format = 6 WHERE part = 'store'",
+            "the format 6 of a later release",
             "UPDATE quark.format SET format = 3 WHERE part = 'store'",
         ),
         (
@@ -385,7 +385,8 @@ async fn what_has_ended_is_swept_and_a_transaction_that_holds_back_vacuum_is_nam
         .unwrap();
     let commits = store.commits().unwrap();
     let look = async || {
-        commits.queues().unwrap().list_queues(vec![0], None, 1).await.map(|_| commits.problem()).unwrap()
+        commits.maintain(vec![0]).await;
+        commits.problem()
     };
     until("the transaction is named", async || {
         look().await.is_some_and(|said| said.contains("application 'psql'"))

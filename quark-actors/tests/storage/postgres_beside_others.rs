@@ -27,7 +27,7 @@ fn rows_of(actor: ActorKey, rows: Vec<RowChange>) -> Commit {
 /// Begins a round of upkeep, and returns what earlier ones have found.
 async fn upkeep(store: &dyn Store) -> Option<String> {
     let commits = store.commits().unwrap();
-    commits.queues().unwrap().list_queues(vec![0], None, 1).await.unwrap();
+    commits.maintain(vec![0]).await;
     commits.problem()
 }
 
@@ -175,7 +175,7 @@ async fn a_running_vacuum_is_not_taken_for_what_holds_vacuum_back() {
 }
 
 /// Returns the blocks that the statements with this text have touched since the last call.
-fn blocks(server: &Postgres, text: &str) -> u64 {
+pub(crate) fn blocks(server: &Postgres, text: &str) -> u64 {
     let sum = format!(
         "SELECT sum(shared_blks_hit + shared_blks_read) FROM pg_stat_statements WHERE query LIKE 'SELECT answer%{text}%'"
     );
@@ -184,7 +184,7 @@ fn blocks(server: &Postgres, text: &str) -> u64 {
     blocks
 }
 
-fn counting_server() -> Postgres {
+pub(crate) fn counting_server() -> Postgres {
     let server = Postgres::start("autovacuum = off\nshared_preload_libraries = pg_stat_statements").unwrap();
     server.sql(&postgres_schema()).unwrap();
     server.sql("CREATE EXTENSION pg_stat_statements").unwrap();
@@ -201,6 +201,7 @@ async fn live_through(store: &dyn Store, id: &str) {
     let size = PageSize { queues: 9, each: 9, bytes: 999 };
     commits.queues().unwrap().due_messages(actor.clone(), SystemTime::now(), size).await.unwrap();
     commits.queues().unwrap().read_queue(actor.clone(), queue(), None, 9).await.unwrap();
+    commits.queues().unwrap().due_queues(vec![actor.partition()], SystemTime::now(), None, 1).await.unwrap();
 
     let mut last = fence(actor, Tag::random());
     last.record =

@@ -57,6 +57,7 @@ async fn an_answer_of_another_kind_does_not_say_that_nothing_is_stored() {
             check("next reminders", reminders.next_reminders(vec![0], 1).await.is_ok());
             check("keys", queues.list_keys(None, 1).await.is_ok());
             check("queues", queues.list_queues(vec![0], None, 1).await.is_ok());
+            check("due queues", queues.due_queues(vec![0], SystemTime::now(), None, 1).await.is_ok());
             check("queue", queues.read_queue(ann(), Queue::JOBS, None, 1).await.is_ok());
         }
     }

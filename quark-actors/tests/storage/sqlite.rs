@@ -1,11 +1,13 @@
 //! SQLite files that cannot be used, and forked processes.
 
+use std::fs::File;
 use std::process::Command;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use futures_util::FutureExt as _;
 use quark_actors::ErrorKind;
-use quark_actors::storage::{ActorKey, Tag, open};
+use quark_actors::storage::{ActorKey, Store, StoreOptions, Tag, open, open_with};
 use rusqlite::Connection;
 
 use crate::servers::Folder;
@@ -125,6 +127,78 @@ async fn a_locked_file_is_waited_for_and_then_named() {
     assert!(waiting.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
     lock.rollback().unwrap();
     assert!(waiting.await.unwrap());
+}
+
+fn alone(url: &str, cluster: &str) -> Arc<dyn Store> {
+    let mut options = StoreOptions::default();
+    options.is_alone = true;
+    open_with(&url.parse().unwrap(), cluster, options).unwrap()
+}
+
+async fn started(url: &str, cluster: &str) -> Arc<dyn Store> {
+    let store = alone(url, cluster);
+    store.id().await.unwrap();
+    store
+}
+
+fn has_strangers(store: &Arc<dyn Store>) -> bool {
+    let commits = store.commits().unwrap();
+    assert_eq!(
+        commits.problem().is_some_and(|said| said.contains("a shared membership")),
+        commits.has_strangers()
+    );
+    commits.has_strangers()
+}
+
+/// Locks of this kind belong to an open file, so a second one stands for another process.
+#[tokio::test]
+async fn a_process_that_should_be_alone_reports_another_until_that_has_gone() {
+    let folder = Folder::new();
+    let (url, other) =
+        (sqlite_url(&folder), File::create(folder.path().join("states.db-quark.lock")).unwrap());
+    other.try_lock().unwrap();
+    let (first, shared) = (started(&url, "quark").await, store(&url));
+    shared.id().await.unwrap();
+    std::os::unix::fs::symlink("states.db", folder.path().join("link.db")).unwrap();
+    let linked = started(&url.replace("states.db", "link.db"), "quark").await;
+    first.commits().unwrap().maintain(vec![0]).await;
+    assert_eq!(
+        [&first, &linked, &shared, &started(&url, "shop").await].map(has_strangers),
+        [true, true, false, false]
+    );
+
+    other.unlock().unwrap();
+    for store in [first, linked] {
+        store.commits().unwrap().maintain(vec![0]).await;
+        assert!(!has_strangers(&store) && other.try_lock().is_err());
+    }
+    other.try_lock().unwrap();
+}
+
+#[tokio::test]
+async fn the_stores_of_one_process_share_its_lock_until_the_last_has_ended() {
+    let folder = Folder::new();
+    let [first, second] =
+        [started(&sqlite_url(&folder), "quark").await, started(&sqlite_url(&folder), "quark").await];
+    assert_eq!([&first, &second].map(has_strangers), [false, false]);
+    let other = File::open(folder.path().join("states.db-quark.lock")).unwrap();
+    drop(first);
+    assert!(other.try_lock().is_err());
+    drop(second);
+    other.try_lock().unwrap();
+}
+
+#[tokio::test]
+async fn reads_take_no_lock_and_a_silo_goes_on_without_one() {
+    let folder = Folder::new();
+    let (writer, lock) = (store(&sqlite_url(&folder)), folder.path().join("states.db-quark.lock"));
+    writer.id().await.unwrap();
+    let reader = alone(&sqlite_url(&folder), "quark");
+    reader.load(ann()).await.unwrap();
+    reader.commits().unwrap().maintain(vec![0]).await;
+    assert!(!lock.exists());
+    std::os::unix::fs::symlink("missing/lock", lock).unwrap();
+    assert!(!has_strangers(&started(&sqlite_url(&folder), "quark").await));
 }
 
 #[tokio::test]

@@ -332,6 +332,16 @@ impl QueueStore for MemoryStore {
         self.run(move |tables| tables.queues.read(&actor, &queue, after, most))
     }
 
+    fn due_queues(
+        &self,
+        partitions: Vec<u16>,
+        until: SystemTime,
+        after: Option<QueueSummary>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<QueueSummary>>> {
+        self.run(move |tables| tables.queues.list_due(&partitions, until, after.as_ref(), most))
+    }
+
     fn list_queues(
         &self,
         partitions: Vec<u16>,

@@ -14,6 +14,8 @@ use crate::storage::queues::{
 #[derive(Default)]
 pub(super) struct Queues {
     actors: BTreeMap<(u16, ActorKey), Inbox>,
+    /// For each partition, its queues by their due times, except those that were set aside.
+    times: BTreeMap<u16, BTreeSet<(SystemTime, ActorKey, Queue)>>,
     /// Numbers the messages, and the moments at which they become first.
     counter: u64,
     keys: BTreeMap<(ActorKey, Text), StoredKey>,
@@ -38,6 +40,12 @@ impl Messages {
     fn first(&self) -> Option<&StoredMessage> {
         self.by_position.values().next()
     }
+
+    fn summary(&self, actor: &ActorKey, queue: &Queue) -> Option<QueueSummary> {
+        let (first, length) = (self.first()?, self.by_position.len() as u64);
+        let (actor, queue) = (actor.clone(), queue.clone());
+        Some(QueueSummary { actor, queue, length, sent: first.sent, due: first.progress.due })
+    }
 }
 
 impl Queues {
@@ -56,7 +64,7 @@ impl Queues {
         Some((message.progress.version, messages.first() == Some(message)))
     }
 
-    /// Changes a queue, and keeps its rank right.
+    /// Changes a queue, and keeps its rank and its time right.
     fn change(&mut self, actor: &ActorKey, queue: &Queue, change: impl FnOnce(&mut Messages, u64)) {
         self.counter += 1;
         let place = (actor.partition(), actor.clone());
@@ -70,6 +78,14 @@ impl Queues {
             messages.rank.and_then(|rank| inbox.ranks.remove(&rank));
             messages.rank = after.map(|(_, due)| (due, self.counter));
             inbox.ranks.extend(messages.rank.map(|rank| (rank, queue.clone())));
+        }
+        if after != before && *queue != Queue::ASIDE {
+            let (times, entry) =
+                (self.times.entry(place.0).or_default(), |(_, due)| (due, actor.clone(), queue.clone()));
+            if let Some(before) = before {
+                times.remove(&entry(before));
+            }
+            times.extend(after.map(entry));
         }
         if after.is_none() {
             inbox.queues.remove(queue);
@@ -166,13 +182,33 @@ impl Queues {
                 Some((last, queue)) if last == actor => Bound::Excluded(queue),
                 _ => Bound::Unbounded,
             };
-            inbox.queues.range((start, Bound::Unbounded)).filter_map(|(queue, messages)| {
-                let (first, length) = (messages.first()?, messages.by_position.len() as u64);
-                let (actor, queue) = (actor.clone(), queue.clone());
-                Some(QueueSummary { actor, queue, length, sent: first.sent, due: first.progress.due })
-            })
+            inbox
+                .queues
+                .range((start, Bound::Unbounded))
+                .filter_map(|(queue, messages)| messages.summary(actor, queue))
         });
         queues.take(most).collect()
+    }
+
+    pub(super) fn list_due(
+        &self,
+        partitions: &[u16],
+        until: SystemTime,
+        after: Option<&QueueSummary>,
+        most: usize,
+    ) -> Vec<QueueSummary> {
+        let first = after.map_or(0, |after| after.actor.partition());
+        let wanted =
+            self.times.range(first..).filter(|(partition, _)| partitions.binary_search(partition).is_ok());
+        let due = wanted.flat_map(|(partition, times)| {
+            let start = after.filter(|_| *partition == first).map_or(Bound::Unbounded, |after| {
+                Bound::Excluded((after.due, after.actor.clone(), after.queue.clone()))
+            });
+            times.range((start, Bound::Unbounded)).take_while(|(due, ..)| *due <= until)
+        });
+        due.filter_map(|(_, actor, queue)| self.messages(actor, queue)?.summary(actor, queue))
+            .take(most)
+            .collect()
     }
 
     pub(super) fn key(&self, actor: &ActorKey, name: &Text) -> Option<&StoredKey> {

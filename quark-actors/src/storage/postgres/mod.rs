@@ -25,10 +25,10 @@ use super::items::{ItemPage, ItemStore, Span};
 use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
-    StoreOptions, Tag, single_writes,
+    StoreOptions, Tag, single_writes, to_millis,
 };
 
-/// The tables and functions of the store. The files are frozen: a change is a new format. Silos of format 3 use the same tables, with
+/// The tables and functions of the store. The files are frozen: a change is a new format. Silos of formats 3 and 4 use the same tables, with
 /// the functions of their own format.
 pub(super) static STORE_PART: PostgresPart = PostgresPart {
     name: "store",
@@ -37,6 +37,7 @@ pub(super) static STORE_PART: PostgresPart = PostgresPart {
         include_str!("formats/2_reads.sql"),
         include_str!("formats/3_commit.sql"),
         concat!(include_str!("formats/4_commit.sql"), "\n", include_str!("formats/4_upkeep.sql")),
+        include_str!("formats/5_due.sql"),
     ],
     oldest: 3,
     oldest_server: 14,
@@ -58,6 +59,8 @@ const NEXT_REMINDERS: &str = "SELECT * FROM quark.next_reminders_1($1, $2, $3)";
 const LIST_REMINDERS: &str = "SELECT type, id, name, due, body FROM quark.reminder
     WHERE cluster = $1 AND (type, id, key) > ($3, $4, quark.key_1($5)) AND ($2 = '' OR type <= $2)
     ORDER BY type, id, key LIMIT $6";
+const DUE_QUEUES: &str =
+    "SELECT type, id, name, length, sent, due FROM quark.due_queues_5($1, $2, $3, $4, $5, $6, $7, $8, $9)";
 const LIST_QUEUES: &str =
     "SELECT type, id, name, length, sent, due FROM quark.list_queues_1($1, $2, $3, $4, $5, $6, $7)";
 
@@ -129,6 +132,13 @@ fn listed<'a>(actor_type: Option<&'a Text>, after: Option<&'a ActorKey>) -> [&'a
     if of < filter { [filter, filter, ""] } else { [filter, of, id] }
 }
 
+/// Returns the partition, type, id and name of the queue after which a listing goes on.
+fn queue_place<'a>(after: Option<(&'a ActorKey, &'a Queue)>) -> (i32, &'a str, &'a str, &'a [u8]) {
+    after.map_or((-1, "", "", &[]), |(actor, queue)| {
+        (actor.partition().into(), &actor.actor_type, &actor.actor_id, queue.name().as_bytes())
+    })
+}
+
 impl CommitStore for PostgresStore {
     fn read(&self, actor: ActorKey) -> BoxFuture<'static, Result<Found>> {
         self.run(|store| async move {
@@ -162,6 +172,11 @@ impl CommitStore for PostgresStore {
 
     fn problem(&self) -> Option<String> {
         self.0.upkeep.problem().map(|problem| self.0.links.unavailable(&problem).message().to_owned())
+    }
+
+    fn maintain(&self, _partitions: Vec<u16>) -> BoxFuture<'static, ()> {
+        let upkeep = self.0.upkeep.clone();
+        Box::pin(async move { upkeep.begin() })
     }
 }
 
@@ -241,7 +256,24 @@ impl QueueStore for PostgresStore {
         })
     }
 
-    /// Silos call this at intervals, so its first page also begins the upkeep.
+    fn due_queues(
+        &self,
+        partitions: Vec<u16>,
+        until: SystemTime,
+        after: Option<QueueSummary>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<QueueSummary>>> {
+        self.run(move |store| async move {
+            let (first, of, id, name) = queue_place(after.as_ref().map(|after| (&after.actor, &after.queue)));
+            let (until, due) = (to_millis(until), after.as_ref().map_or(0, |after| to_millis(after.due)));
+            let parts: Vec<_> = partitions.into_iter().map(i32::from).filter(|part| *part >= first).collect();
+            let page = store
+                .read(DUE_QUEUES, &[&parts, &until, &first, &due, &of, &id, &name, &signed(most)])
+                .await?;
+            page.iter().map(rows::queue).collect()
+        })
+    }
+
     fn list_queues(
         &self,
         partitions: Vec<u16>,
@@ -249,28 +281,10 @@ impl QueueStore for PostgresStore {
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<QueueSummary>>> {
         self.run(move |store| async move {
-            let (first, of, id, name) = match &after {
-                Some((actor, queue)) => {
-                    (i32::from(actor.partition()), &*actor.actor_type, &*actor.actor_id, queue.name())
-                }
-                None => {
-                    store.upkeep.begin();
-                    (-1, "", "", "")
-                }
-            };
+            let (first, of, id, name) = queue_place(after.as_ref().map(|(actor, queue)| (actor, queue)));
             let parts: Vec<_> = partitions.into_iter().map(i32::from).filter(|part| *part >= first).collect();
-            let page =
-                store.read(LIST_QUEUES, &[&parts, &first, &of, &id, &name.as_bytes(), &signed(most)]).await?;
-            let summary = |row: &Row| {
-                Ok(QueueSummary {
-                    actor: rows::actor(row)?,
-                    queue: Queue::named(rows::name(row, 2)?),
-                    length: rows::field::<i64>(row, 3)?.unsigned_abs(),
-                    sent: rows::time(row, 4)?,
-                    due: rows::time(row, 5)?,
-                })
-            };
-            page.iter().map(summary).collect()
+            let page = store.read(LIST_QUEUES, &[&parts, &first, &of, &id, &name, &signed(most)]).await?;
+            page.iter().map(rows::queue).collect()
         })
     }
 }

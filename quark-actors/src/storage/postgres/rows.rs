@@ -9,7 +9,7 @@ use quark_core::{Result, Text};
 
 use crate::storage::commit::Found;
 use crate::storage::items::{ItemPage, Life};
-use crate::storage::queues::{DueMessages, MessageId, Progress, Queue, StoredMessage};
+use crate::storage::queues::{DueMessages, MessageId, Progress, Queue, QueueSummary, StoredMessage};
 use crate::storage::{ActorKey, Record, Reminder, Tag, from_millis, to_millis};
 
 /// The column `body` of a reminder. It is stored, so its form is frozen.
@@ -103,6 +103,17 @@ pub(super) fn reminder(row: &Row) -> Result<Reminder> {
         arguments: body.arguments,
         crashes: body.crashes,
         problem: body.problem.into(),
+    })
+}
+
+/// Reads the columns `type, id, name, length, sent, due`.
+pub(super) fn queue(row: &Row) -> Result<QueueSummary> {
+    Ok(QueueSummary {
+        actor: actor(row)?,
+        queue: Queue::named(name(row, 2)?),
+        length: field::<i64>(row, 3)?.unsigned_abs(),
+        sent: time(row, 4)?,
+        due: time(row, 5)?,
     })
 }
 

@@ -9,23 +9,26 @@ use crate::storage::names;
 /// The maximum number of partitions that one pipeline searches.
 const MAX_PARTITIONS: usize = 64;
 
-/// Scans the sorted set `index` of each of these ascending partitions, starting after `after`. Returns up to `most` entries with their
-/// partitions, filtered by `actor_type` if given.
+/// Returns the bounds of the entries that have this word, such as a type, before their first colon; of all without one.
+pub(super) fn bounds(word: Option<&str>) -> [String; 2] {
+    // In ASCII, `;` follows `:`.
+    match word.map(|word| names::escape(word, ':')) {
+        Some(word) => [format!("[{word}:"), format!("({word};")],
+        None => ["-".to_owned(), "+".to_owned()],
+    }
+}
+
+/// Scans the sorted set `index` of each of these ascending partitions within two bounds, starting after `after`. Returns up to `most`
+/// entries with their partitions.
 pub(super) async fn find(
     connection: &LazyConnection,
     cluster: &str,
     index: &str,
     partitions: &[u16],
-    actor_type: Option<&str>,
+    [start, end]: [String; 2],
     after: Option<(u16, String)>,
     most: usize,
 ) -> Result<Vec<(u16, String)>> {
-    // The entries of a type begin with its name and a colon. In ASCII, `;` follows `:`.
-    let name = actor_type.map(|actor_type| names::escape(actor_type, ':'));
-    let (start, end) = match &name {
-        Some(name) => (format!("[{name}:"), format!("({name};")),
-        None => ("-".to_owned(), "+".to_owned()),
-    };
     let first = after.as_ref().map_or(0, |(partition, _)| *partition);
     let mut left = &partitions[partitions.partition_point(|partition| *partition < first)..];
     let after = after.map(|(_, name)| name).filter(|after| start[1..] <= **after);

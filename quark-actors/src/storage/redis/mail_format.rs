@@ -3,6 +3,8 @@
 //! ```text
 //! <cluster>:{1a3}:mail, a hash
 //!   last                      the last number given to a message or a rank
+//!   indexed                   equal to `last` unless a release that knows no entries `t:` has written
+//!   indexing                  the entry `q:` after which the pass that adds such entries goes on
 //!   q:Cart:ann:<name>         "<queue> <length> <id> <sent ms> <due ms> <rank>": a queue and its first message. <queue> is the
 //!                             position of the message with which it began; the rank is "-" unless the messages are turns
 //!   m:<queue><id>             "<position> <sent ms> <sender> <version> <due ms> <note>"; no sender if that is the queue's name
@@ -15,6 +17,7 @@
 //! <cluster>:{1a3}:mail-index, a sorted set with the score 0
 //!   q:Cart:ann:<name>                     for lists
 //!   d:Cart:ann:<due ms>:<rank><name>      the queues for turns; the time has 19 digits
+//!   t:<due ms>:Cart:ann:<name>            the queues but `aside`, by due time. Earlier releases leave stale ones
 //!   m:<queue><position><id>               the order of a queue
 //!   s:<queue><sender> <id>                the messages that have a sender
 //!   g:<queue>                             a queue that was cleared, and whose messages are yet to be swept
@@ -85,6 +88,20 @@ pub(super) fn parse_hex(partition: &[u8]) -> Option<u16> {
 
 pub(super) fn queue_entry(actor: &ActorKey, queue: &Queue) -> String {
     format!("{QUEUES}:{}", format::row_entry(actor, queue.name()))
+}
+
+pub(super) fn time_entry(queue: &QueueSummary) -> String {
+    format!("t:{:019}:{}", to_millis(queue.due), format::row_entry(&queue.actor, queue.queue.name()))
+}
+
+/// Returns the bounds of the entries `t:` that are due by `until`.
+pub(super) fn due_by(until: SystemTime) -> [String; 2] {
+    ["[t:".to_owned(), format!("(t:{:019};", to_millis(until))]
+}
+
+/// Returns the entry `q:` of the queue that an entry `t:` stands for.
+pub(super) fn queue_entry_of(time_entry: &str) -> String {
+    format!("{QUEUES}:{}", time_entry.splitn(3, ':').last().unwrap_or_default())
 }
 
 pub(super) fn parse_queue(entry: &str, row: Bytes) -> Option<QueueSummary> {

@@ -10,6 +10,7 @@ mod items;
 mod listing;
 mod mail_format;
 mod queues;
+mod reindex;
 mod relay;
 mod script;
 mod sweeper;
@@ -33,7 +34,7 @@ use super::items::{ItemPage, ItemStore, Span};
 use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, PARTITIONS, Record, Reminder, ReminderChange, ReminderStore,
-    Store, StoreOptions, Tag, from_millis, single_writes,
+    STORAGE, Store, StoreOptions, Tag, from_millis, single_writes,
 };
 
 /// The maximum number of records, reminders or partitions that one pipeline reads.
@@ -126,6 +127,21 @@ impl CommitStore for RedisStore {
         self.0.writes.check_if_due();
         self.0.checks.recent_loss().or_else(|| self.0.relay.as_ref()?.problem())
     }
+
+    fn maintain(&self, partitions: Vec<u16>) -> BoxFuture<'static, ()> {
+        self.run(|store| async move {
+            if !store.checks.is_prepared() {
+                return;
+            }
+            if let Some(relay) = &store.relay {
+                relay.recover(&partitions).await;
+            }
+            if let Err(error) = reindex::run(&store.cluster, &store.reads, &partitions).await {
+                tracing::debug!(target: STORAGE, %error, "the indexing of queues is put off");
+            }
+            store.sweeper.begin(&partitions);
+        })
+    }
 }
 
 impl ItemStore for RedisStore {
@@ -166,22 +182,23 @@ impl QueueStore for RedisStore {
         self.run(|store| async move { store.queues().read(&actor, &queue, after, most).await })
     }
 
-    /// Silos call this at intervals, so its first page also begins a sweep and empties outboxes, unless this process only reads.
+    fn due_queues(
+        &self,
+        partitions: Vec<u16>,
+        until: SystemTime,
+        after: Option<QueueSummary>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<QueueSummary>>> {
+        self.run(move |store| async move { store.queues().list_due(&partitions, until, after, most).await })
+    }
+
     fn list_queues(
         &self,
         partitions: Vec<u16>,
         after: Option<(ActorKey, Queue)>,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<QueueSummary>>> {
-        self.run(|store| async move {
-            if after.is_none() && store.checks.is_prepared() {
-                store.sweeper.begin(&partitions);
-                if let Some(relay) = &store.relay {
-                    relay.recover(&partitions).await;
-                }
-            }
-            store.queues().list(&partitions, after, most).await
-        })
+        self.run(move |store| async move { store.queues().list(&partitions, after, most).await })
     }
 }
 
@@ -284,7 +301,7 @@ impl Inner {
         most: usize,
     ) -> Result<Vec<(u16, String)>> {
         let all: Vec<_> = (0..PARTITIONS).collect();
-        listing::find(&self.reads, &self.cluster, index, &all, actor_type, after, most).await
+        listing::find(&self.reads, &self.cluster, index, &all, listing::bounds(actor_type), after, most).await
     }
 
     async fn commit(&self, batch: &[Commit], expires: SystemTime) -> Vec<Result<Outcome>> {

@@ -158,28 +158,87 @@ impl<'a> Queues<'a> {
                 self.cluster,
                 MAIL_INDEX,
                 partitions,
-                Some(QUEUES),
+                listing::bounds(Some(QUEUES)),
                 after,
                 wanted,
             );
             let mut names = names.await?;
-            let load = |(partition, entry): &(u16, String)| {
-                RedisCommand::new("HGET").arg(self.mail(*partition)).arg(entry)
-            };
-            let rows = self.connection.read(names.iter().map(load).collect()).await?;
-            for ((partition, entry), row) in names.iter().zip(rows) {
-                let Some(row) = self.connection.answers().string(&row)? else { continue };
-                found.push(
-                    mail_format::parse_queue(entry, row.clone())
-                        .ok_or_else(|| self.unreadable(*partition))?,
-                );
-            }
+            found.extend(self.summaries(&names).await?.into_iter().flatten());
             if names.len() < wanted {
                 break;
             }
             after = names.pop();
         }
         Ok(found)
+    }
+
+    pub(super) async fn list_due(
+        &self,
+        partitions: &[u16],
+        until: SystemTime,
+        after: Option<QueueSummary>,
+        most: usize,
+    ) -> Result<Vec<QueueSummary>> {
+        let mut after = after.map(|after| (after.actor.partition(), mail_format::time_entry(&after)));
+        let mut found = Vec::new();
+        while found.len() < most {
+            let (wanted, bounds) = (MAX_PAGE.min(most - found.len()), mail_format::due_by(until));
+            let mut times = listing::find(
+                self.connection,
+                self.cluster,
+                MAIL_INDEX,
+                partitions,
+                bounds,
+                after.clone(),
+                wanted,
+            )
+            .await?;
+            let names: Vec<_> = times
+                .iter()
+                .map(|(partition, time)| (*partition, mail_format::queue_entry_of(time)))
+                .collect();
+            let (mut page, mut stale) = (Vec::new(), Vec::new());
+            for (time, queue) in times.iter().zip(self.summaries(&names).await?) {
+                match queue.filter(|queue| mail_format::time_entry(queue) == time.1) {
+                    Some(queue) => page.push(queue),
+                    None => stale.push(time),
+                }
+            }
+            // An entry that was mended may belong elsewhere in this page.
+            if self.mend(&stale).await? {
+                continue;
+            }
+            found.extend(page);
+            if times.len() < wanted {
+                break;
+            }
+            after = times.pop();
+        }
+        Ok(found)
+    }
+
+    /// Replaces entries `t:` that an earlier release has left. Returns false if all had only changed between two reads.
+    async fn mend(&self, stale: &[&(u16, String)]) -> Result<bool> {
+        let script = |entries: &[&(u16, String)]| {
+            let mut script = Script::on(self.cluster, Part::Mend, entries[0].0, Table::Mail);
+            script.arguments(entries.iter().map(|(_, entry)| text(entry))).command()
+        };
+        let counts =
+            self.connection.read(stale.chunk_by(|one, other| one.0 == other.0).map(script).collect()).await?;
+        Ok(counts.iter().any(|count| matches!(count, RedisValue::Integer(1..))))
+    }
+
+    /// Reads the queues that have these entries `q:`, if they still exist.
+    async fn summaries(&self, names: &[(u16, String)]) -> Result<Vec<Option<QueueSummary>>> {
+        let load = |(partition, entry): &(u16, String)| {
+            RedisCommand::new("HGET").arg(self.mail(*partition)).arg(entry)
+        };
+        let rows = self.connection.read(names.iter().map(load).collect()).await?;
+        let summary = |((partition, entry), row): (&(u16, String), RedisValue)| {
+            let Some(row) = self.connection.answers().string(&row)? else { return Ok(None) };
+            mail_format::parse_queue(entry, row.clone()).map(Some).ok_or_else(|| self.unreadable(*partition))
+        };
+        names.iter().zip(rows).map(summary).collect()
     }
 
     async fn run<T>(

@@ -54,6 +54,8 @@ parts! {
     Push: "push" needs Steps;
     Sweep: "sweep" needs Steps, Keys;
     Purge: "purge" needs Steps, Front;
+    Mend: "mend" needs Steps, Queue;
+    Reindex: "reindex" needs Steps, Queue;
     Due: "due" needs Read;
     Page: "page" needs Read;
     Span: "span";

@@ -167,6 +167,10 @@ impl DatabaseFile {
         Ok(Self { path, url, known_id: KnownId::default(), in_use: Mutex::default() })
     }
 
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// Returns `None` if there is no store to read.
     fn open(&self, access: Access) -> Result<Option<OpenFile>> {
         let unusable = |problem: String| unavailable(&self.url, &problem);

@@ -4,6 +4,7 @@ mod database;
 mod file_system;
 mod items;
 mod keys;
+mod lock;
 mod parts;
 mod queues;
 mod reminders;
@@ -19,7 +20,8 @@ use std::time::SystemTime;
 use quark_core::{BoxFuture, Result, Text};
 use rusqlite::Connection;
 
-use self::database::{Database, DatabaseFile};
+use self::database::DatabaseFile;
+use self::lock::ProcessLock;
 use self::queues::Messages;
 use self::threads::{QUEUE, Threads};
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
@@ -35,13 +37,17 @@ pub(super) struct SqliteStore {
     threads: Threads,
     cluster: Arc<str>,
     max_state: usize,
+    /// Only if the process should be alone.
+    lock: Option<Arc<ProcessLock>>,
 }
 
 impl SqliteStore {
     pub(super) fn open(path: &Path, cluster: &str, options: &StoreOptions) -> Result<Self> {
         let cluster: Arc<str> = cluster.into();
-        let threads = Threads::start(DatabaseFile::new(path)?, cluster.clone())?;
-        Ok(Self { threads, cluster, max_state: options.max_state })
+        let file = DatabaseFile::new(path)?;
+        let lock = options.is_alone.then(|| Arc::new(ProcessLock::new(file.path(), &cluster)));
+        let threads = Threads::start(file, cluster.clone())?;
+        Ok(Self { threads, cluster, max_state: options.max_state, lock })
     }
 
     /// Runs a query with the name of the cluster. A store that was not created yet has nothing.
@@ -102,6 +108,30 @@ impl CommitStore for SqliteStore {
     fn queues(&self) -> Option<&dyn QueueStore> {
         Some(self)
     }
+
+    fn problem(&self) -> Option<String> {
+        self.lock.as_ref()?.problem()
+    }
+
+    fn maintain(&self, _partitions: Vec<u16>) -> BoxFuture<'static, ()> {
+        let (threads, lock) = (self.threads.clone(), self.lock.clone());
+        let look = self.query(move |connection, _| {
+            if let Some(lock) = lock.filter(|lock| lock.is_refused()) {
+                lock.take();
+            }
+            // A file that only earlier releases have written may lack tables.
+            if sweep::is_due(connection, SystemTime::now()).unwrap_or(false) {
+                threads.sweep();
+            }
+            Ok(())
+        });
+        // The reads report the same errors.
+        Box::pin(async { look.await.unwrap_or_default() })
+    }
+
+    fn has_strangers(&self) -> bool {
+        self.lock.as_ref().is_some_and(|lock| lock.is_refused())
+    }
 }
 
 impl ItemStore for SqliteStore {
@@ -154,19 +184,25 @@ impl QueueStore for SqliteStore {
         })
     }
 
-    /// Silos call this at intervals, so it also begins a sweep when there are no commits.
+    fn due_queues(
+        &self,
+        partitions: Vec<u16>,
+        until: SystemTime,
+        after: Option<QueueSummary>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<QueueSummary>>> {
+        self.query_table("queue", move |connection, cluster| {
+            queues::list_due(connection, cluster, &partitions, until, after.as_ref(), most)
+        })
+    }
+
     fn list_queues(
         &self,
         partitions: Vec<u16>,
         after: Option<(ActorKey, Queue)>,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<QueueSummary>>> {
-        let threads = self.threads.clone();
         self.query_table("queue", move |connection, cluster| {
-            // A file that only earlier releases have written may lack tables.
-            if sweep::is_due(connection, SystemTime::now()).unwrap_or(false) {
-                threads.sweep();
-            }
             queues::list(connection, cluster, &partitions, after.as_ref(), most)
         })
     }
@@ -174,10 +210,16 @@ impl QueueStore for SqliteStore {
 
 impl Store for SqliteStore {
     fn id(&self) -> BoxFuture<'static, Result<String>> {
-        let threads = self.threads.clone();
+        let (threads, lock) = (self.threads.clone(), self.lock.clone());
         Box::pin(async move {
             threads.write(Vec::new(), SystemTime::now()).await?;
-            threads.read(Database::store_id).await
+            let id = threads.read(move |database| {
+                if let Some(lock) = lock {
+                    lock.take();
+                }
+                database.store_id()
+            });
+            id.await
         })
     }
 

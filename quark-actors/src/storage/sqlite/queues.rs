@@ -29,6 +29,9 @@ const LIST: &str = "SELECT part, type, id, name, length, sent_ms, due_ms FROM qu
 const LIST_FROM: &str =
     "SELECT part, type, id, name, length, sent_ms, due_ms FROM queue INDEXED BY queue_name
     WHERE cluster = ?1 AND part >= ?2 ORDER BY part, type, id, name";
+const LIST_DUE: &str = "SELECT part, type, id, name, length, sent_ms, due_ms FROM queue INDEXED BY queue_time
+    WHERE cluster = ?1 AND part = ?2 AND (due_ms, type, id, name) > (?3, ?4, ?5, ?6) AND due_ms <= ?7 AND name <> 'aside'
+    ORDER BY due_ms, type, id, name";
 const FIND: &str =
     "SELECT position, version, due_ms FROM message INDEXED BY message_id WHERE queue = ?1 AND id = ?2";
 const FIRST: &str = "SELECT position, sent_ms, due_ms FROM message INDEXED BY message_order
@@ -252,17 +255,48 @@ pub(super) fn list(
             if partitions.first() != Some(&partition) {
                 continue 'seek;
             }
-            found.push(QueueSummary {
-                actor: ActorKey::new(row.get_ref(1)?.as_str()?, row.get_ref(2)?.as_str()?),
-                queue: Queue::named(row.get_ref(3)?.as_str()?),
-                length: row.get::<_, i64>(4)?.unsigned_abs(),
-                sent: from_millis(row.get(5)?),
-                due: from_millis(row.get(6)?),
-            });
+            found.push(summary(row)?);
         }
         break;
     }
     Ok(found)
+}
+
+pub(super) fn list_due(
+    connection: &Connection,
+    cluster: &str,
+    partitions: &[u16],
+    until: SystemTime,
+    after: Option<&QueueSummary>,
+    most: usize,
+) -> Result<Vec<QueueSummary>> {
+    let _snapshot = connection.unchecked_transaction()?;
+    // A file lacks the index until this release has written to it.
+    let mut list = connection
+        .prepare_cached(LIST_DUE)
+        .or_else(|_| connection.prepare_cached(&LIST_DUE.replace("queue_time", "queue_name")))?;
+    let (first, mut found) = (after.map_or(0, |after| after.actor.partition()), Vec::new());
+    for partition in partitions.iter().filter(|partition| **partition >= first) {
+        if found.len() == most {
+            break;
+        }
+        let (due, of, id, name) = after.filter(|_| *partition == first).map_or((-1, "", "", ""), |after| {
+            (to_millis(after.due), &*after.actor.actor_type, &*after.actor.actor_id, after.queue.name())
+        });
+        let rows = list.query_map((cluster, partition, due, of, id, name, to_millis(until)), summary)?;
+        found.extend(rows.take(most - found.len()).collect::<Result<Vec<_>>>()?);
+    }
+    Ok(found)
+}
+
+fn summary(row: &Row<'_>) -> Result<QueueSummary> {
+    Ok(QueueSummary {
+        actor: ActorKey::new(row.get_ref(1)?.as_str()?, row.get_ref(2)?.as_str()?),
+        queue: Queue::named(row.get_ref(3)?.as_str()?),
+        length: row.get::<_, i64>(4)?.unsigned_abs(),
+        sent: from_millis(row.get(5)?),
+        due: from_millis(row.get(6)?),
+    })
 }
 
 /// Reads up to `most` messages while there is `room`, and takes the size of their bodies from it.
@@ -304,20 +338,51 @@ fn signed(number: impl TryInto<i64>) -> i64 {
 
 #[cfg(test)]
 mod tests {
+    use rusqlite::StatementStatus;
+
     use super::*;
-    use crate::storage::sqlite::schema::{ADDITIONS, CREATE_STATE};
+    use crate::storage::PARTITIONS;
+    use crate::storage::sqlite::reminders;
+    use crate::storage::sqlite::schema::{ADDITIONS, CREATE_REMINDER, CREATE_STATE};
+
+    fn empty_store() -> Connection {
+        let connection = Connection::open_in_memory().unwrap();
+        let tables = [CREATE_STATE, CREATE_REMINDER].into_iter().chain(ADDITIONS.map(|(_, create)| create));
+        tables.for_each(|create| connection.execute_batch(create).unwrap());
+        connection
+    }
+
+    #[test]
+    fn idle_reads_cost_no_more_with_many_paused_queues_and_future_reminders() {
+        let (all, now) = ((0..PARTITIONS).collect::<Vec<_>>(), SystemTime::now());
+        let [few, many] = [1_000, if quark_testbed::is_deep() { 1_000_000 } else { 20_000 }].map(|count| {
+            let connection = empty_store();
+            let fill = format!(
+                "CREATE TABLE numbers AS WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s LIMIT {count}) SELECT n FROM s;
+                INSERT INTO queue SELECT n, 'quark', n % 1024, 'Cart', n, 'outside', 1, n, 0, 9000000000000 + n, 1 FROM numbers;
+                INSERT INTO reminder SELECT cluster, type, id, 'r', part, due_ms, 0, 'm', 'json', x'', 0, '' FROM queue"
+            );
+            connection.execute_batch(&fill).unwrap();
+            assert_eq!(list_due(&connection, "quark", &all, now, None, 1_000).unwrap(), []);
+            assert_eq!(reminders::next(&connection, "quark", &all, 1).unwrap().len(), all.len().min(count));
+            let steps = [LIST_DUE, reminders::NEXT]
+                .map(|statement| connection.prepare_cached(statement).unwrap().get_status(StatementStatus::VmStep));
+            println!("SQLite with {count} of each: steps of due_queues and next_reminders {steps:?}");
+            steps
+        });
+        assert!((0..2).all(|read| many[read] < few[read] * 11 / 10), "{few:?} {many:?}");
+    }
 
     #[test]
     fn no_statement_reads_or_sorts_rows_that_it_does_not_need() {
-        let connection = Connection::open_in_memory().unwrap();
-        connection.execute_batch(CREATE_STATE).unwrap();
-        ADDITIONS.iter().for_each(|(_, create)| connection.execute_batch(create).unwrap());
+        let connection = empty_store();
         for (statement, bounds) in [
             (FIND_QUEUE, "(cluster=? AND part=? AND type=? AND id=? AND name=?)"),
             (LAST_RANK, "(cluster=? AND type=? AND id=? AND due_ms=? AND rank>?)"),
             (DUE, "(cluster=? AND type=? AND id=? AND due_ms>? AND due_ms<?)"),
             (LIST, "(cluster=? AND (part,type,id,name)>(?,?,?,?))"),
             (LIST_FROM, "(cluster=? AND part>?)"),
+            (LIST_DUE, "(cluster=? AND part=? AND (due_ms,type,id,name)>(?,?,?,?) AND due_ms<?)"),
             (FIND, "(queue=? AND id=?)"),
             (FIRST, "(queue=?)"),
             (READ, "(queue=? AND rowid>?)"),

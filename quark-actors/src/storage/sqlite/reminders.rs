@@ -14,7 +14,7 @@ const CANCEL_ALL: &str = "DELETE FROM reminder WHERE cluster = ?1 AND type = ?2 
 const LOAD: &str =
     "SELECT type, id, name, due_ms, every_ms, method, encoding, arguments, crashes, problem FROM reminder
     WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND name = ?4";
-const NEXT: &str = "SELECT type, id, name, due_ms FROM reminder
+pub(super) const NEXT: &str = "SELECT type, id, name, due_ms FROM reminder
     WHERE cluster = ?1 AND part = ?2 AND problem = '' ORDER BY due_ms LIMIT ?3";
 const LIST: &str =
     "SELECT type, id, name, due_ms, every_ms, method, encoding, arguments, crashes, problem FROM reminder

@@ -121,6 +121,15 @@ CREATE TRIGGER life_ended AFTER DELETE ON life BEGIN
     INSERT INTO discard (life) VALUES (old.life);
 END";
 
-/// The tables that Quark 0.1.0 neither creates nor reads, with their statements.
-pub(super) const ADDITIONS: [(&str, &str); 4] =
-    [("mark", CREATE_MARK), ("queue", CREATE_QUEUE), ("answer", CREATE_ANSWER), ("life", CREATE_LIFE)];
+/// The queues by their due times. SQLite keeps it right also when an earlier release writes.
+const CREATE_QUEUE_TIME: &str =
+    "CREATE INDEX queue_time ON queue (cluster, part, due_ms, type, id, name) WHERE name <> 'aside'";
+
+/// The tables and indexes that Quark 0.1.0 neither creates nor reads, with their statements.
+pub(super) const ADDITIONS: [(&str, &str); 5] = [
+    ("mark", CREATE_MARK),
+    ("queue", CREATE_QUEUE),
+    ("answer", CREATE_ANSWER),
+    ("life", CREATE_LIFE),
+    ("queue_time", CREATE_QUEUE_TIME),
+];

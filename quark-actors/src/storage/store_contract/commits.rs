@@ -41,7 +41,7 @@ impl Check<'_> {
 
 pub(super) struct CheckCommits<'a> {
     pub(super) check: &'a Check<'a>,
-    store: &'a dyn CommitStore,
+    pub(super) store: &'a dyn CommitStore,
     pub(super) now: SystemTime,
 }
 

@@ -13,6 +13,7 @@ use crate::storage::queues::{
 use crate::storage::{ActorKey, PARTITIONS, from_millis};
 
 const ARRIVAL_LIMIT: Duration = Duration::from_secs(30);
+const CENTURIES: Duration = Duration::from_secs(500 * 365 * 86_400);
 const ALL: PageSize = PageSize { queues: 100, each: 100, bytes: 1 << 20 };
 
 impl CheckCommits<'_> {
@@ -27,6 +28,7 @@ impl CheckCommits<'_> {
         check.pages_are_bounded_and_pass_over_no_queue().await?;
         check.the_names_of_queues_are_kept_apart().await?;
         check.a_commit_may_have_many_rows().await?;
+        check.due_queues_come_once_and_in_the_order_of_their_times().await?;
         check.lists_have_each_queue_once().await
     }
 }
@@ -107,10 +109,40 @@ impl CheckQueues<'_> {
         }
     }
 
+    /// Lists the due queues of this run page by page.
+    async fn list_due(
+        &self,
+        partitions: &[u16],
+        until: SystemTime,
+        mut after: Option<QueueSummary>,
+        most: usize,
+    ) -> Checked<Vec<QueueSummary>> {
+        let mut all = Vec::new();
+        loop {
+            let page = done(
+                "due_queues",
+                self.store.due_queues(partitions.to_vec(), until, after.clone(), most).await,
+            )?;
+            let length = page.len();
+            ensure!(length <= most, "a page has {length} due queues instead of up to {most}");
+            ensure!(
+                after.is_none_or(|after| !page.contains(&after)),
+                "a page of due queues repeats the one before"
+            );
+            after = page.last().cloned();
+            let run = &self.commits.check.run;
+            all.extend(page.into_iter().filter(|summary| summary.actor.actor_type.starts_with(run)));
+            if length < most {
+                return Ok(all);
+            }
+        }
+    }
+
     /// Waits until this run has so many messages, because they may arrive after their commit.
     async fn arrive(&self, count: usize) -> Checked {
         let (partitions, began): (Vec<_>, _) = ((0..PARTITIONS).collect(), Instant::now());
         loop {
+            self.commits.store.maintain(partitions.clone()).await;
             let found: u64 = self.list(&partitions, 100).await?.iter().map(|queue| queue.length).sum();
             if found >= count as u64 {
                 return Ok(());
@@ -120,7 +152,7 @@ impl CheckQueues<'_> {
         }
     }
 
-    /// Checks the messages of a queue, and its entry in the list.
+    /// Checks the messages of a queue, and its entries in the lists.
     async fn holds(
         &self,
         actor: &ActorKey,
@@ -139,6 +171,10 @@ impl CheckQueues<'_> {
             listed.map(|listed| (listed.length, listed.sent, listed.due.max(now))) == summary,
             "{when}, a list has {listed:?} instead of {summary:?}"
         );
+        let mut due = self.list_due(&[actor.partition()], now + CENTURIES, None, 100).await?;
+        due.retain(|due| due.actor == *actor && due.queue == *queue);
+        let listed = listed.filter(|_| *queue != Queue::ASIDE);
+        ensure!(due.iter().eq(listed), "{when}, the due queues have {due:?} instead of {listed:?}");
         Ok(())
     }
 
@@ -427,6 +463,52 @@ impl CheckQueues<'_> {
         self.change(&bob, vec![append(&bob, &queue, &messages[9_999])]).await?;
         self.holds(&bob, &queue, &[&messages[9_999]], "after a long queue has begun again").await?;
         self.change(&bob, vec![clear(&queue, None)]).await
+    }
+
+    async fn due_queues_come_once_and_in_the_order_of_their_times(&self) -> Checked {
+        let (now, partitions) = (self.commits.now, (0..PARTITIONS).collect::<Vec<_>>());
+        let (soon, never) = (now + MINUTES, now + CENTURIES);
+        let queues = [
+            (from("a"), never),
+            (from("b"), soon),
+            (Queue::JOBS, soon),
+            (from(&"c".repeat(40)), soon),
+            (from("d"), from_millis(999)),
+            (Queue::OUTSIDE, SystemTime::UNIX_EPOCH),
+            (Queue::ASIDE, SystemTime::UNIX_EPOCH),
+        ];
+        let actors = ["1", "2:", "3"].map(|id| self.actor(id));
+        for actor in &actors {
+            let changes = queues.iter().flat_map(|(queue, due)| {
+                let mut message = message(queue, "x");
+                [append(actor, queue, &message), postpone(queue, &mut message, *due)]
+            });
+            self.change(actor, changes.collect()).await?;
+        }
+        let all = self.list_due(&partitions, never, None, 100).await?;
+        let is_sorted = all.is_sorted_by_key(|one| (one.actor.partition(), one.due));
+        ensure!(all.len() == 18 && is_sorted, "18 queues are due in this order: {all:?}");
+        let before_soon = soon - Duration::from_millis(1);
+        for (until, count, most) in
+            [(never, 18, 1), (soon, 15, 4), (before_soon, 6, 3), (SystemTime::UNIX_EPOCH, 3, 2)]
+        {
+            let found = self.list_due(&partitions, until, None, most).await?;
+            let is_right = found.len() == count && found.iter().eq(all.iter().filter(|one| one.due <= until));
+            ensure!(is_right, "in pages of {most}, these queues are due by {until:?}: {found:?}");
+        }
+        let (gone, partition) = (&all[8], all[8].actor.partition());
+        let found = self.list_due(&[partition], never, None, 2).await?;
+        let of_one = all.iter().filter(|one| one.actor.partition() == partition);
+        ensure!(found.iter().eq(of_one), "the due queues of one partition are {found:?}");
+        self.change(&gone.actor, vec![clear(&gone.queue, None)]).await?;
+        let rest = self.list_due(&partitions, never, Some(gone.clone()), 100).await?;
+        ensure!(rest == all[9..], "after a queue that is gone, the due queues are {rest:?}");
+        for actor in &actors {
+            self.change(actor, queues.iter().map(|(queue, _)| clear(queue, None)).collect()).await?;
+        }
+        let left = self.list_due(&partitions, never, None, 100).await?;
+        ensure!(left.is_empty(), "queues without messages are due: {left:?}");
+        Ok(())
     }
 
     async fn lists_have_each_queue_once(&self) -> Checked {

@@ -7,8 +7,7 @@ function step.append(key, actor, name, turns, id, sent, sender, due, progress, b
     q.length = q.length + 1
   else
     q.number, q.length, q.first, q.sent, q.due, q.rank = position, 1, id, sent, due, turns == '' and '-' or position
-    call('ZADD', q.index, '0', q.entry)
-    if turns ~= '' then call('ZADD', q.index, '0', ranked(q)) end
+    enter(q)
   end
   call('HSET', q.hash, 'm:' .. q.number .. id, table.concat({position, sent, sender, progress}, ' '), 'b:' .. q.number .. id, body)
   call('ZADD', q.index, '0', 'm:' .. q.number .. position .. id)

@@ -1,17 +1,12 @@
 -- Follows a change of the first message. The queue goes behind those that are due at the same time.
 local function advance(q)
-  if q.rank ~= '-' then call('ZREM', q.index, ranked(q)) end
-  if q.length == 0 then
-    call('HDEL', q.hash, q.entry)
-    return call('ZREM', q.index, q.entry)
-  end
+  call('ZREM', q.index, q.entry, timed(q), ranked(q))
+  if q.length == 0 then return call('HDEL', q.hash, q.entry) end
   q.first = call('ZRANGEBYLEX', q.index, '[m:' .. q.number, '+', 'LIMIT', '0', '1')[1]:sub(-32)
   local _, sent, _, _, due = find(q, q.first)
   q.sent, q.due = sent, due
-  if q.rank ~= '-' then
-    q.rank = count(q)
-    call('ZADD', q.index, '0', ranked(q))
-  end
+  if q.rank ~= '-' then q.rank = count(q) end
+  enter(q)
   save(q)
 end
 local function drop(q, id, position, sender)

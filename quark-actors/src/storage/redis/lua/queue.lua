@@ -9,9 +9,11 @@ end
 local function find(q, id)
   return (q.number and call('HGET', q.hash, 'm:' .. q.number .. id) or ''):match('^(%d+) (%d+) ([^ ]*) (%d+) (%d+) ')
 end
+-- Earlier releases count without `indexed`, which then stays behind until their queues are indexed.
 local function count(q)
-  local number = ('%016d'):format((call('HGET', q.hash, 'last') or 0) + 1)
-  call('HSET', q.hash, 'last', number)
+  local last, indexed = unpack(call('HMGET', q.hash, 'last', 'indexed'))
+  local number = ('%016d'):format((last or 0) + 1)
+  if last == indexed then call('HSET', q.hash, 'last', number, 'indexed', number) else call('HSET', q.hash, 'last', number) end
   return number
 end
 local function save(q)
@@ -19,4 +21,14 @@ local function save(q)
 end
 local function ranked(q)
   return 'd:' .. q.actor .. ('0'):rep(19 - #q.due) .. q.due .. ':' .. q.rank .. q.name
+end
+local function timed(q)
+  return 't:' .. ('0'):rep(19 - #q.due) .. q.due .. ':' .. q.actor .. q.name
+end
+-- Gives the queue its entries in the index. One that has a rank is not 'aside'.
+local function enter(q)
+  local entries = {'0', q.entry}
+  if q.name ~= 'aside' then entries[3], entries[4] = '0', timed(q) end
+  if q.rank ~= '-' then entries[5], entries[6] = '0', ranked(q) end
+  call('ZADD', q.index, unpack(entries))
 end

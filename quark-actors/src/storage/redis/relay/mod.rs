@@ -29,7 +29,7 @@ use super::script::{Part, Script, Table};
 use crate::storage::commit::{Commit, RowChange};
 use crate::storage::health::REPORTED_FOR;
 
-/// How long a commit or a list waits for messages to arrive. The relay then goes on without it.
+/// How long a commit or a recovery waits for messages to arrive. The relay then goes on without it.
 const PATIENCE: Duration = Duration::from_millis(500);
 /// What a commit waits longer for each of its messages.
 const PATIENCE_FOR_EACH: Duration = Duration::from_micros(200);
@@ -122,7 +122,7 @@ impl Relay {
         Some(format!("messages wait on their way between the shards of Redis: {}", error.message()))
     }
 
-    /// Finds the outboxes that have messages. Leaves out partitions that cannot be read; their list fails too.
+    /// Finds the outboxes that have messages. Leaves out partitions that cannot be read; their scan fails too.
     async fn survey(&self, partitions: &[u16]) -> Routes {
         let any =
             |partition: &u16| first_of(&format::partition_key(&self.cluster, *partition, MAIL_INDEX), 'o');

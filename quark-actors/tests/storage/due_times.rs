@@ -1,0 +1,204 @@
+//! The index of queues by due time: what idle reads cost, and what an earlier release leaves in Redis.
+
+use std::time::{Duration, Instant, SystemTime};
+
+use quark_actors::storage::commit::RowChange;
+use quark_actors::storage::queues::{MessageId, Progress, Queue, QueueSummary};
+use quark_actors::storage::{ActorKey, PARTITIONS, Store};
+
+use crate::messages::{calls, change, remove, send};
+use crate::postgres_beside_others::{blocks, counting_server};
+use crate::servers::Server;
+use crate::support::raw;
+use crate::{ann, store};
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+/// Adds the paused queues and the future reminders with the numbers from ARGV[1] to ARGV[2].
+const FILL_REDIS: &str = "for n = ARGV[1] + 0, ARGV[2] + 0 do
+  local key, actor, due, number = ('quark:{%03x}:'):format(n % 1024), 'Cart:' .. n .. ':', ('9%012d'):format(n), ('%016d'):format(n)
+  local row = table.concat({number, 1, ('f'):rep(32), 0, due, number}, ' ')
+  redis.call('HSET', key .. 'mail', 'q:' .. actor .. 'outside', row, 'last', number, 'indexed', number)
+  redis.call('ZADD', key .. 'mail-index', 0, 'q:' .. actor .. 'outside', 0, 't:000000' .. due .. ':' .. actor .. 'outside')
+  redis.call('ZADD', key .. 'due', due, actor .. 'r')
+end";
+
+fn all() -> Vec<u16> {
+    (0..PARTITIONS).collect()
+}
+
+pub(crate) async fn due(store: &dyn Store, until: SystemTime) -> Vec<QueueSummary> {
+    store.commits().unwrap().queues().unwrap().due_queues(all(), until, None, 10_000).await.unwrap()
+}
+
+/// Returns the numbers of paused queues, and of future reminders, whose costs are compared.
+fn sizes() -> [usize; 2] {
+    [1_000, if quark_testbed::is_deep() { 1_000_000 } else { 20_000 }]
+}
+
+/// Makes the two reads of an idle silo, and returns what each adds to `cost`, which begins anew with each call.
+async fn idle_costs(store: &dyn Store, count: usize, unit: &str, cost: impl AsyncFn() -> u64) -> [u64; 2] {
+    let next = || store.reminders().unwrap().next_reminders(all(), 1);
+    // The first reads connect and make plans.
+    assert_eq!(due(store, SystemTime::now()).await, []);
+    assert_eq!(next().await.unwrap().len(), count.min(PARTITIONS.into()));
+    cost().await;
+    let began = Instant::now();
+    due(store, SystemTime::now()).await;
+    let queues = (began.elapsed(), cost().await);
+    let began = Instant::now();
+    next().await.unwrap();
+    let reminders = (began.elapsed(), cost().await);
+    println!(
+        "{} with {count} of each: time and {unit} of due_queues {queues:?} and next_reminders {reminders:?}",
+        store.system()
+    );
+    [queues.1, reminders.1]
+}
+
+#[tokio::test]
+async fn idle_reads_cost_postgres_no_more_with_many_paused_queues_and_future_reminders() {
+    let server = counting_server();
+    server.sql("VACUUM ANALYZE").unwrap();
+    let (store, mut costs, mut first) = (store(&server.url()), Vec::new(), 1);
+    // Its plan is made for the empty table.
+    assert_eq!(due(&*store, SystemTime::now()).await, []);
+    for count in sizes() {
+        let fill = format!(
+            "INSERT INTO quark.queue SELECT n, 1, n, 0, 9000000000000 + n, n, n % 1024, 'quark', 'Cart', n, 'outside', 'outside'
+            FROM generate_series({first}, {count}) n;
+            INSERT INTO quark.reminder SELECT due, part, false, cluster, type, id, 'r', 'r', '' FROM quark.queue WHERE number >= {first}"
+        );
+        server.sql(&fill).unwrap();
+        costs.push(idle_costs(&*store, count, "blocks", async || blocks(&server, "")).await);
+        first = count + 1;
+    }
+    // A larger index has up to two levels more.
+    assert!((0..2).all(|read| costs[1][read] < costs[0][read] * 5 / 2), "{costs:?}");
+}
+
+#[tokio::test]
+async fn a_page_of_due_queues_costs_postgres_the_same_wherever_it_begins() {
+    let server = counting_server();
+    let fill = format!(
+        "INSERT INTO quark.queue SELECT n, 1, n, 0, 0, n, {}, 'quark', 'Cart', 'ann', name, name
+        FROM generate_series(10000, 49999) n, convert_to(n::text, 'UTF8') name",
+        ann().partition()
+    );
+    server.sql(&fill).unwrap();
+    let (commits, mut costs, due) =
+        (store(&server.url()).commits().unwrap(), Vec::new(), SystemTime::UNIX_EPOCH);
+    for name in [10_000, 10_000, 49_000] {
+        let after =
+            QueueSummary { actor: ann(), queue: Queue::named(name.to_string()), length: 1, sent: due, due };
+        let page = commits
+            .queues()
+            .unwrap()
+            .due_queues(vec![ann().partition()], due, Some(after), 10)
+            .await
+            .unwrap();
+        assert_eq!((page.len(), page[0].queue.name()), (10, &*(name + 1).to_string()));
+        costs.push(blocks(&server, ""));
+    }
+    assert!(costs[1] < 30 && costs[2] < 30, "{costs:?}");
+}
+
+#[tokio::test]
+async fn idle_reads_cost_redis_no_more_with_many_paused_queues_and_future_reminders() {
+    let server = Server::start(&[]).await;
+    let (store, mut redis) = (store(&server.url()), raw(&server.url()).await);
+    store.id().await.unwrap();
+    let stat = async |name: &str| -> u64 {
+        let stats: String = server.ask("INFO stats").await;
+        stats.lines().find_map(|line| line.strip_prefix(name)).unwrap().parse().unwrap()
+    };
+    let (mut costs, mut filled) = (Vec::new(), 0);
+    for count in sizes() {
+        for first in (filled + 1..=count).step_by(1_000) {
+            redis::cmd("EVAL").arg((FILL_REDIS, 0, first, first + 999)).exec_async(&mut redis).await.unwrap();
+        }
+        filled = count;
+        for (unit, name) in [("commands", "total_commands_processed:"), ("bytes", "total_net_output_bytes:")]
+        {
+            let cost = async || (stat(name).await, server.tell("CONFIG RESETSTAT").await).0;
+            costs.extend(idle_costs(&*store, count, unit, cost).await);
+        }
+    }
+    assert!((0..4).all(|at| costs[at + 4] < costs[at] * 11 / 10), "{costs:?}");
+    store.commits().unwrap().maintain(all()).await;
+    assert_eq!(calls(&server, "eval").await, 0, "a partition that is indexed needs no pass");
+}
+
+fn sender(number: u64) -> ActorKey {
+    ActorKey::new("Shop", number.to_string())
+}
+
+/// Commits rows of Ann as a release does that knows neither the entries `t:` nor the field `indexed`.
+async fn change_as_released(server: &Server, store: &dyn Store, rows: Vec<RowChange>) {
+    let (mut redis, mail, index) = (raw(&server.url()).await, "quark:{27c}:mail", "quark:{27c}:mail-index");
+    let times: Vec<String> = server.ask(&format!("ZRANGEBYLEX {index} (t: (t;")).await;
+    let indexed: Option<String> = server.ask(&format!("HGET {mail} indexed")).await;
+    change(store, &ann(), rows).await.unwrap();
+    server.tell(&format!("ZREMRANGEBYLEX {index} (t: (t;")).await;
+    server
+        .tell(
+            &indexed
+                .map_or(format!("HDEL {mail} indexed"), |indexed| format!("HSET {mail} indexed {indexed}")),
+        )
+        .await;
+    for time in times {
+        redis::cmd("ZADD").arg((index, 0, time)).exec_async(&mut redis).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn what_an_earlier_release_writes_to_redis_is_indexed_and_what_it_leaves_is_mended() {
+    let server = Server::start(&[]).await;
+    let (store, now) = (store(&server.url()), SystemTime::now());
+    let maintain = || store.commits().unwrap().maintain(vec![ann().partition()]);
+    let names =
+        async |until| -> Vec<_> { due(&*store, until).await.into_iter().map(|due| due.queue).collect() };
+    let postpone = |number: u64, due| RowChange::Update {
+        queue: Queue::of(&sender(number)),
+        id: MessageId(number.into()),
+        progress: Progress { due, ..Progress::default() },
+    };
+    let sends =
+        |numbers: std::ops::Range<u64>| numbers.map(|number| send(&sender(number), &ann(), number)).collect();
+
+    change_as_released(&server, &*store, sends(0..600)).await;
+    change(&*store, &ann(), sends(600..601)).await.unwrap();
+    assert_eq!(names(now).await.len(), 1);
+    maintain().await;
+    assert_eq!(names(now).await.len(), 601, "a later write does not hide the earlier release");
+
+    let mut rows: Vec<_> = (2..601).map(|number| remove(&sender(number), number)).collect();
+    rows.push(postpone(0, now + HOUR));
+    change_as_released(&server, &*store, rows).await;
+    let [late, early] = [0, 1].map(|number| Queue::of(&sender(number)));
+    assert_eq!(names(now + HOUR).await, [early.clone(), late.clone()]);
+    assert_eq!(server.ask::<u64>("ZLEXCOUNT quark:{27c}:mail-index (t: (t;").await, 2);
+
+    change_as_released(&server, &*store, vec![postpone(0, SystemTime::UNIX_EPOCH)]).await;
+    maintain().await;
+    for until in [now, now + HOUR] {
+        assert_eq!(names(until).await, [late.clone(), early.clone()]);
+    }
+    server.tell("CONFIG RESETSTAT").await;
+    maintain().await;
+    assert_eq!(calls(&server, "eval").await, 0, "one pass is enough");
+}
+
+#[tokio::test]
+async fn a_pass_through_redis_that_was_cut_off_goes_on() {
+    let server = Server::start(&[]).await;
+    let store = store(&server.url());
+    change(&*store, &ann(), (0..3).map(|number| send(&sender(number), &ann(), number)).collect())
+        .await
+        .unwrap();
+    server.tell("ZREMRANGEBYLEX quark:{27c}:mail-index (t:0000000000000000000:Cart:ann:Shop/0 (t;").await;
+    server.tell("HSET quark:{27c}:mail indexing q:Cart:ann:Shop/0").await;
+    store.commits().unwrap().maintain(vec![ann().partition()]).await;
+    assert_eq!(due(&*store, SystemTime::now()).await.len(), 3);
+    assert!(!server.ask::<bool>("HEXISTS quark:{27c}:mail indexing").await);
+}
