@@ -7,6 +7,7 @@ use quark_actors::storage::queues::{MessageId, Progress, Queue, QueueSummary};
 use quark_actors::storage::{ActorKey, PARTITIONS, Store};
 
 use crate::messages::{calls, change, remove, send};
+use crate::postgres::LIMIT;
 use crate::postgres_beside_others::{blocks, counting_server};
 use crate::servers::Server;
 use crate::support::raw;
@@ -107,6 +108,7 @@ async fn a_page_of_due_queues_costs_postgres_the_same_wherever_it_begins() {
 async fn idle_reads_cost_redis_no_more_with_many_paused_queues_and_future_reminders() {
     let server = Server::start(&[]).await;
     let (store, mut redis) = (store(&server.url()), raw(&server.url()).await);
+    redis.set_response_timeout(LIMIT);
     store.id().await.unwrap();
     let stat = async |name: &str| -> u64 {
         let stats: String = server.ask("INFO stats").await;

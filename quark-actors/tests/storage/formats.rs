@@ -176,6 +176,7 @@ async fn sqlite_files_are_written_in_format_1() {
     expected.execute_batch(&std::fs::read_to_string(testdata("format-1-messages.sql")).unwrap()).unwrap();
     let collections = std::fs::read_to_string(testdata(crate::kept_collections::SQL)).unwrap();
     expected.execute_batch(collections.split_once("\nINSERT INTO state").unwrap().0).unwrap();
+    expected.execute_batch(&std::fs::read_to_string(testdata("format-1-times.sql")).unwrap()).unwrap();
     assert_eq!(tables(&written), tables(&expected));
 }
 

@@ -71,7 +71,9 @@ async fn silos_of_formats_3_and_4_find_their_number_and_all_their_definitions_in
         server.sql(&std::fs::read_to_string(testdata(dump)).unwrap()).unwrap();
         let old = server.dump().unwrap();
         for definition in definitions(&old).join("\n").split("\nCREATE ").skip(1) {
-            let definition = definition.split("\nALTER ").next().unwrap();
+            // The dump has settings of its own before its first table.
+            let definition =
+                definition.split("\nALTER ").next().unwrap().split("\nSET default_").next().unwrap();
             assert!(new.contains(definition), "{definition}");
         }
     }
