@@ -18,7 +18,7 @@ struct TestClock {
     /// The offset of this clock from the system clock.
     ahead: Mutex<Duration>,
     alarms: Mutex<Vec<Weak<Alarm>>>,
-    readers: Mutex<Vec<Weak<dyn ReminderPoller>>>,
+    pollers: Mutex<Vec<Weak<dyn Poller>>>,
     /// Notified when scheduled work completes.
     progress: Notify,
 }
@@ -44,7 +44,7 @@ impl Clock {
     pub async fn advance(&self, by: Duration) {
         let Some(test_clock) = &self.0 else { return };
         let end = self.instant() + by;
-        self.wake_readers(None);
+        self.wake_pollers(None);
         loop {
             self.settled().await;
             let next = test_clock.alarms().iter().filter_map(|alarm| alarm.due()).min();
@@ -56,20 +56,20 @@ impl Clock {
         }
     }
 
-    /// Makes all reminder readers poll one partition or, with `None`, all. Returns false for the system clock, which does
-    /// not track readers; the caller must send them a message.
-    pub(crate) fn wake_readers(&self, partition: Option<u16>) -> bool {
+    /// Makes all scanners poll one partition or, with `None`, all. Returns false for the system clock, which does
+    /// not track pollers; the caller must send them a message.
+    pub(crate) fn wake_pollers(&self, partition: Option<u16>) -> bool {
         let Some(test_clock) = &self.0 else { return false };
-        let readers: Vec<_> = locked(&test_clock.readers).iter().filter_map(Weak::upgrade).collect();
-        readers.iter().for_each(|reader| reader.request_poll(partition));
+        let pollers: Vec<_> = locked(&test_clock.pollers).iter().filter_map(Weak::upgrade).collect();
+        pollers.iter().for_each(|poller| poller.request_poll(partition));
         true
     }
 
-    pub(crate) fn add_reader(&self, reader: Weak<dyn ReminderPoller>) {
+    pub(crate) fn add_poller(&self, poller: Weak<dyn Poller>) {
         if let Some(test_clock) = &self.0 {
-            let mut readers = locked(&test_clock.readers);
-            readers.retain(|reader| reader.strong_count() > 0);
-            readers.push(reader);
+            let mut pollers = locked(&test_clock.pollers);
+            pollers.retain(|poller| poller.strong_count() > 0);
+            pollers.push(poller);
         }
     }
 
@@ -121,8 +121,8 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no panic while locked")
 }
 
-/// Polls a store for due reminders.
-pub(crate) trait ReminderPoller: Send + Sync {
+/// Polls a store for work that is due.
+pub(crate) trait Poller: Send + Sync {
     /// Schedules a poll of one partition or, with `None`, of all.
     fn request_poll(&self, partition: Option<u16>);
 }

@@ -65,7 +65,7 @@ impl Letter {
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` or `PAYLOAD_TOO_LARGE` if it could never be handled.
-    pub(crate) fn seal(self, author: Option<&ActorKey>, caller: &Caller) -> Result<Addressed> {
+    pub(crate) fn seal(self, author: Option<&ActorKey>, caller: &Caller) -> Result<OutgoingMessage> {
         let Self { to, method, arguments, encoding, on_error, scope } = self;
         host::check_call(&to.actor_type, &to.actor_id, &method)?;
         let (arguments, is_own, limit) = (arguments?, author == Some(&to), caller.max_payload());
@@ -115,13 +115,17 @@ impl Letter {
             on_error,
             cause: None,
         };
-        Ok(Addressed { actor_type: to.actor_type.into(), actor_id: to.actor_id.into(), body: Box::new(body) })
+        Ok(OutgoingMessage {
+            actor_type: to.actor_type.into(),
+            actor_id: to.actor_id.into(),
+            body: Box::new(body),
+        })
     }
 }
 
 /// A body with its receiver.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Addressed {
+pub(crate) struct OutgoingMessage {
     #[prost(string, tag = "1")]
     actor_type: String,
     #[prost(string, tag = "2")]
@@ -130,7 +134,7 @@ pub(crate) struct Addressed {
     pub(crate) body: Box<Body>,
 }
 
-impl Addressed {
+impl OutgoingMessage {
     pub(crate) fn to(&self) -> ActorKey {
         ActorKey::new(&*self.actor_type, &*self.actor_id)
     }
@@ -155,7 +159,7 @@ pub(crate) struct Body {
     #[prost(string, tag = "7")]
     pub(crate) tracestate: String,
     #[prost(message, optional, boxed, tag = "8")]
-    pub(crate) on_error: Option<Box<Addressed>>,
+    pub(crate) on_error: Option<Box<OutgoingMessage>>,
     /// The error of the message whose `on_error` this was.
     #[prost(message, optional, tag = "9")]
     pub(crate) cause: Option<StoredError>,

@@ -32,20 +32,24 @@
 extern crate self as quark_actors;
 
 mod actor;
+mod actor_type;
 mod clock;
 mod codec;
 pub mod collections;
-mod delivery;
 mod directory;
 mod following;
 mod handover;
 pub mod host;
+mod inspect;
+mod interleave;
+mod key_reader;
 mod letter;
 pub mod messages;
 mod operation;
 mod options;
 mod persist;
 mod refusal;
+mod reminder;
 mod retry;
 mod rows;
 mod rust_actors;
@@ -56,18 +60,20 @@ mod shelves;
 mod simulated_network;
 pub mod storage;
 mod turn_changes;
+mod type_context;
 mod typed_calls;
 
 pub use actor::EndReason;
+pub use actor_type::ActorType;
 #[doc(hidden)]
 pub use bytes::Bytes as Payload;
 pub use clock::Clock;
 pub use codec::{decode, encode};
-pub use directory::ActorType;
 pub use options::OnFailure;
 pub use quark_actors_macros::{Refusal, actor};
 pub use quark_core::*;
 pub use refusal::Refusal;
+pub use reminder::Schedule;
 pub use rust_actors::WithActors;
 pub use rust_actors::actor_trait::Actor;
 #[doc(hidden)]
@@ -84,6 +90,5 @@ pub use rust_actors::method_errors::MethodError;
 #[doc(hidden)]
 pub use rust_actors::method_errors::returned as __returned;
 pub use rust_actors::turn::Turn;
-pub use schedule::Schedule;
 pub use turn_changes::Timer;
 pub use typed_calls::{ActorRef, Parts};

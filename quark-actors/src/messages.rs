@@ -32,11 +32,12 @@ use quark_core::{BoxFuture, Caller, Error, ErrorKind, Result, Text};
 
 pub use self::stored::{ListedMessage, Listing, Retried, Selection, StoredMessages};
 use crate::clock::Clock;
-use crate::delivery::messages::{Attempt, intake};
 pub use crate::letter::Letter;
+use crate::operation::QueuedMessage;
 pub use crate::operation::{Operation, OperationKind};
 pub use crate::retry::{Retry, RetryLater};
 pub use crate::rust_actors::operations::{Addressee, Enqueue, InOperation};
+use crate::schedule::intake;
 pub use crate::settings::{OperationOptions, Parameter};
 pub use crate::storage::queues::MessageId;
 use crate::storage::queues::Queue;
@@ -126,9 +127,10 @@ pub async fn settle(caller: &Caller, store: &dyn Store, clock: &Clock, timeout: 
         else {
             continue;
         };
-        let attempt = Attempt::new(queue.actor.clone(), queue.queue.clone(), first);
-        let (actor, method) = (attempt.actor(), attempt.method());
-        let last = Some(attempt.problem()).filter(|last| !last.is_empty()).map(|last| format!(": {last}"));
+        let first = QueuedMessage::new(queue.actor.clone(), queue.queue.clone(), first);
+        let (actor, method) = (first.actor(), first.method());
+        let last =
+            Some(&first.history().problem).filter(|last| !last.is_empty()).map(|last| format!(": {last}"));
         let message = format!(
             "the message {method} to {}/{} {problem}{}",
             actor.actor_type,

@@ -42,7 +42,7 @@ pub trait Refusal: Serialize + DeserializeOwned {
     /// Returns the error that the caller gets: `HANDLER_FAILED`, with the name and the fields as its data.
     fn to_error(&self) -> Error {
         if let Err(error) = encode(std::any::type_name::<Self>(), self) {
-            return error;
+            return error.with_explicit_refusal(true);
         }
         let (name, fields) = match split(self) {
             Ok(parts) => parts,
@@ -174,13 +174,13 @@ mod tests {
     }
 
     #[test]
-    fn a_field_that_would_not_come_back_is_an_error() {
+    fn a_field_that_would_not_come_back_is_named_in_the_refusal() {
         #[derive(Refusal, Serialize, Deserialize)]
         struct BadPrice {
             price: f64,
         }
         let error = BadPrice { price: f64::NAN }.to_error();
-        assert!(error.message().contains("no float NaN, at .price") && !super::is_refusal(&error), "{error}");
+        assert!(error.message().contains("no float NaN, at .price") && super::is_refusal(&error), "{error}");
     }
 
     #[test]

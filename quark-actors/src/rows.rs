@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use prost::Message as _;
 use quark_core::{Error, ErrorKind, Result, Text};
 
-use crate::letter::{Addressed, Body};
+use crate::letter::{Body, OutgoingMessage};
 use crate::shelves::ItemChanges;
 use crate::storage::ActorKey;
 use crate::storage::commit::{Condition, RowChange};
@@ -27,11 +27,13 @@ struct Lists {
     items: Option<Arc<ItemChanges>>,
     /// The size of the messages that were [enqueued](Rows::enqueue).
     bytes: usize,
+    /// For each cancellation of jobs that a message has made: its queue, and when it was sent.
+    cancelling_messages: Vec<(Queue, SystemTime)>,
 }
 
 impl Rows {
     pub(crate) fn new(conditions: Vec<Condition>, changes: Vec<RowChange>) -> Self {
-        Self(Some(Box::new(Lists { conditions, changes, items: None, bytes: 0 })))
+        Self(Some(Box::new(Lists { conditions, changes, ..Lists::default() })))
     }
 
     /// Returns true if nothing changes. Conditions alone need no commit.
@@ -95,6 +97,10 @@ impl Rows {
         self.0.as_ref().map_or(&[], |lists| &lists.changes)
     }
 
+    pub(crate) fn changes_mut(&mut self) -> &mut [RowChange] {
+        self.0.as_mut().map_or(&mut [], |lists| &mut lists.changes)
+    }
+
     pub(crate) fn push(&mut self, change: RowChange) {
         self.0.get_or_insert_default().changes.push(change);
     }
@@ -122,6 +128,7 @@ impl Rows {
             lists.conditions.append(&mut later.conditions);
             lists.changes.append(&mut later.changes);
             lists.bytes += later.bytes;
+            lists.cancelling_messages.append(&mut later.cancelling_messages);
             later.items.into_iter().for_each(|items| self.add_items(Arc::unwrap_or_clone(items)));
         }
     }
@@ -130,7 +137,12 @@ impl Rows {
     ///
     /// # Errors
     /// `PAYLOAD_TOO_LARGE` if one commit cannot hold it too.
-    pub(crate) fn enqueue(&mut self, letter: &Addressed, sender: Queue, queue: Queue) -> Result<MessageId> {
+    pub(crate) fn enqueue(
+        &mut self,
+        letter: &OutgoingMessage,
+        sender: Queue,
+        queue: Queue,
+    ) -> Result<MessageId> {
         let message = StoredMessage::new(sender, letter.body.encode_to_vec().into());
         self.make_room(1, message.body.len())?;
         let id = message.id;
@@ -142,7 +154,7 @@ impl Rows {
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` if it is not among these rows; those of [`enqueue`](Self::enqueue).
-    pub(crate) fn on_error(&mut self, id: MessageId, instead: Addressed) -> Result<()> {
+    pub(crate) fn on_error(&mut self, id: MessageId, instead: OutgoingMessage) -> Result<()> {
         self.make_room(0, instead.encoded_len())?;
         let found =
             self.0.iter_mut().flat_map(|lists| &mut lists.changes).rev().find_map(|change| match change {
@@ -185,9 +197,23 @@ impl Rows {
     }
 
     pub(crate) fn cancels_jobs(&self) -> bool {
-        self.changes()
-            .iter()
-            .any(|change| matches!(change, RowChange::Clear { queue, .. } if *queue == Queue::JOBS))
+        self.changes().iter().any(is_cancellation)
+    }
+
+    /// Records that the cancellations of jobs in these rows are those of a message.
+    pub(crate) fn limit_cancellations(&mut self, queue: &Queue, sent: SystemTime) {
+        if let Some(lists) = &mut self.0 {
+            let cancellations = lists.changes.iter().filter(|change| is_cancellation(change));
+            lists.cancelling_messages = cancellations.map(|_| (queue.clone(), sent)).collect();
+        }
+    }
+
+    /// Returns true if these rows cancel a job that was sent at this time, and still waits in the queue of its sender. A message
+    /// cancels only what was sent before it.
+    pub(crate) fn cancels(&self, queue: &Queue, sent: SystemTime) -> bool {
+        let messages = self.0.as_ref().map_or(&[][..], |lists| &lists.cancelling_messages);
+        self.changes().iter().filter(|change| is_cancellation(change)).count() > messages.len()
+            || messages.iter().any(|(own, time)| own != queue && sent < *time)
     }
 
     /// Returns the parts of a commit that is sent at this time.
@@ -203,4 +229,8 @@ impl Rows {
         changes.extend(items.map(|items| RowChange::Items(Arc::unwrap_or_clone(items).into_write())));
         (conditions, changes)
     }
+}
+
+pub(crate) fn is_cancellation(change: &RowChange) -> bool {
+    matches!(change, RowChange::Clear { queue, sender: None } if *queue == Queue::JOBS)
 }

@@ -32,7 +32,7 @@ use self::interleaved_methods::{Ticket, TurnFn, run_interleaved};
 use self::method_errors::{panicked, until_cancelled};
 use self::turn::{Saves, Turn};
 use self::unknown_fields::UnknownFields;
-use crate::directory::ActorType;
+use crate::actor_type::ActorType;
 use crate::host::{Door, Failure, Host, Job, Options, StoredState, Work, open_store};
 use crate::settings::OperationOptions;
 

@@ -116,6 +116,9 @@ impl Settings {
     }
 }
 
+/// See [`OperationOptions::find_sets`].
+type FindSets = fn(&str, usize, &str) -> Option<Sets>;
+
 /// The settings of an actor type for keys, messages, jobs, collections and overlapping saves.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -140,7 +143,7 @@ pub struct OperationOptions {
     pub sets: BTreeMap<Text, Sets>,
     /// Finds the sets in an argument, given its method, position and JSON. It replaces `sets`.
     #[doc(hidden)]
-    pub find_sets: Option<fn(&str, usize, &str) -> Sets>,
+    pub find_sets: Option<FindSets>,
     /// The type has logs or maps, so a silo without a store for them does not start.
     pub has_collections: bool,
     /// The logs that others may follow. Without this list, they may follow all whose names have no leading `_`.
@@ -191,7 +194,7 @@ impl OperationOptions {
     /// Returns the places of sets in an argument; `None` if the host has not told them.
     pub(crate) fn sets_in(&self, method: &str, position: usize, json: &str) -> Option<Cow<'_, Sets>> {
         match self.find_sets {
-            Some(find) => json.contains('[').then(|| Cow::Owned(find(method, position, json))),
+            Some(find) => json.contains('[').then(|| find(method, position, json))?.map(Cow::Owned),
             None => self.sets.get(method)?.within(&position.to_string()).map(Cow::Borrowed),
         }
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use quark_core::{Error, MAX_TIMEOUT, Result, Text};
 
+use crate::reminder::{ReminderOp, Schedule};
 use crate::rows::Rows;
-use crate::schedule::{ReminderOp, Schedule};
 use crate::shelves::{Edits, Index};
 
 /// The settings of a timer. A [`Duration`] converts to a timer with that interval.

@@ -155,7 +155,7 @@ pub unsafe extern "C" fn quark_turn_save_async(
 /// actor ends. Replaces the method's timer. Ticks are skipped while an earlier tick is queued. A timer
 /// prevents the idle timeout only with `keep_alive`.
 ///
-/// Errors: `QUARK_INVALID_ARGUMENT`, for example for an interleaved method or a job.
+/// Errors: `QUARK_INVALID_ARGUMENT`, for example for a job.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_set_timer(
     turn: *mut quark_turn_t,
@@ -192,8 +192,7 @@ pub unsafe extern "C" fn quark_turn_cancel_timer(
 /// stored with the turn and fires even if the actor was deactivated or moved, or its silo was killed. It
 /// replaces any reminder with the same `name`; NULL stands for the method's name. `arguments` are copied.
 ///
-/// Errors: `QUARK_INVALID_ARGUMENT`, for example if no store was set with `quark_config_set_storage`, and for an
-/// interleaved method or a job.
+/// Errors: `QUARK_INVALID_ARGUMENT`, for example if no store was set with `quark_config_set_storage`, and for a job.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_remind(
     turn: *mut quark_turn_t,

@@ -36,7 +36,8 @@ pub(crate) fn settings(given: &Bound<'_, PyDict>) -> PyResult<Settings> {
         let value = match kind {
             SettingKind::Count(_) => SettingValue::Count(value.extract().unwrap_or(usize::MAX)),
             SettingKind::Flag => SettingValue::Flag(value.extract()?),
-            _ => SettingValue::Time(Some(args::time_span(name, &value)?)),
+            // Python has checked it, so it is merely too long for the type, which is how one writes "never".
+            _ => SettingValue::Time(Some(args::time_span(name, &value).unwrap_or(std::time::Duration::MAX))),
         };
         settings.set(name, value).or_raise(given.py())?;
     }

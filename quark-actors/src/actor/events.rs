@@ -2,16 +2,18 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use quark_core::host::{EarlyAnswer, RequestScope};
 use quark_core::{Error, Request, Result, Text};
 use smallvec::SmallVec;
 
 use super::{EndReason, Origin};
+use crate::operation::Purpose;
 use crate::options::Options;
-use crate::persist::{self, Draft, StoredState};
+use crate::persist::{self, Draft, Policy, StoredState};
 use crate::turn_changes::TurnChanges;
 
-/// Cancels a running step.
+/// Cancels a running task.
 pub(crate) type Cancel = Box<dyn FnOnce() + Send>;
 /// Gets the result of a write.
 pub(crate) type Answer = Box<dyn FnOnce(Result<bool>) + Send>;
@@ -31,13 +33,13 @@ pub(crate) struct Context<'a, O, T> {
     pub(crate) record: persist::Context<'a>,
     /// The time on the type's clock, which tests can move.
     pub(crate) now: Duration,
-    /// The time on the system's clock, for the timeouts of steps.
+    /// The time on the system's clock, for the timeouts of tasks.
     pub(crate) elapsed: Duration,
     pub(crate) right: &'a dyn Fn() -> Right,
     /// The host may be unable to end a turn, so the actor must be able to answer in its place.
     pub(crate) answers_early: bool,
-    /// Returns true if the turn of a request may begin before earlier ones are stored, and the next before itself.
-    pub(crate) overlaps: fn(&Request) -> bool,
+    /// The turns of calls may overlap, as those of messages do.
+    pub(crate) overlap_saves: bool,
     pub(crate) actions: Actions<O, T>,
 }
 
@@ -45,7 +47,7 @@ pub(crate) type Actions<O, T> = SmallVec<[Action<O, T>; 2]>;
 
 /// An entry of a mailbox.
 pub(crate) enum Entry<T> {
-    Request(Request),
+    Request(Request, Purpose),
     Ticket(Box<Ticket<T>>),
     /// The timer of a method is due.
     Tick(Text),
@@ -55,14 +57,23 @@ impl<T> Entry<T> {
     /// Returns the turns that wait for this entry.
     pub(crate) fn chain(&self) -> &str {
         match self {
-            Self::Request(request) => &request.envelope().chain,
+            Self::Request(request, _) => &request.envelope().chain,
             Self::Ticket(ticket) => &ticket.chain,
             Self::Tick(_) => "",
         }
     }
 
-    pub(super) fn request(&self) -> Option<&Request> {
-        if let Self::Request(request) = self { Some(request) } else { None }
+    pub(crate) fn request(&self) -> Option<&Request> {
+        if let Self::Request(request, _) = self { Some(request) } else { None }
+    }
+
+    pub(crate) fn purpose(&self) -> Option<&Purpose> {
+        if let Self::Request(_, purpose) = self { Some(purpose) } else { None }
+    }
+
+    /// Returns true for a message or a job.
+    pub(crate) fn is_stored(&self) -> bool {
+        matches!(self, Self::Request(_, Purpose::Stored(_)))
     }
 
     pub(super) fn is_tick(&self) -> bool {
@@ -74,6 +85,7 @@ impl<T> Entry<T> {
 pub(crate) struct Ticket<T> {
     pub(crate) claim: Claim,
     pub(crate) chain: Text,
+    pub(crate) is_of_job: bool,
     pub(crate) method: T,
 }
 
@@ -87,8 +99,8 @@ pub(crate) struct Claim {
 }
 
 /// A unit of work for a host.
-pub(crate) struct Step<O, T> {
-    /// Names the step in its events. For an interleaved method, the [number](Origin::number) of its object.
+pub(crate) struct Task<O, T> {
+    /// Names the task in its events. For an interleaved method, the [number](Origin::number) of its object.
     pub(crate) number: u64,
     pub(crate) duty: Duty<T>,
     pub(crate) object: Option<O>,
@@ -98,8 +110,8 @@ pub(crate) struct Step<O, T> {
 
 pub(crate) enum Duty<T> {
     Start(Box<RequestScope>),
-    Turn(Request),
-    Interleaved(Request),
+    Turn(Request, Purpose),
+    Interleaved(Request, Purpose),
     /// The turn of an interleaved method. It is a loan if the method's object is not the actor's.
     Granted {
         ticket: Box<Ticket<T>>,
@@ -109,12 +121,19 @@ pub(crate) enum Duty<T> {
     End(EndReason),
 }
 
-/// What a step that has succeeded leaves to store.
+/// What a task that has succeeded leaves to store.
 #[derive(Default)]
 pub(crate) struct Success {
     /// `None` if the state has not changed.
     pub(crate) state: Option<StoredState>,
     pub(crate) changes: TurnChanges,
+}
+
+impl Success {
+    /// Gives a state the schema of its type.
+    pub(crate) fn new(policy: &Policy, state: Option<Bytes>, changes: TurnChanges) -> Self {
+        Self { state: state.map(|data| policy.state(data)), changes }
+    }
 }
 
 /// A turn that did not succeed.
@@ -146,6 +165,7 @@ impl Failure {
         self.is_refusal
             && self.error.kind() == quark_core::ErrorKind::HandlerFailed
             && self.error.inner().is_none()
+            && self.error.retry_advice().is_none()
     }
 }
 
@@ -158,7 +178,7 @@ pub(crate) struct Luggage {
 
 /// Something to do after an event, in order and without the actor's lock.
 pub(crate) enum Action<O, T> {
-    Run(Step<O, T>),
+    Run(Task<O, T>),
     Answer(Answer, Result<bool>),
     /// Anything that is not part of an ordinary turn; boxed, because actions are moved several times.
     Rare(Box<RareAction<O, T>>),
@@ -180,7 +200,7 @@ pub(crate) enum RareAction<O, T> {
     Concede(Text),
     /// The object with this number has ended before its interleaved methods.
     Orphaned(u64),
-    /// A step was given up although it still runs (1), or such a step has ended (-1).
+    /// A task was given up although it still runs (1), or such a task has ended (-1).
     Stuck(isize),
     /// A turn has failed, which concerns the supervisor.
     Failed(Error),
@@ -200,8 +220,8 @@ pub(crate) enum Report {
 }
 
 impl<O, T> Context<'_, O, T> {
-    /// Returns true if the event has begun a step.
-    pub(crate) fn has_step(&self) -> bool {
+    /// Returns true if the event has begun a task.
+    pub(crate) fn has_task(&self) -> bool {
         self.actions.iter().any(|action| matches!(action, Action::Run(_)))
     }
 

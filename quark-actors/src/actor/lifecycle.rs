@@ -53,9 +53,9 @@ pub(crate) enum TurnEnd {
     },
 }
 
-/// The next step of the lifecycle.
+/// The next task of the lifecycle.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum LifecycleStep<R> {
+pub(crate) enum Next<R> {
     Start,
     Turn(R),
     Interleaved(R),
@@ -158,6 +158,10 @@ impl<R> ActorLifecycle<R> {
         self.queue.iter()
     }
 
+    pub(crate) fn first(&self) -> Option<&R> {
+        self.interleaved_queue.front().or(self.queue.front())
+    }
+
     /// Returns true if a request that matches waits, for a turn or to run beside turns.
     pub(crate) fn has_waiting(&self, matches: impl Fn(&R) -> bool) -> bool {
         self.interleaved_queue.iter().chain(&self.queue).any(matches)
@@ -171,31 +175,31 @@ impl<R> ActorLifecycle<R> {
             .collect()
     }
 
-    /// Returns the next step, for the caller to execute. After each change, call it until it returns `None`. An actor
+    /// Returns the next task, for the caller to execute. After each change, call it until it returns `None`. An actor
     /// that `restarts` begins without a request. `may_go_on` is asked before the turn of a request and, with `None`, before an end.
     pub(crate) fn next(
         &mut self,
         restarts: bool,
         may_start: impl FnOnce() -> bool,
         may_go_on: impl FnOnce(Option<&R>) -> bool,
-    ) -> Option<LifecycleStep<R>> {
+    ) -> Option<Next<R>> {
         match self.phase {
             Phase::Absent if (restarts || self.waiting() > 0) && may_start() => {
                 self.phase = Phase::Starting;
-                Some(LifecycleStep::Start)
+                Some(Next::Start)
             }
             Phase::Idle | Phase::Turn if !self.interleaved_queue.is_empty() && self.end.is_none() => {
                 self.interleaved += 1;
-                pop(&mut self.interleaved_queue).map(LifecycleStep::Interleaved)
+                pop(&mut self.interleaved_queue).map(Next::Interleaved)
             }
             Phase::Idle if may_go_on(self.queue.front().filter(|_| self.end.is_none())) => {
                 if let Some(reason) = self.end {
                     self.phase = Phase::Ending;
-                    return Some(LifecycleStep::End(reason));
+                    return Some(Next::End(reason));
                 }
                 let request = pop(&mut self.queue)?;
                 self.phase = Phase::Turn;
-                Some(LifecycleStep::Turn(request))
+                Some(Next::Turn(request))
             }
             _ => None,
         }
@@ -333,16 +337,16 @@ mod tests {
 
     const NOW: Duration = Duration::from_secs(100);
 
-    fn steps(lifecycle: &mut ActorLifecycle<u32>) -> Vec<LifecycleStep<u32>> {
+    fn tasks(lifecycle: &mut ActorLifecycle<u32>) -> Vec<Next<u32>> {
         std::iter::from_fn(|| lifecycle.next(false, || true, |_| true)).collect()
     }
 
     fn alive() -> ActorLifecycle<u32> {
         let mut lifecycle = ActorLifecycle::default();
         lifecycle.push(1);
-        assert_eq!(steps(&mut lifecycle), [LifecycleStep::Start]);
+        assert_eq!(tasks(&mut lifecycle), [Next::Start]);
         lifecycle.started();
-        assert_eq!(steps(&mut lifecycle), [LifecycleStep::Turn(1)]);
+        assert_eq!(tasks(&mut lifecycle), [Next::Turn(1)]);
         lifecycle
     }
 
@@ -351,9 +355,9 @@ mod tests {
         let mut lifecycle = alive();
         lifecycle.push(2);
         lifecycle.push_interleaved(3);
-        assert_eq!(steps(&mut lifecycle), [LifecycleStep::Interleaved(3)]);
+        assert_eq!(tasks(&mut lifecycle), [Next::Interleaved(3)]);
         lifecycle.turn_ended(TurnEnd::Done, OnFailure::Resume, NOW);
-        assert_eq!(steps(&mut lifecycle), [LifecycleStep::Turn(2)]);
+        assert_eq!(tasks(&mut lifecycle), [Next::Turn(2)]);
     }
 
     #[test]
@@ -362,16 +366,16 @@ mod tests {
         lifecycle.push(2);
         lifecycle.end(EndReason::Moved);
         lifecycle.end(EndReason::Idle);
-        assert_eq!(steps(&mut lifecycle), []);
+        assert_eq!(tasks(&mut lifecycle), []);
         lifecycle.turn_ended(TurnEnd::Done, OnFailure::Resume, NOW);
-        assert_eq!(steps(&mut lifecycle), [LifecycleStep::End(EndReason::Moved)]);
+        assert_eq!(tasks(&mut lifecycle), [Next::End(EndReason::Moved)]);
         assert!(lifecycle.ended());
-        assert_eq!(steps(&mut lifecycle), [LifecycleStep::Start]);
+        assert_eq!(tasks(&mut lifecycle), [Next::Start]);
         lifecycle.started();
-        assert_eq!(steps(&mut lifecycle), [LifecycleStep::Turn(2)]);
+        assert_eq!(tasks(&mut lifecycle), [Next::Turn(2)]);
         lifecycle.end(EndReason::Moved);
         lifecycle.turn_ended(TurnEnd::Failed { changed: true }, OnFailure::Resume, NOW);
-        assert_eq!(steps(&mut lifecycle), [LifecycleStep::End(EndReason::Failed)]);
+        assert_eq!(tasks(&mut lifecycle), [Next::End(EndReason::Failed)]);
         assert!(lifecycle.ended(), "it moves all the same");
     }
 
@@ -387,7 +391,7 @@ mod tests {
             lifecycle.push(2);
             let left = lifecycle.turn_ended(TurnEnd::Failed { changed }, policy, NOW);
             assert_eq!(left.len(), refused, "{policy:?}");
-            assert_eq!(steps(&mut lifecycle)[0] == LifecycleStep::End(EndReason::Failed), ends, "{policy:?}");
+            assert_eq!(tasks(&mut lifecycle)[0] == Next::End(EndReason::Failed), ends, "{policy:?}");
         }
     }
 
@@ -395,7 +399,7 @@ mod tests {
     fn a_failed_start_refuses_all_queued_requests_and_backs_off() {
         let mut lifecycle = ActorLifecycle::default();
         lifecycle.push(1);
-        assert_eq!(steps(&mut lifecycle), [LifecycleStep::Start]);
+        assert_eq!(tasks(&mut lifecycle), [Next::Start]);
         lifecycle.push_interleaved(2);
         assert_eq!(lifecycle.start_failed(NOW, false), [2, 1]);
         assert!(lifecycle.is_paused(NOW) && !lifecycle.is_paused(NOW + Duration::from_millis(100)));
@@ -428,14 +432,14 @@ mod tests {
                     (9, _) => lifecycle.end(EndReason::Moved),
                     _ => {}
                 }
-                for step in steps(&mut lifecycle) {
-                    match step {
-                        LifecycleStep::Turn(request) => {
+                for task in tasks(&mut lifecycle) {
+                    match task {
+                        Next::Turn(request) => {
                             prop_assert_eq!(running.replace(request), None);
                             turns.push(request);
                         }
-                        LifecycleStep::Interleaved(request) => { lifecycle.interleaved_ended(); ended.push(request); }
-                        LifecycleStep::Start | LifecycleStep::End(_) => prop_assert_eq!(running, None),
+                        Next::Interleaved(request) => { lifecycle.interleaved_ended(); ended.push(request); }
+                        Next::Start | Next::End(_) => prop_assert_eq!(running, None),
                     }
                 }
             }

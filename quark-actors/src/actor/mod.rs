@@ -2,27 +2,27 @@
 //!
 //! These rules hold for every host language.
 //!
-//! 1. **Steps.** One step runs at a time: a start, a turn or an end. Its host reports a success or a failure; the actor decides
-//!    what is stored, who is answered, and whether the object ends. Reports of a step that was given up change nothing.
-//! 2. **Time.** A step that outlasts its timeout has failed. It is cancelled if its host can do that; otherwise, or if it does not
+//! 1. **Tasks.** One task runs at a time: a start, a turn or an end. Its host reports a success or a failure; the actor decides
+//!    what is stored, who is answered, and whether the object ends. Reports of a task that was given up change nothing.
+//! 2. **Time.** A task that outlasts its timeout has failed. It is cancelled if its host can do that; otherwise, or if it does not
 //!    end then, it is given up together with its object.
 //! 3. **Failures** concern their own caller alone, unless `on_failure` says otherwise. An object whose state differs from the
 //!    stored one ends. Its timers stay, and start the next one.
 //! 4. **Turns belong to the actor.** An interleaved method whose object has ended gets its turns as *loans*: it is given the stored
 //!    state, and the present object ends if that comes back changed. After a deletion it gets none.
-//! 5. **Chains.** A request that would wait for a step which waits for it is refused. A step waits for nothing once its host has
+//! 5. **Chains.** A request that would wait for a task which waits for it is refused. A task waits for nothing once its host has
 //!    reported.
 //! 6. **Operations.** The turn of a message or of a call with a key has one commit, also for a refusal. The failure of a message or
 //!    a job refuses no call.
 //! 7. **Overlap.** The turn of a message, and with `overlap_saves` that of a call, may begin while earlier ones are in the
-//!    [`Pipeline`], and ends by joining them, unless it changes timers or ends its object. Any other step waits until they are
+//!    [`Pipeline`], and ends by joining them, unless it changes timers or ends its object. Any other task waits until they are
 //!    stored. If they are not, the object ends.
 
 mod events;
 mod lifecycle;
 mod restart_backoff;
-mod step;
 mod survivors;
+mod task;
 mod timers;
 mod view;
 
@@ -30,25 +30,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quark_core::host::{self, RequestScope, Turn};
-use quark_core::{Error, ErrorKind, Request, Result, Text};
+use quark_core::{Delivered, Error, ErrorKind, Request, Result, Text};
 
 pub use self::events::Failure;
 pub(crate) use self::events::{
-    Action, Actions, Answer, Cancel, Claim, Context, Duty, Entry, Luggage, RareAction, Report, Right, Step,
-    Success, Ticket,
+    Action, Actions, Answer, Cancel, Claim, Context, Duty, Entry, Luggage, RareAction, Report, Right,
+    Success, Task, Ticket,
 };
 pub use self::lifecycle::EndReason;
-use self::lifecycle::{ActorLifecycle, LifecycleStep, Phase, TurnEnd};
-use self::step::{RunningStep, Verdict};
+use self::lifecycle::{ActorLifecycle, Next, Phase, TurnEnd};
 pub(crate) use self::survivors::Origin;
 use self::survivors::Survivors;
+use self::task::{RunningTask, Verdict};
 use self::timers::Timers;
 pub(crate) use self::view::{Agenda, Description};
-use crate::operation::OperationKind;
+use crate::operation::{OperationKind, Purpose};
 use crate::options::OnFailure;
-use crate::persist::{self, Change, Finding, NewState, Pipeline, RecordWriter, StoredState, Task};
+use crate::persist::{self, Change, Finding, NewState, Pipeline, RecordWriter, StoredState, WriterTask};
+use crate::reminder::RunningReminder;
 use crate::rows::Rows;
-use crate::schedule::RunningReminder;
 use crate::shelves::{Index, ItemChanges};
 use crate::storage::Reminder;
 use crate::storage::commit::{Found, Outcome};
@@ -65,10 +65,10 @@ pub(crate) struct Actor<O, T> {
     pipeline: Pipeline<Waiting<O>>,
     writer: RecordWriter<Waiting<O>>,
     object: Option<O>,
-    /// The number of the step that has started the object.
+    /// The number of the task that has started the object.
     origin: u64,
-    /// The running step, or the last one.
-    step: RunningStep,
+    /// The running task, or the last one.
+    task: RunningTask,
     kind: TurnKind,
     /// What the running turn belongs to, unless that is a reminder.
     operation: Option<OperationKind>,
@@ -80,6 +80,8 @@ pub(crate) struct Actor<O, T> {
     after_first_turn: Option<Then>,
     /// A loan has changed the state behind the object's back.
     is_outdated: bool,
+    /// The commit that deletes the actor is in doubt. Its interleaved methods must not write into the next generation.
+    may_be_deleted: bool,
     awaits_right: bool,
     /// The clock has caused work that is not done yet.
     is_woken: bool,
@@ -106,7 +108,7 @@ enum TurnKind {
     Reminder(Box<RunningReminder>),
 }
 
-/// What goes on when the writer has done a task. All but the last three belong to the step with this number.
+/// What goes on when the writer has done a task. All but the last three belong to the task with this number.
 enum Waiting<O> {
     Opened(u64, Box<RequestScope>),
     Started(u64, O, Box<TurnChanges>),
@@ -120,11 +122,11 @@ enum Waiting<O> {
     Nothing,
 }
 
-/// The state of a running step, for the watchdog.
+/// The state of a running task, for the watchdog.
 pub(crate) struct Inspection {
     pub(crate) number: u64,
     pub(crate) took: Duration,
-    /// A request or a move waits for the step.
+    /// A request or a move waits for the task.
     pub(crate) is_awaited: bool,
     /// The time until the actor must be inspected again.
     pub(crate) slack: Duration,
@@ -139,7 +141,7 @@ impl<O, T> Default for Actor<O, T> {
             writer: RecordWriter::default(),
             object: None,
             origin: 0,
-            step: RunningStep::default(),
+            task: RunningTask::default(),
             kind: TurnKind::Call,
             operation: None,
             activated_at: Duration::ZERO,
@@ -147,6 +149,7 @@ impl<O, T> Default for Actor<O, T> {
             idle_check: Duration::ZERO,
             after_first_turn: None,
             is_outdated: false,
+            may_be_deleted: false,
             awaits_right: false,
             is_woken: false,
             extras: None,
@@ -162,16 +165,19 @@ impl<O: Clone, T> Actor<O, T> {
         &mut self,
         cx: &mut Context<'_, O, T>,
         request: Request,
+        purpose: Purpose,
         is_interleaved: bool,
-        is_guest: fn(&Request) -> bool,
     ) {
         let (bytes, mut waiting) = (request.payload().len(), self.lifecycle.waiting());
         let is_over = |waiting, taken| {
             waiting >= cx.options.mailbox || (waiting > 0 && taken + bytes > cx.options.mailbox_bytes)
         };
-        let is_full = is_over(waiting, self.waiting_bytes) && !is_guest(&request) && {
-            let guests =
-                self.lifecycle.queue().filter_map(Entry::request).filter(|request| is_guest(request));
+        let is_full = is_over(waiting, self.waiting_bytes) && !purpose.is_guest() && {
+            let guests = self
+                .lifecycle
+                .queue()
+                .filter(|entry| entry.purpose().is_some_and(Purpose::is_guest))
+                .filter_map(Entry::request);
             let (count, size) =
                 guests.fold((0, 0), |(count, size), guest| (count + 1, size + guest.payload().len()));
             waiting -= count;
@@ -184,13 +190,13 @@ impl<O: Clone, T> Actor<O, T> {
             is_full.then(|| Error::new(ErrorKind::Overloaded, message()))
         });
         if let Some(error) = problem {
-            return cx.refuse(vec![Entry::Request(request)], |_| error);
+            return cx.refuse(vec![Entry::Request(request, purpose)], |_| error);
         }
         self.waiting_bytes += bytes;
         if is_interleaved {
-            self.lifecycle.push_interleaved(Entry::Request(request));
+            self.lifecycle.push_interleaved(Entry::Request(request, purpose));
         } else {
-            self.lifecycle.push(Entry::Request(request));
+            self.lifecycle.push(Entry::Request(request, purpose));
         }
     }
 
@@ -204,7 +210,7 @@ impl<O: Clone, T> Actor<O, T> {
     }
 
     /// # Errors
-    /// `ACTIVATION_FAILED` during a pause; `REENTRANT` if a step of this actor is in the chain.
+    /// `ACTIVATION_FAILED` during a pause; `REENTRANT` if a task of this actor is in the chain.
     fn admit(&self, cx: &Context<'_, O, T>, chain: &str) -> Result<()> {
         if self.lifecycle.is_paused(cx.now) {
             return Err(pause_error(cx));
@@ -214,7 +220,7 @@ impl<O: Clone, T> Actor<O, T> {
         }
         let own = self.turn(cx);
         let is_this = |turn: &Turn| turn.actor_type == own.actor_type && turn.actor_id == own.actor_id;
-        if self.step.is_with_host() {
+        if self.task.is_with_host() {
             let turns: Vec<_> = Turn::parse_chain(chain).skip_while(|turn| *turn != own).collect();
             if !turns.is_empty() {
                 return Err(cycle(turns.iter().chain([&own])));
@@ -233,7 +239,7 @@ impl<O: Clone, T> Actor<O, T> {
     /// `ACTIVATION_FAILED` if the actor is known to have deleted itself since the object with this number began.
     pub(crate) fn check_life(&self, cx: &Context<'_, O, T>, origin: u64) -> Result<()> {
         let is_deleted = self.survivors().is_some_and(|survivors| survivors.is_deleted(origin))
-            || origin == self.origin && self.lifecycle.is_deleted();
+            || origin == self.origin && (self.lifecycle.is_deleted() || self.may_be_deleted);
         if is_deleted { Err(deleted_error(cx)) } else { Ok(()) }
     }
 
@@ -247,7 +253,7 @@ impl<O: Clone, T> Actor<O, T> {
     fn unqueued(&mut self, entries: Vec<Entry<T>>) -> Vec<Entry<T>> {
         for entry in &entries {
             match entry {
-                Entry::Request(request) => self.waiting_bytes -= request.payload().len(),
+                Entry::Request(request, _) => self.waiting_bytes -= request.payload().len(),
                 Entry::Tick(method) => drop(self.extras().timers.unqueue(method)),
                 Entry::Ticket(_) => {}
             }
@@ -255,7 +261,7 @@ impl<O: Clone, T> Actor<O, T> {
         entries
     }
 
-    // ---- Beginning steps -----------------------------------------------------------------------------------------
+    // ---- Beginning tasks -----------------------------------------------------------------------------------------
 
     /// Does all that the last event has made possible. Must follow each event.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_, O, T>) {
@@ -270,19 +276,22 @@ impl<O: Clone, T> Actor<O, T> {
             };
             let may_go_on = |entry: Option<&Entry<T>>| {
                 self.pipeline.is_drained()
-                    || self.pipeline.has_room() && entry.and_then(Entry::request).is_some_and(cx.overlaps)
+                    || self.pipeline.has_room()
+                        && entry
+                            .and_then(Entry::purpose)
+                            .is_some_and(|purpose| purpose.overlaps(cx.overlap_saves))
             };
             match self.lifecycle.next(restarts, may_start, may_go_on) {
                 None => break,
-                Some(LifecycleStep::Start) => self.begin_start(cx, right),
-                Some(LifecycleStep::Turn(entry)) => self.begin_turn(cx, entry),
-                Some(LifecycleStep::End(reason)) => self.begin_end(cx, reason),
-                Some(LifecycleStep::Interleaved(Entry::Request(mut request))) => {
+                Some(Next::Start) => self.begin_start(cx, right),
+                Some(Next::Turn(entry)) => self.begin_turn(cx, entry),
+                Some(Next::End(reason)) => self.begin_end(cx, reason),
+                Some(Next::Interleaved(Entry::Request(mut request, purpose))) => {
                     host::set_turn(&mut request, 0);
                     self.waiting_bytes -= request.payload().len();
-                    self.run(cx, self.origin, Duty::Interleaved(request));
+                    self.run(cx, self.origin, Duty::Interleaved(request, purpose));
                 }
-                Some(LifecycleStep::Interleaved(_)) => {}
+                Some(Next::Interleaved(_)) => {}
             }
         }
         let is_held_back = self.lifecycle.phase() == Phase::Absent && self.lifecycle.waiting() > 0;
@@ -302,45 +311,47 @@ impl<O: Clone, T> Actor<O, T> {
         !std::mem::replace(&mut self.awaits_right, true)
     }
 
-    fn new_step(&mut self, cx: &Context<'_, O, T>) -> u64 {
-        (self.step, self.kind, self.operation) = (RunningStep::begin(cx.elapsed), TurnKind::Call, None);
-        self.step.number()
+    fn new_task(&mut self, cx: &Context<'_, O, T>) -> u64 {
+        (self.task, self.kind, self.operation) = (RunningTask::begin(cx.elapsed), TurnKind::Call, None);
+        self.task.number()
     }
 
     fn run(&mut self, cx: &mut Context<'_, O, T>, number: u64, mut duty: Duty<T>) {
         match &mut duty {
-            Duty::Interleaved(_) => {}
-            Duty::Turn(request) if cx.answers_early => {
-                self.step.hand_to_host(cx.elapsed, host::share_answer(request));
+            Duty::Interleaved(..) => {}
+            Duty::Turn(request, _) if cx.answers_early => {
+                self.task.hand_to_host(cx.elapsed, host::share_answer(request));
             }
-            _ => self.step.hand_to_host(cx.elapsed, None),
+            _ => self.task.hand_to_host(cx.elapsed, None),
         }
-        let state = if matches!(duty, Duty::Turn(_)) { self.newest_state() } else { self.state() };
-        cx.actions.push(Action::Run(Step { number, duty, object: self.object.clone(), state }));
+        let state = if matches!(duty, Duty::Turn(..)) { self.newest_state() } else { self.state() };
+        cx.actions.push(Action::Run(Task { number, duty, object: self.object.clone(), state }));
     }
 
     fn begin_start(&mut self, cx: &mut Context<'_, O, T>, right: Right) {
-        (self.origin, self.is_outdated) = (self.new_step(cx), false);
+        (self.origin, self.is_outdated) = (self.new_task(cx), false);
         let first = self.lifecycle.queue().find_map(Entry::request);
         let scope = Box::new(RequestScope::of_hook(first, self.turn(cx)));
-        let task = Task::Open { is_contested: right == Right::Contested };
+        let task = WriterTask::Open { is_contested: right == Right::Contested };
         self.write(cx, task, Waiting::Opened(self.origin, scope));
     }
 
     fn begin_turn(&mut self, cx: &mut Context<'_, O, T>, entry: Entry<T>) {
-        let number = self.new_step(cx);
+        let number = self.new_task(cx);
         match entry {
-            Entry::Request(mut request) => {
+            Entry::Request(mut request, purpose) => {
                 self.waiting_bytes -= request.payload().len();
                 host::set_turn(&mut request, number);
-                self.step.set_method(&request.envelope().method_name);
-                if (cx.overlaps)(&request) {
+                self.task.set_method(&request.envelope().method_name);
+                self.operation = purpose.kind();
+                if purpose.overlaps(cx.overlap_saves) {
                     self.kind = TurnKind::Overlapping;
                 }
-                self.run(cx, number, Duty::Turn(request));
+                self.run(cx, number, Duty::Turn(request, purpose));
             }
             Entry::Ticket(ticket) => {
-                self.step.set_method(&Text::const_new(view::INTERLEAVED_TURN));
+                self.task.set_method(&Text::const_new(view::INTERLEAVED_TURN));
+                self.operation = ticket.is_of_job.then_some(OperationKind::Job);
                 let is_loan = ticket.claim.origin != self.origin;
                 match if is_loan { self.lend(cx, number, ticket.claim) } else { Ok(()) } {
                     Ok(()) => self.run(cx, number, Duty::Granted { ticket, is_loan }),
@@ -352,7 +363,7 @@ impl<O: Clone, T> Actor<O, T> {
             }
             Entry::Tick(method) => {
                 self.kind = TurnKind::Tick;
-                self.step.set_method(&method);
+                self.task.set_method(&method);
                 if self.extras().timers.unqueue(&method) {
                     self.run(cx, number, Duty::Tick(method));
                 } else {
@@ -372,7 +383,7 @@ impl<O: Clone, T> Actor<O, T> {
         if claim.has_state && self.writer.state().is_none() {
             return Err(deleted_error(cx));
         }
-        if self.step.number() == number {
+        if self.task.number() == number {
             self.kind = TurnKind::Loan;
         }
         self.extras().survivors.remember(Origin { number: claim.origin, is_deleted: false }, cx.now);
@@ -382,26 +393,27 @@ impl<O: Clone, T> Actor<O, T> {
     /// Makes the running turn the call of a reminder, which is then rescheduled or deleted with its commit.
     pub(crate) fn call_reminder(&mut self, number: u64, reminder: RunningReminder) {
         if self.is_with_host(number) {
-            self.step.set_method(&reminder.call().0);
+            self.task.set_method(&reminder.call().0);
             self.kind = TurnKind::Reminder(Box::new(reminder));
         }
     }
 
-    /// Records what the running turn belongs to.
-    pub(crate) fn set_operation(&mut self, number: u64, kind: OperationKind) {
-        if self.is_with_host(number) {
-            self.operation = Some(kind);
+    /// Keeps the crash that was counted in advance for the running reminder, whose method ends its process.
+    pub(crate) fn count_crash(&mut self, number: u64) {
+        if let (true, TurnKind::Reminder(reminder)) = (self.is_with_host(number), &mut self.kind) {
+            reminder.count_crash();
         }
     }
 
     fn begin_end(&mut self, cx: &mut Context<'_, O, T>, reason: EndReason) {
-        let number = self.new_step(cx);
+        let number = self.new_task(cx);
         cx.report(Report::Ended(reason));
         if reason != EndReason::Failed || self.lifecycle.leaves() {
             self.cancel_timers();
         }
-        self.orphan_methods(cx, reason == EndReason::Deleted);
-        self.write(cx, Task::Settle, Waiting::Settled(number, reason));
+        let is_deleted = std::mem::take(&mut self.may_be_deleted) || reason == EndReason::Deleted;
+        self.orphan_methods(cx, is_deleted);
+        self.write(cx, WriterTask::Settle, Waiting::Settled(number, reason));
     }
 
     /// Lets the running interleaved methods go on without their object.
@@ -419,13 +431,13 @@ impl<O: Clone, T> Actor<O, T> {
 
     // ---- Reports of hosts ----------------------------------------------------------------------------------------
 
-    /// Sets the function that cancels a step. It is called at once if the step has failed already.
+    /// Sets the function that cancels a task. It is called at once if the task has failed already.
     pub(crate) fn set_cancel(&mut self, cx: &mut Context<'_, O, T>, number: u64, cancel: Cancel) {
-        let due = if self.step.number() == number { self.step.set_cancel(cancel) } else { Some(cancel) };
+        let due = if self.task.number() == number { self.task.set_cancel(cancel) } else { Some(cancel) };
         due.into_iter().for_each(|cancel| cx.ask(RareAction::Cancel(cancel)));
     }
 
-    /// Stores the changes of a step that goes on.
+    /// Stores the changes of a task that goes on.
     pub(crate) fn save(
         &mut self,
         cx: &mut Context<'_, O, T>,
@@ -440,7 +452,7 @@ impl<O: Clone, T> Actor<O, T> {
         if let TurnKind::Reminder(reminder) = &mut self.kind {
             reminder.see(&change.reminders);
         }
-        self.write(cx, Task::Save(change), Waiting::Saved(number, answer));
+        self.write(cx, WriterTask::Save(change), Waiting::Saved(number, answer));
     }
 
     /// Replaces a reminder before its call. Answers false if its time has changed meanwhile.
@@ -452,7 +464,7 @@ impl<O: Clone, T> Actor<O, T> {
         answer: Answer,
     ) {
         if self.is_with_host(number) {
-            self.write(cx, Task::Amend(Box::new(reminder)), Waiting::Answer(answer));
+            self.write(cx, WriterTask::Amend(Box::new(reminder)), Waiting::Answer(answer));
         } else {
             cx.actions.push(Action::Answer(answer, Ok(false)));
         }
@@ -469,9 +481,9 @@ impl<O: Clone, T> Actor<O, T> {
             cx.ask(RareAction::Drop(object));
             return drop(self.failed(cx, number, Failure::new(error, true)));
         }
-        self.step.take_back();
+        self.task.take_back();
         let change = self.change(success.state, success.changes.take_stored());
-        self.write(cx, Task::Save(change), Waiting::Started(number, object, Box::new(success.changes)));
+        self.write(cx, WriterTask::Save(change), Waiting::Started(number, object, Box::new(success.changes)));
     }
 
     /// Ends a turn or an end that has succeeded. `answer` gets the result of the commit.
@@ -480,7 +492,7 @@ impl<O: Clone, T> Actor<O, T> {
         if let Err(error) = self.check_in_time(cx, number) {
             return self.done_too_late(cx, number, Failure::new(error, state.is_some()), answer);
         }
-        self.step.take_back();
+        self.task.take_back();
         if self.lifecycle.phase() == Phase::Ending {
             let state = state.filter(|state| !self.is_outdated || Some(state) != self.writer.state());
             let mut change = self.change(state, changes);
@@ -502,7 +514,7 @@ impl<O: Clone, T> Actor<O, T> {
             self.pipeline.add(&self.writer, change, Waiting::Answer(answer));
             return self.turn_over(cx, TurnEnd::Done, None);
         }
-        self.write(cx, Task::EndTurn(change), Waiting::TurnEnded(number, answer, then, timers));
+        self.write(cx, WriterTask::EndTurn(change), Waiting::TurnEnded(number, answer, then, timers));
     }
 
     /// Ends a turn that stores only `rows`: a refusal, or an answer that was remembered. `changed` as in a [`Failure`].
@@ -517,13 +529,13 @@ impl<O: Clone, T> Actor<O, T> {
         if let Err(error) = self.check_in_time(cx, number) {
             return self.done_too_late(cx, number, Failure::new(error, changed), answer);
         }
-        self.step.take_back();
+        self.task.take_back();
         let change = Change { rows, ..Change::default() };
         if !changed && self.may_end_ahead(cx, &change) {
             self.pipeline.add(&self.writer, change, Waiting::Answer(answer));
             return self.turn_over(cx, TurnEnd::Refused { changed }, None);
         }
-        self.write(cx, Task::EndTurn(change), Waiting::Refused { number, answer, changed });
+        self.write(cx, WriterTask::EndTurn(change), Waiting::Refused { number, answer, changed });
     }
 
     fn may_end_ahead(&self, cx: &Context<'_, O, T>, change: &Change) -> bool {
@@ -545,19 +557,19 @@ impl<O: Clone, T> Actor<O, T> {
         cx.actions.insert(at, Action::Answer(answer, Err(error)));
     }
 
-    /// Ends a step that has not succeeded. Returns the error for its caller.
+    /// Ends a task that has not succeeded. Returns the error for its caller.
     pub(crate) fn failed(&mut self, cx: &mut Context<'_, O, T>, number: u64, mut failure: Failure) -> Error {
         if let Err(error) = self.check_in_time(cx, number) {
             if !self.is_with_host(number) {
                 cx.ask(RareAction::Stuck(-1));
                 return error;
             }
-            if !self.step.was_interrupted() {
+            if !self.task.was_interrupted() {
                 cx.report(Report::TimedOut(error.clone()));
             }
             (failure.error, failure.is_refusal) = (error, false);
         }
-        self.step.take_back();
+        self.task.take_back();
         // A loan runs on another object.
         let changed = failure.changed && !matches!(self.kind, TurnKind::Loan);
         match self.lifecycle.phase() {
@@ -575,8 +587,19 @@ impl<O: Clone, T> Actor<O, T> {
     /// Ends a turn in which nothing has run.
     pub(crate) fn skip(&mut self, cx: &mut Context<'_, O, T>, number: u64) {
         if self.is_with_host(number) {
-            self.step.take_back();
+            self.task.take_back();
             self.turn_over(cx, TurnEnd::Refused { changed: false }, None);
+        } else {
+            cx.ask(RareAction::Stuck(-1));
+        }
+    }
+
+    /// Ends a start for which nothing waits any more, before its host has had it.
+    pub(crate) fn skip_start(&mut self, cx: &mut Context<'_, O, T>, number: u64) {
+        if self.is_with_host(number) {
+            self.task.take_back();
+            self.drop_object(cx);
+            self.write(cx, WriterTask::Close(Change::default()), Waiting::Nothing);
         } else {
             cx.ask(RareAction::Stuck(-1));
         }
@@ -592,14 +615,14 @@ impl<O: Clone, T> Actor<O, T> {
     }
 
     /// # Errors
-    /// `HANDLER_FAILED` if the step was given up, or has outlasted its timeout.
+    /// `HANDLER_FAILED` if the task was given up, or has outlasted its timeout.
     fn check_in_time(&self, cx: &Context<'_, O, T>, number: u64) -> Result<()> {
         if !self.is_with_host(number) {
             return Err(
                 cx.error(ErrorKind::HandlerFailed, "took too long and was given up; nothing is stored")
             );
         }
-        let is_late = self.step.is_late(cx.elapsed, self.step_limit(cx).1);
+        let is_late = self.task.is_late(cx.elapsed, self.task_limit(cx).1);
         if is_late { Err(self.timeout_error(cx)) } else { Ok(()) }
     }
 
@@ -622,7 +645,7 @@ impl<O: Clone, T> Actor<O, T> {
             _ => return Ok(()),
         };
         let message = format!("save() is not possible in {what}, which is stored once, at its end");
-        Err(Error::new(ErrorKind::InvalidArgument, message).with_delivered(quark_core::Delivered::Yes))
+        Err(Error::new(ErrorKind::InvalidArgument, message).with_delivered(Delivered::Yes))
     }
 
     fn change(&mut self, state: Option<StoredState>, changes: TurnChanges) -> Change {
@@ -640,9 +663,9 @@ impl<O: Clone, T> Actor<O, T> {
         }
     }
 
-    // ---- Ending steps --------------------------------------------------------------------------------------------
+    // ---- Ending tasks --------------------------------------------------------------------------------------------
 
-    fn write(&mut self, cx: &mut Context<'_, O, T>, task: Task, waiting: Waiting<O>) {
+    fn write(&mut self, cx: &mut Context<'_, O, T>, task: WriterTask, waiting: Waiting<O>) {
         if let Some((waiting, result)) = self.pipeline.write(&cx.record, &mut self.writer, task, waiting) {
             self.written(cx, waiting, result);
         }
@@ -652,8 +675,8 @@ impl<O: Clone, T> Actor<O, T> {
         let (has_changes, deletes) = (!change.is_empty(), matches!(change.state, NewState::Deleted));
         self.write(
             cx,
-            Task::Close(change),
-            Waiting::Closed { number: self.step.number(), has_changes, deletes },
+            WriterTask::Close(change),
+            Waiting::Closed { number: self.task.number(), has_changes, deletes },
         );
     }
 
@@ -698,7 +721,7 @@ impl<O: Clone, T> Actor<O, T> {
 
     /// Goes on after a task of the writer.
     fn written(&mut self, cx: &mut Context<'_, O, T>, waiting: Waiting<O>, result: Result<bool>) {
-        let current = self.step.number();
+        let current = self.task.number();
         match waiting {
             Waiting::Opened(number, scope) if number == current => match result {
                 Ok(_) => self.run(cx, number, Duty::Start(scope)),
@@ -721,7 +744,13 @@ impl<O: Clone, T> Actor<O, T> {
                 match error {
                     _ if number != current => {}
                     // The object has changes that were not stored.
-                    Some(error) => self.turn_over(cx, TurnEnd::Failed { changed: true }, Some(&error)),
+                    Some(error) => {
+                        if then == Some(Then::Delete) && error.delivered() == Delivered::Unknown {
+                            self.may_be_deleted = true;
+                            self.end_earlier_methods(cx);
+                        }
+                        self.turn_over(cx, TurnEnd::Failed { changed: true }, Some(&error));
+                    }
                     None => self.turn_stored(cx, then, timers),
                 }
             }
@@ -739,10 +768,13 @@ impl<O: Clone, T> Actor<O, T> {
             }
             Waiting::Settled(number, reason) if number == current => self.run(cx, number, Duty::End(reason)),
             Waiting::Closed { number, has_changes, deletes } => {
-                match result {
-                    Err(error) if has_changes => cx.report(Report::LastChangeNotStored(error)),
-                    Ok(_) if deletes => self.extras().survivors.delete(),
-                    _ => {}
+                if deletes
+                    && result.as_ref().err().is_none_or(|error| error.delivered() == Delivered::Unknown)
+                {
+                    self.extras().survivors.delete();
+                }
+                if let (Err(error), true) = (result, has_changes) {
+                    cx.report(Report::LastChangeNotStored(error));
                 }
                 if number == current {
                     self.drop_object(cx);
@@ -790,15 +822,15 @@ impl<O: Clone, T> Actor<O, T> {
             let waiting = self.withdraw(|_| true);
             cx.refuse(waiting, |cx| start_error(cx, error));
         }
-        cx.report(Report::Started(self.step.took(cx.elapsed), error));
+        cx.report(Report::Started(self.task.took(cx.elapsed), error));
     }
 
     fn start_failed(&mut self, cx: &mut Context<'_, O, T>, error: &Error) {
-        cx.report(Report::Started(self.step.took(cx.elapsed), Some(error.clone())));
+        cx.report(Report::Started(self.task.took(cx.elapsed), Some(error.clone())));
         let waiting = self.lifecycle.start_failed(cx.now, error.kind() == ErrorKind::StorageUnavailable);
         let waiting = self.unqueued(waiting);
         cx.refuse(waiting, |cx| start_error(cx, error));
-        self.write(cx, Task::Close(Change::default()), Waiting::Nothing);
+        self.write(cx, WriterTask::Close(Change::default()), Waiting::Nothing);
     }
 
     fn turn_stored(
@@ -814,18 +846,23 @@ impl<O: Clone, T> Actor<O, T> {
             Some(Then::Deactivate) => self.end(EndReason::Idle),
             Some(Then::Delete) => {
                 self.end(EndReason::Deleted);
-                self.extras().survivors.delete();
-                let tickets = self.withdraw(|entry| matches!(entry, Entry::Ticket(_)));
-                cx.refuse(tickets, deleted_error);
+                self.end_earlier_methods(cx);
             }
             None => {}
         }
         self.turn_over(cx, TurnEnd::Done, None);
     }
 
+    /// Denies all further turns to the interleaved methods that have begun before a deletion.
+    fn end_earlier_methods(&mut self, cx: &mut Context<'_, O, T>) {
+        self.extras().survivors.delete();
+        let tickets = self.withdraw(|entry| matches!(entry, Entry::Ticket(_)));
+        cx.refuse(tickets, deleted_error);
+    }
+
     fn turn_over(&mut self, cx: &mut Context<'_, O, T>, how: TurnEnd, error: Option<&Error>) {
         if let Some(error) = error {
-            cx.report(Report::TurnFailed(self.step.method().clone(), error.clone()));
+            cx.report(Report::TurnFailed(self.task.method().clone(), error.clone()));
         }
         if !matches!(self.kind, TurnKind::Tick) {
             self.last_used = cx.now;
@@ -833,7 +870,7 @@ impl<O: Clone, T> Actor<O, T> {
         if let TurnKind::Reminder(reminder) = std::mem::take(&mut self.kind)
             && let Some(cleared) = reminder.acquitted().filter(|_| how != TurnEnd::Done)
         {
-            self.write(cx, Task::Amend(Box::new(cleared)), Waiting::Nothing);
+            self.write(cx, WriterTask::Amend(Box::new(cleared)), Waiting::Nothing);
         }
         let mut policy = cx.options.on_failure;
         if matches!(self.operation, Some(OperationKind::Message | OperationKind::Job)) {
@@ -928,15 +965,15 @@ impl<O: Clone, T> Actor<O, T> {
     }
 
     fn has_clock_work(&self) -> bool {
-        let is_in_step = match self.lifecycle.phase() {
+        let is_in_task = match self.lifecycle.phase() {
             Phase::Starting | Phase::Ending => true,
             Phase::Turn => matches!(self.kind, TurnKind::Tick),
             Phase::Absent | Phase::Idle => false,
         };
-        is_in_step || self.timers().is_some_and(Timers::has_queued_tick) || self.writer.is_writing_by_itself()
+        is_in_task || self.timers().is_some_and(Timers::has_queued_tick) || self.writer.is_writing_by_itself()
     }
 
-    fn step_limit(&self, cx: &Context<'_, O, T>) -> (&'static str, Duration) {
+    fn task_limit(&self, cx: &Context<'_, O, T>) -> (&'static str, Duration) {
         match self.lifecycle.phase() {
             Phase::Turn => ("turn_timeout", cx.options.turn_timeout),
             _ => ("start_timeout", cx.options.start_timeout),
@@ -944,17 +981,17 @@ impl<O: Clone, T> Actor<O, T> {
     }
 
     fn timeout_error(&self, cx: &Context<'_, O, T>) -> Error {
-        let (name, limit) = self.step_limit(cx);
+        let (name, limit) = self.task_limit(cx);
         cx.error(ErrorKind::HandlerFailed, &format!("took longer than {name}={}", limit.as_secs_f64()))
     }
 
-    /// Enforces the timeout of the running step, if there is one. `begun` is the last step that a host has begun to run.
+    /// Enforces the timeout of the running task, if there is one. `begun` is the last task that a host has begun to run.
     pub(crate) fn inspect(&mut self, cx: &mut Context<'_, O, T>, begun: u64) -> Option<Inspection> {
-        if !self.is_in_step() {
+        if !self.is_in_task() {
             return None;
         }
-        let (number, took, mut slack) = (self.step.number(), self.step.took(cx.elapsed), Duration::ZERO);
-        match self.step.check(cx.elapsed, self.step_limit(cx).1, begun == number) {
+        let (number, took, mut slack) = (self.task.number(), self.task.took(cx.elapsed), Duration::ZERO);
+        match self.task.check(cx.elapsed, self.task_limit(cx).1, begun == number) {
             Verdict::Wait(time) => slack = time,
             Verdict::Interrupt => {
                 let error = self.timeout_error(cx);
@@ -966,24 +1003,24 @@ impl<O: Clone, T> Actor<O, T> {
         Some(Inspection { number, took, is_awaited: self.is_awaited(), slack })
     }
 
-    /// Ends the running step, because the silo's time for its stop is over.
+    /// Ends the running task, because the silo's time for its stop is over.
     pub(crate) fn cut_off(&mut self, cx: &mut Context<'_, O, T>) {
-        if self.step.is_with_host() {
+        if self.task.is_with_host() {
             let problem = "took too long for the stop of its silo, and was given up; nothing is stored";
             self.interrupt(cx, cx.error(ErrorKind::HandlerFailed, problem));
         }
     }
 
     fn interrupt(&mut self, cx: &mut Context<'_, O, T>, error: Error) {
-        match self.step.take_cancel() {
+        match self.task.take_cancel() {
             Some(cancel) => cx.ask(RareAction::Cancel(cancel)),
             None => self.give_up(cx, error),
         }
     }
 
-    /// Goes on without a step that still runs, and without its object, which it may still change.
+    /// Goes on without a task that still runs, and without its object, which it may still change.
     fn give_up(&mut self, cx: &mut Context<'_, O, T>, error: Error) {
-        if let Some(answer) = self.step.give_up() {
+        if let Some(answer) = self.task.give_up() {
             cx.ask(RareAction::AnswerEarly(answer, error.clone()));
         }
         cx.ask(RareAction::Stuck(1));
@@ -1001,7 +1038,7 @@ impl<O: Clone, T> Actor<O, T> {
             _ => {}
         }
         self.drop_object(cx);
-        self.write(cx, Task::Close(Change::default()), Waiting::Nothing);
+        self.write(cx, WriterTask::Close(Change::default()), Waiting::Nothing);
     }
 
     // ---- Moves ---------------------------------------------------------------------------------------------------
@@ -1015,7 +1052,7 @@ impl<O: Clone, T> Actor<O, T> {
         let waiting = self.withdraw(|_| true);
         cx.give_back(waiting);
         if self.writer.leave() && !has_object {
-            self.write(cx, Task::Close(Change::default()), Waiting::Nothing);
+            self.write(cx, WriterTask::Close(Change::default()), Waiting::Nothing);
         }
         has_something
     }
@@ -1103,12 +1140,23 @@ impl<O: Clone, T> Actor<O, T> {
         self.extras().survivors.show(origin, state);
     }
 
+    /// Returns the index that the interleaved methods of an object see; `None` if this silo does not know it.
+    pub(crate) fn index_for(&self, origin: u64) -> Option<Option<Arc<Index>>> {
+        let is_deleted = self.survivors().is_some_and(|survivors| survivors.is_deleted(origin));
+        (self.is_serving() && !is_deleted).then(|| self.index())
+    }
+
+    /// Returns for how long the actor has had its object, on the system's clock.
+    pub(crate) fn age(&self, elapsed: Duration) -> Option<Duration> {
+        self.is_serving().then(|| elapsed.saturating_sub(self.activated_at))
+    }
+
     /// Returns true if the object with this number takes calls.
     pub(crate) fn serves(&self, origin: u64) -> bool {
         self.origin == origin && self.is_serving()
     }
 
-    /// Returns true until the object with this number has had its last step.
+    /// Returns true until the object with this number has had its last task.
     pub(crate) fn has_object(&self, origin: u64) -> bool {
         self.origin == origin && self.object.is_some()
     }
@@ -1118,11 +1166,11 @@ impl<O: Clone, T> Actor<O, T> {
         self.lifecycle.phase() != Phase::Absent || self.writer.has_tasks()
     }
 
-    pub(crate) fn is_in_step(&self) -> bool {
+    pub(crate) fn is_in_task(&self) -> bool {
         !matches!(self.lifecycle.phase(), Phase::Absent | Phase::Idle)
     }
 
-    /// Returns true if a request or a move waits for the running step.
+    /// Returns true if a request or a move waits for the running task.
     pub(crate) fn is_awaited(&self) -> bool {
         self.lifecycle.waiting() > 0 || self.lifecycle.leaves()
     }
@@ -1151,22 +1199,27 @@ impl<O: Clone, T> Actor<O, T> {
         self.lifecycle.queue()
     }
 
+    /// Returns the entry that would run first.
+    pub(crate) fn first_waiting(&self) -> Option<&Entry<T>> {
+        self.lifecycle.first()
+    }
+
     pub(crate) fn waiting(&self) -> usize {
         self.lifecycle.waiting()
     }
 
     pub(crate) fn is_with_host(&self, number: u64) -> bool {
-        self.step.number() == number && self.step.is_with_host()
+        self.task.number() == number && self.task.is_with_host()
     }
 
     fn is_serving(&self) -> bool {
         matches!(self.lifecycle.phase(), Phase::Idle | Phase::Turn)
     }
 
-    /// Returns the running step as an entry of a call chain.
+    /// Returns the running task as an entry of a call chain.
     fn turn(&self, cx: &Context<'_, O, T>) -> Turn {
         let (actor_type, actor_id) = (cx.record.policy.actor_type.clone(), cx.record.actor_id.into());
-        Turn { actor_type, actor_id, number: self.step.number() }
+        Turn { actor_type, actor_id, number: self.task.number() }
     }
 
     fn timers(&self) -> Option<&Timers> {

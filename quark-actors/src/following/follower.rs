@@ -112,7 +112,8 @@ impl Follower {
         let request = self.poll.encode_to_vec().into();
         let batch: Batch = decode(ask(&self.caller, &self.actor, FOLLOW, request, timeout).await?)?;
         let entries = batch.entries.into_iter().map(Item::from_stored).collect::<Result<Vec<_>>>()?;
-        let Poll { life, position, last, stamp, waits, .. } = &mut self.poll;
+        let Poll { life, position, last, stamp, waits, began_at, .. } = &mut self.poll;
+        *began_at = began_at.or(batch.end);
         (*life, *position, *waits) = (batch.life, Some(batch.first + entries.len() as u64), true);
         *stamp = entries.last().map(|(_, stamp)| *stamp).or(batch.stamp);
         if !entries.is_empty() {

@@ -22,7 +22,7 @@ pub(super) struct Poll {
     /// The next entry; without it, `last` entries before the end.
     #[prost(uint64, optional, tag = "3")]
     pub(super) position: Option<u64>,
-    /// Above 0, the follower has not begun, and may skip trimmed entries.
+    /// Above 0, the follower has had no entry yet, and may skip old ones that were trimmed.
     #[prost(uint64, tag = "4")]
     pub(super) last: u64,
     /// The stamp of the entry before `position`.
@@ -31,6 +31,9 @@ pub(super) struct Poll {
     /// The answer may wait for entries.
     #[prost(bool, tag = "6")]
     pub(super) waits: bool,
+    /// The end of the log when the follower began. No entry from there on may be skipped.
+    #[prost(uint64, optional, tag = "7")]
+    pub(super) began_at: Option<u64>,
 }
 
 #[derive(Clone, Message)]
@@ -51,6 +54,9 @@ pub(super) struct Batch {
     pub(super) is_over: bool,
     #[prost(string, tag = "6")]
     pub(super) encoding: String,
+    /// The end of the log, in the answer that tells a follower its place.
+    #[prost(uint64, optional, tag = "7")]
+    pub(super) end: Option<u64>,
 }
 
 /// What an index says about a log.
@@ -150,11 +156,12 @@ impl Window {
         let Head { life, positions, stamp: last_stamp } = &self.head;
         let mut batch = Batch { life: *life, ..Batch::default() };
         let Some(mut position) = poll.position else {
+            batch.end = Some(positions.end);
             batch.first = positions.end.saturating_sub(poll.last).max(positions.start);
             return Ok(Some(Batch { stamp: last_stamp.filter(|_| batch.first == positions.end), ..batch }));
         };
         if poll.last > 0 {
-            position = position.max(positions.start);
+            position = position.max(positions.start.min(poll.began_at.unwrap_or(u64::MAX)));
         }
         let stamp = match position.checked_sub(self.first + 1) {
             _ if position == positions.end => *last_stamp,

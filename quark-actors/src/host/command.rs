@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quark_core::{BoxFuture, Error, ErrorKind, Result, host};
 
 use crate::letter::Letter;
-use crate::schedule::Schedule;
+use crate::reminder::Schedule;
 use crate::shelves::{Item, MapKey, MapRange};
 use crate::storage::queues::MessageId;
 use crate::turn_changes::{Then, Timer};

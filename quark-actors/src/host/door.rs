@@ -3,11 +3,11 @@
 //! 1. Only a turn or a hook changes anything. An interleaved method or a job reads what is stored.
 //! 2. A turn or a hook that was given up gets an error for every command: the actor has gone on without it.
 //! 3. A message, a call with a key and the last turn of a job have one commit, so they cannot save.
-//! 4. Timers and reminders call only methods that are turns.
+//! 4. Timers and reminders start no jobs.
 //! 5. In a message, a job and a call with a key, only an explicit refusal refuses. Any other error may be over by the next attempt.
 //!
 //! Two more rules concern requests that do not come through here: a cancelled job gets no turn and, unless its host interrupts it,
-//! makes no call; and a method cannot ask for a turn within its own (`directory/visit.rs`).
+//! makes no call; and a method cannot ask for a turn within its own (`interleave/run.rs`).
 
 use std::sync::{Mutex, MutexGuard};
 
@@ -16,15 +16,17 @@ use futures_util::TryFutureExt as _;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result};
 use tokio::sync::oneshot;
 
+use super::collections::Collections;
 use super::command::{Command, Pending, Progress, Reply};
-use crate::directory::{Collections, Host, Job, Saver};
+use super::task::{Host, HostTask};
+use super::task_handle::TaskHandle;
 use crate::operation::Operation;
 use crate::refusal::is_refusal;
 use crate::turn_changes::TurnChanges;
 
 /// Takes the commands of one run of a method or hook, and collects its changes.
 pub struct Door {
-    saver: Saver,
+    handle: TaskHandle,
     /// The collections of an interleaved method or a job; `None` in a turn or a hook.
     beside: Option<Collections>,
     needs_explicit_refusal: bool,
@@ -32,13 +34,13 @@ pub struct Door {
 }
 
 impl Door {
-    /// Opens the door for the work of a job.
+    /// Opens the door for the work of a task.
     #[must_use]
-    pub fn of<H: Host>(job: &Job<H>) -> Self {
+    pub fn of<H: Host>(task: &HostTask<H>) -> Self {
         Self {
-            saver: job.saver(),
-            beside: job.is_interleaved().then(|| job.collections(&TurnChanges::default())),
-            needs_explicit_refusal: job.operation().is_some_and(Operation::needs_explicit_refusal),
+            handle: task.handle(),
+            beside: task.is_interleaved().then(|| task.collections(&TurnChanges::default())),
+            needs_explicit_refusal: task.operation().is_some_and(Operation::needs_explicit_refusal),
             changes: Mutex::default(),
         }
     }
@@ -57,29 +59,29 @@ impl Door {
         if !command.only_reads() {
             self.check_may_change()?;
         }
-        let (saver, mut changes) = (&self.saver, self.changes());
+        let (handle, mut changes) = (&self.handle, self.changes());
         if self.beside.is_none() {
-            saver.check_in_time()?;
+            handle.check_in_time()?;
         }
-        let collections = || self.beside.clone().map_or_else(|| saver.collections_in_time(&changes), Ok);
+        let collections = || self.beside.clone().map_or_else(|| handle.collections_in_time(&changes), Ok);
         match command {
             Command::SetTimer(method, timer) => {
-                saver.check_is_turn(method)?;
+                handle.check_is_no_job(method)?;
                 changes.set_timer(method, timer)?;
             }
             Command::CancelTimer(method) => changes.cancel_timer(method),
             Command::Remind(method, schedule) => {
-                saver.check_reminders()?;
-                saver.check_is_turn(method)?;
+                handle.check_reminders()?;
+                handle.check_is_no_job(method)?;
                 changes.remind(method, schedule)?;
             }
             Command::CancelReminder(name) => changes.cancel_reminder(name),
             Command::End(then) => changes.end(then),
-            Command::Enqueue(letter) => return ready(Reply::Message(saver.enqueue(&mut changes, letter)?)),
-            Command::OnError(message, instead) => saver.on_error(&mut changes, message, instead)?,
-            Command::CancelJobs => saver.cancel_jobs(&mut changes),
+            Command::Enqueue(letter) => return ready(Reply::Message(handle.enqueue(&mut changes, letter)?)),
+            Command::OnError(message, instead) => handle.on_error(&mut changes, message, instead)?,
+            Command::CancelJobs => handle.cancel_jobs(&mut changes),
             Command::FinishJob if changes.has_saved() => return Err(save_in_last_turn()),
-            Command::FinishJob => saver.finish_job(&mut changes)?,
+            Command::FinishJob => handle.finish_job(&mut changes)?,
             Command::Save(state) => return self.save(state, &mut changes),
             Command::Append(log, entry) => {
                 return ready(Reply::Position(collections()?.append(log, &entry)?));
@@ -104,12 +106,12 @@ impl Door {
     }
 
     fn save(&self, state: Option<Bytes>, changes: &mut TurnChanges) -> Result<Progress> {
-        self.saver.check_may_save()?;
+        self.handle.check_may_save()?;
         if changes.ends_job() {
             return Err(save_in_last_turn());
         }
         let (sender, receiver) = oneshot::channel();
-        self.saver.save(state, changes, |saved| drop(sender.send(saved)));
+        self.handle.save(state, changes, |saved| drop(sender.send(saved)));
         let gone = |_| Err(Error::new(ErrorKind::NotRunning, "the silo ended during the save"));
         later(Box::pin(receiver.unwrap_or_else(gone)), |()| Reply::Done)
     }
@@ -141,7 +143,7 @@ impl Door {
         self.changes().read_error()
     }
 
-    /// Returns the changes with which to complete the job.
+    /// Returns the changes with which to complete the task.
     #[must_use]
     pub fn into_changes(self) -> TurnChanges {
         self.changes.into_inner().expect("no panic while locked")

@@ -1,25 +1,36 @@
-//! The interface for host languages that run actors: the [`Host`] trait, its [jobs](Job), the [`Door`] through which a
+//! The interface for host languages that run actors: the [`Host`] trait, its [tasks](HostTask), the [`Door`] through which a
 //! running method asks anything of Quark, the [`Settings`] of a type, and helpers to set up a silo.
 
+mod collections;
 mod command;
 mod door;
+mod keyed_turn;
+mod lending;
+mod preludes;
+mod runner;
+mod save_target;
+mod task;
+mod task_handle;
 
 use std::sync::Arc;
 
 pub use quark_core::host::inheriting;
 use quark_core::{MembershipUrl, Result, SiloConfig};
 
+pub use self::collections::Collections;
 pub use self::command::{Command, Pending, Reply};
 pub use self::door::Door;
+pub(crate) use self::lending::save_remote_turn;
+pub(crate) use self::runner::Hosted;
+pub use self::task::{Host, HostTask, HostTask as Job, Turns, Work};
 pub use crate::actor::Failure;
-pub use crate::delivery::DueCall;
-#[doc(hidden)]
-pub use crate::directory::{Blocker, Insight, Stack};
-pub use crate::directory::{Collections, Host, Job, Turns, Work};
 pub use crate::following::{Follower, Start, StateListing};
+#[doc(hidden)]
+pub use crate::inspect::{Blocker, Insight, Stack};
 pub use crate::options::{Options, Supervisor};
 pub use crate::persist::StoredState;
 pub use crate::refusal::is_refusal;
+pub use crate::schedule::DueCall;
 pub use crate::sets::Sets;
 pub use crate::settings::{SILENCE_TIMEOUT, SettingKind, SettingValue, Settings};
 pub use crate::shelves::{Item, KeyPart, MapKey, MapRange, check_name as check_collection_name};
@@ -33,7 +44,8 @@ pub use crate::turn_changes::{Then, TurnChanges};
 /// # Errors
 /// Those of [`storage::open_with`].
 pub fn open_store(url: &StorageUrl, max_state: usize, config: &mut SiloConfig) -> Result<Arc<dyn Store>> {
-    let mut options = StoreOptions { max_state, ..StoreOptions::default() };
+    let is_alone = matches!(config.membership, None | Some(MembershipUrl::Memory { .. }));
+    let mut options = StoreOptions { max_state, is_alone, ..StoreOptions::default() };
     if let StorageUrl::Redis { .. } = url {
         options.redis_credentials = match config.membership {
             Some(MembershipUrl::Redis(_)) => config.timing.redis_credentials.clone(),

@@ -8,8 +8,9 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use quark_core::{Caller, Result, Text};
 
-use crate::delivery::messages::{Attempt, Wakeup};
+use crate::operation::QueuedMessage;
 use crate::rows::Rows;
+use crate::schedule::Wakeup;
 use crate::storage::commit::Commit;
 use crate::storage::queues::{MessageId, Queue, QueueSummary};
 use crate::storage::{ActorKey, Committer, PARTITIONS, Store};
@@ -67,11 +68,11 @@ impl StoredMessages {
     /// Those of the store. Some of the messages may have been retried.
     pub async fn retry(&self, messages: &[ListedMessage], force: bool) -> Result<Retried> {
         let (now, mut too_old) = (self.0.now().await?, 0);
-        let changes = messages.iter().filter_map(|ListedMessage { attempt, .. }| {
-            let rows = attempt.retried(now)?;
-            let is_too_old = !force && attempt.has_outlived_keys(now);
+        let changes = messages.iter().filter_map(|ListedMessage { message, .. }| {
+            let rows = message.retried(now)?;
+            let is_too_old = !force && message.has_outlived_keys(now);
             too_old += usize::from(is_too_old);
-            (!is_too_old).then_some((attempt.actor(), rows))
+            (!is_too_old).then_some((message.actor(), rows))
         });
         let changes = changes.collect();
         Ok(Retried { retried: self.commit(changes, now).await?, too_old })
@@ -83,14 +84,14 @@ impl StoredMessages {
     /// # Errors
     /// Those of the store. Some of the messages may have been deleted.
     pub async fn delete(&self, messages: &[ListedMessage]) -> Result<usize> {
-        let changes = messages.iter().map(|listed| (listed.actor(), listed.attempt.dropped())).collect();
+        let changes = messages.iter().map(|listed| (listed.actor(), listed.message.dropped())).collect();
         self.commit(changes, self.0.now().await?).await
     }
 
     /// Has the receivers of these messages read their queues now. Otherwise they notice a change within 10 s.
     pub async fn wake(caller: &Caller, messages: &[ListedMessage]) {
         let mut receivers: Vec<_> =
-            messages.iter().map(|listed| (listed.actor(), listed.attempt.queue())).collect();
+            messages.iter().map(|listed| (listed.actor(), listed.message.queue())).collect();
         receivers.dedup();
         let calls =
             receivers.into_iter().filter_map(|(actor, queue)| Wakeup::of(queue).call(caller, actor.clone()));
@@ -260,8 +261,7 @@ impl Listing {
         let listed: Vec<_> = wanted
             .map(|(_, message)| ListedMessage {
                 sender: message.sender.sender(),
-                sent: message.sent,
-                attempt: Attempt::new(cursor.actor.clone(), cursor.queue.clone(), message),
+                message: QueuedMessage::new(cursor.actor.clone(), cursor.queue.clone(), message),
             })
             .collect();
         if cursor.left == 0 {
@@ -278,34 +278,33 @@ impl Listing {
 /// A message or a job, as it was when it was listed.
 #[derive(Clone)]
 pub struct ListedMessage {
-    attempt: Attempt,
+    message: QueuedMessage,
     sender: Option<ActorKey>,
-    sent: SystemTime,
 }
 
 impl ListedMessage {
     /// Returns its id, which is also its operation id.
     #[must_use]
     pub fn id(&self) -> MessageId {
-        self.attempt.id()
+        self.message.id()
     }
 
     /// Returns its receiver.
     #[must_use]
     pub fn actor(&self) -> &ActorKey {
-        self.attempt.actor()
+        self.message.actor()
     }
 
     /// Returns the method of the receiver.
     #[must_use]
     pub fn method(&self) -> &str {
-        self.attempt.method()
+        self.message.method()
     }
 
     /// Returns the encoding and the bytes of its arguments; `None` if it cannot be read.
     #[must_use]
     pub fn arguments(&self) -> Option<(&str, &Bytes)> {
-        self.attempt.body().map(|body| (body.encoding.as_str(), &body.arguments))
+        self.message.body().map(|body| (body.encoding.as_str(), &body.arguments))
     }
 
     /// Returns its sender; `None` if it came from outside of actors, or is an `on_error`.
@@ -317,30 +316,30 @@ impl ListedMessage {
     /// Returns the time at which it was sent, on the store's clock.
     #[must_use]
     pub fn sent(&self) -> SystemTime {
-        self.sent
+        self.message.sent()
     }
 
     /// Returns true if it was set aside.
     #[must_use]
     pub fn is_set_aside(&self) -> bool {
-        *self.attempt.queue() == Queue::ASIDE
+        *self.message.queue() == Queue::ASIDE
     }
 
     /// Returns true if a silo has noted that it runs it. Jobs always do so, messages only after a crash or a delay.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        self.attempt.is_claimed()
+        self.message.history().claim.is_some()
     }
 
     /// Returns the number of its attempts that have failed or crashed.
     #[must_use]
     pub fn attempts(&self) -> u32 {
-        self.attempt.attempts()
+        self.message.history().attempts
     }
 
     /// Returns its last error; empty if there was none.
     #[must_use]
     pub fn error(&self) -> &str {
-        self.attempt.problem()
+        &self.message.history().problem
     }
 }

@@ -8,11 +8,14 @@ use tokio::time::Instant;
 
 use super::writer::Draft;
 use crate::clock::Clock;
+use crate::reminder::ReminderOp;
 use crate::rows::Rows;
-use crate::schedule::ReminderOp;
 use crate::storage::commit::{Commit, Condition, Found, Outcome, RecordChange, RowChange, StateChange};
 use crate::storage::queues::{DueMessages, PageSize, Queue, QueueSummary, StoredKey, StoredMessage};
 use crate::storage::{ActorKey, Committer, ReminderChange, Store, whole_millis};
+
+/// The most by which the estimate of the store's time differs from it, unless its clock was set.
+pub(crate) const MAX_DRIFT: Duration = Duration::from_secs(1);
 
 /// A reading of the store's clock.
 #[derive(Clone, Copy)]
@@ -53,7 +56,9 @@ impl StoreLink {
         let Draft { tags, state, reminders, amends, mut rows } = draft;
         if state == StateChange::Delete && self.has_queues() {
             let own = Queue::of(&actor);
-            rows.push(RowChange::Clear { queue: Queue::JOBS, sender: Some(own.clone()) });
+            for queue in [Queue::JOBS, Queue::ASIDE] {
+                rows.push(RowChange::Clear { queue, sender: Some(own.clone()) });
+            }
             rows.push(RowChange::Clear { queue: own, sender: None });
         }
         let sent = self.date_for(&rows).await?;
@@ -91,6 +96,11 @@ impl StoreLink {
         self.committer.known_time().map(|real| self.moment(real))
     }
 
+    /// Same as [`Moment::shown`], however old the last reading is; `None` without one.
+    pub(crate) fn estimated_time(&self) -> Option<SystemTime> {
+        self.committer.estimated_time().map(|time| time + self.clock.ahead())
+    }
+
     fn moment(&self, real: SystemTime) -> Moment {
         Moment { real, shown: whole_millis(real + self.clock.ahead()) }
     }
@@ -125,12 +135,33 @@ impl StoreLink {
         self.committer.read_rows("next_messages", |store| store.due_messages(actor, now, size)).await
     }
 
+    pub(crate) async fn read_queue(
+        &self,
+        actor: ActorKey,
+        queue: Queue,
+        after: Option<u64>,
+        most: usize,
+    ) -> Result<Vec<(u64, StoredMessage)>> {
+        self.committer.read_rows("next_messages", |store| store.read_queue(actor, queue, after, most)).await
+    }
+
     pub(crate) async fn first_message(&self, actor: ActorKey, queue: Queue) -> Result<Option<StoredMessage>> {
-        let mut page = self
-            .committer
-            .read_rows("next_messages", |store| store.read_queue(actor, queue, None, 1))
-            .await?;
-        Ok(page.pop().map(|(_, message)| message))
+        Ok(self.read_queue(actor, queue, None, 1).await?.pop().map(|(_, message)| message))
+    }
+
+    /// Returns the queues of an actor, in pages, until there are `enough`.
+    pub(crate) async fn queues_of(&self, actor: &ActorKey, enough: usize) -> Result<Vec<QueueSummary>> {
+        const PAGE: usize = 64;
+        let mut own = Vec::<QueueSummary>::new();
+        loop {
+            let after = own.last().map_or_else(|| Queue::named(""), |last| last.queue.clone());
+            let page = self.list_queues(vec![actor.partition()], Some((actor.clone(), after)), PAGE).await?;
+            let before = own.len();
+            own.extend(page.into_iter().take_while(|queue| queue.actor == *actor));
+            if own.len() - before < PAGE || own.len() >= enough {
+                return Ok(own);
+            }
+        }
     }
 
     pub(crate) async fn list_queues(
@@ -142,6 +173,27 @@ impl StoreLink {
         self.committer.read_rows("list_queues", |store| store.list_queues(partitions, after, most)).await
     }
 
+    pub(crate) async fn due_queues(
+        &self,
+        partitions: Vec<u16>,
+        until: SystemTime,
+        after: Option<QueueSummary>,
+        most: usize,
+    ) -> Result<Vec<QueueSummary>> {
+        self.committer
+            .read_rows("list_queues", |store| store.due_queues(partitions, until, after, most))
+            .await
+    }
+
+    pub(crate) async fn maintain(&self, partitions: Vec<u16>) {
+        self.committer.maintain(partitions).await;
+    }
+
+    /// Returns true if silos of another cluster are known to use the store.
+    pub(crate) fn has_strangers(&self) -> bool {
+        self.committer.has_strangers()
+    }
+
     /// Gives reminders their times on the store's clock.
     async fn schedule(&self, ops: Vec<ReminderOp>) -> Result<(Vec<ReminderChange>, Option<Duration>)> {
         let Some(reminders) = self.store.reminders().filter(|_| !ops.is_empty()) else {
@@ -151,6 +203,9 @@ impl StoreLink {
         let asked = Instant::now();
         let now = reminders.now().await.map_err(|error| error.with_delivered(Delivered::No))?;
         let now = now + self.clock.ahead();
+        // A delay that an actor has computed from its own idea of the time must not end before the date that it has meant.
+        let own = self.estimated_time().map(|time| time - asked.elapsed());
+        let now = own.filter(|own| *own < now + MAX_DRIFT).map_or(now, |own| own.max(now));
         let changes: Vec<_> = ops.into_iter().map(|op| op.into_change(now, asked, &self.encoding)).collect();
         let waits = changes.iter().filter_map(|change| match change {
             ReminderChange::Set(reminder) => Some(reminder.due.duration_since(now).unwrap_or_default()),

@@ -9,9 +9,9 @@ mod policy;
 mod tags;
 mod writer;
 
-pub(crate) use self::link::{Moment, StoreLink};
+pub(crate) use self::link::{MAX_DRIFT, Moment, StoreLink};
 pub(crate) use self::pipeline::Pipeline;
 pub(crate) use self::policy::{Context, Policy};
 pub(crate) use self::tags::Signature;
 pub use self::writer::StoredState;
-pub(crate) use self::writer::{Action, Change, Draft, Finding, NewState, RecordWriter, Task};
+pub(crate) use self::writer::{Action, Change, Draft, Finding, NewState, RecordWriter, WriterTask};

@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use quark_core::{Delivered, Error, ErrorKind, Result, Text};
 
-use super::{Change, Context, NewState, RecordWriter, StoredState, Task};
-use crate::schedule::ReminderOp;
+use super::{Change, Context, NewState, RecordWriter, StoredState, WriterTask};
+use crate::reminder::ReminderOp;
 use crate::shelves::{Index, ItemChanges};
 
 /// The number of turns after which no further one begins until the commit under way has ended.
@@ -33,7 +33,7 @@ struct Unstored<W> {
     next: Option<Next<W>>,
     /// The turns that have ended since the last group has left.
     turns: usize,
-    held: Vec<(Task, W)>,
+    held: Vec<(WriterTask, W)>,
     /// The error for all that builds on a commit which has failed.
     failure: Option<Error>,
 }
@@ -132,7 +132,7 @@ impl<W> Pipeline<W> {
         &mut self,
         cx: &Context<'_>,
         writer: &mut RecordWriter<W>,
-        mut task: Task,
+        mut task: WriterTask,
         waiter: W,
     ) -> Option<(W, Result<bool>)> {
         if let Some(this) = &mut self.0 {
@@ -154,12 +154,12 @@ impl<W> Pipeline<W> {
     }
 
     /// Returns the task that stores the next group, if that may leave. Its result goes to [`commit_ended`](Self::commit_ended).
-    pub(crate) fn next_commit(&mut self) -> Option<Task> {
+    pub(crate) fn next_commit(&mut self) -> Option<WriterTask> {
         let this = self.0.as_mut().filter(|this| this.sent.is_none())?;
         let Next { members, change, .. } = this.next.take()?;
         let (keys, items) = (change.rows.keys().cloned().collect(), change.rows.items().cloned());
         (this.sent, this.turns) = (Some(Sent { members, keys, items }), 0);
-        Some(Task::EndTurn(change))
+        Some(WriterTask::EndTurn(change))
     }
 
     /// Returns the waiters about which the commit has decided, with their results.
@@ -270,8 +270,8 @@ fn size_of(change: &Change) -> (usize, usize) {
     (rows + change.reminders.len(), bytes + change.reminders.iter().map(ReminderOp::bytes).sum::<usize>())
 }
 
-fn is_of_turn(task: &Task) -> bool {
-    matches!(task, Task::Save(_) | Task::EndTurn(_))
+fn is_of_turn(task: &WriterTask) -> bool {
+    matches!(task, WriterTask::Save(_) | WriterTask::EndTurn(_))
 }
 
 fn built_on_failure(cx: &Context<'_>, cause: &Error) -> Error {

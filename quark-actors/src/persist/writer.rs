@@ -25,8 +25,8 @@ use quark_core::{Delivered, Error, ErrorKind, Result, Text};
 
 use super::Context;
 use super::tags::OwnTags;
+use crate::reminder::ReminderOp;
 use crate::rows::Rows;
-use crate::schedule::ReminderOp;
 use crate::shelves::Index;
 use crate::storage::commit::{Found, Head, Outcome, StateChange};
 use crate::storage::{Reminder, Tag};
@@ -75,7 +75,7 @@ impl Change {
 }
 
 /// A step in the life of an object that concerns its record. Each object begins with `Open` and ends with `Close`.
-pub(crate) enum Task {
+pub(crate) enum WriterTask {
     /// Gets the state for a new object. `is_contested` if an earlier owner may still run the actor.
     Open { is_contested: bool },
     /// Stores a change now, with all that is unsaved.
@@ -118,6 +118,10 @@ pub(crate) struct Draft {
 impl Draft {
     pub(crate) fn rows(&self) -> &Rows {
         &self.rows
+    }
+
+    pub(crate) fn rows_mut(&mut self) -> &mut Rows {
+        &mut self.rows
     }
 
     /// Returns true if it only writes a tag, which may decide about earlier commits.
@@ -249,7 +253,7 @@ pub(crate) struct RecordWriter<W> {
     is_leaving: bool,
     wake: Wake,
     /// The first task is the one in progress.
-    queue: VecDeque<(Task, W)>,
+    queue: VecDeque<(WriterTask, W)>,
     /// The result of the first task, if a request to the store has decided it.
     result: Option<Box<Result<bool>>>,
     sent: Option<Box<Sent>>,
@@ -306,7 +310,7 @@ impl<W> RecordWriter<W> {
     // ---- Tasks ---------------------------------------------------------------------------------------------------
 
     /// Does a task if that needs no waiting. Otherwise returns `None`, and the task must be [pushed](Self::push).
-    pub(crate) fn at_once(&mut self, cx: &Context<'_>, task: &mut Task) -> Option<Result<bool>> {
+    pub(crate) fn at_once(&mut self, cx: &Context<'_>, task: &mut WriterTask) -> Option<Result<bool>> {
         if !self.queue.is_empty() {
             return None;
         }
@@ -314,7 +318,7 @@ impl<W> RecordWriter<W> {
         Some(self.finish(task, result))
     }
 
-    pub(crate) fn push(&mut self, task: Task, waiter: W) {
+    pub(crate) fn push(&mut self, task: WriterTask, waiter: W) {
         self.queue.reserve_exact(1);
         self.queue.push_back((task, waiter));
     }
@@ -359,11 +363,11 @@ impl<W> RecordWriter<W> {
     }
 
     /// Takes a task as far as it goes without the store. Returns its result, or what it needs.
-    fn attempt(&mut self, cx: &Context<'_>, task: &mut Task) -> Result<Result<bool>, Need> {
-        let is_deferrable = matches!(task, Task::EndTurn(_)) && cx.policy.save_every.is_some();
-        let is_last = matches!(task, Task::Close(_));
+    fn attempt(&mut self, cx: &Context<'_>, task: &mut WriterTask) -> Result<Result<bool>, Need> {
+        let is_deferrable = matches!(task, WriterTask::EndTurn(_)) && cx.policy.save_every.is_some();
+        let is_last = matches!(task, WriterTask::Close(_));
         let (change, flushes) = match task {
-            Task::Open { .. } => {
+            WriterTask::Open { .. } => {
                 return match self.stage {
                     _ if !cx.policy.has_store => Ok(Ok(true)),
                     Stage::Closed => Err(self.debt().unwrap_or(Need::Read)),
@@ -371,20 +375,26 @@ impl<W> RecordWriter<W> {
                     Stage::Open => Ok(Ok(true)),
                 };
             }
-            Task::Amend(_) => return Err(Need::Amend),
-            Task::Settle => return if self.doubt().is_some() { Err(Need::Settle) } else { Ok(Ok(true)) },
-            Task::EndTurn(_) | Task::Save(_) | Task::Close(_) if self.are_carried_rows_in_doubt() => {
+            WriterTask::Amend(_) => return Err(Need::Amend),
+            WriterTask::Settle => {
+                return if self.doubt().is_some() { Err(Need::Settle) } else { Ok(Ok(true)) };
+            }
+            WriterTask::EndTurn(_) | WriterTask::Save(_) | WriterTask::Close(_)
+                if self.are_carried_rows_in_doubt() =>
+            {
                 return Err(Need::Settle);
             }
-            Task::EndTurn(change) => {
+            WriterTask::EndTurn(change) => {
                 self.add_carried(change);
-                (change, false)
+                // A job acts on what its turn has seen.
+                let is_of_job = change.rows.has_conditions();
+                (change, is_of_job)
             }
-            Task::Save(change) => {
+            WriterTask::Save(change) => {
                 self.add_carried(change);
                 (change, true)
             }
-            Task::Close(change) => {
+            WriterTask::Close(change) => {
                 if matches!(self.barrier(), Some(Barrier::Deleted)) {
                     // Messages to others leave nothing of the actor behind.
                     let mut rows = std::mem::take(&mut change.rows);
@@ -474,17 +484,17 @@ impl<W> RecordWriter<W> {
     }
 
     /// Ends a task. Returns its result as the waiter gets it.
-    fn finish(&mut self, task: &mut Task, result: Result<bool>) -> Result<bool> {
+    fn finish(&mut self, task: &mut WriterTask, result: Result<bool>) -> Result<bool> {
         let doubt = self.trouble.as_mut().and_then(|trouble| trouble.doubt.as_mut());
         let is_in_doubt = doubt.is_some_and(|doubt| std::mem::take(&mut doubt.is_new));
         match (&mut *task, &result) {
-            (Task::Save(change), Err(_)) => {
+            (WriterTask::Save(change), Err(_)) => {
                 let trouble = self.trouble();
                 trouble.carried.append(&mut change.reminders);
                 let kept = if is_in_doubt { &mut trouble.rows_in_doubt } else { &mut trouble.carried_rows };
                 kept.append(std::mem::take(&mut change.rows));
             }
-            (Task::Settle, _) if self.trouble.is_some() => {
+            (WriterTask::Settle, _) if self.trouble.is_some() => {
                 let trouble = self.trouble();
                 trouble.drop_carried();
                 if let Err(error) = &result {
@@ -492,11 +502,11 @@ impl<W> RecordWriter<W> {
                     trouble.barrier.get_or_insert_with(|| Barrier::Failed(error.clone()));
                 }
             }
-            (Task::Close(_), _) => self.close(result.as_ref().err()),
+            (WriterTask::Close(_), _) => self.close(result.as_ref().err()),
             _ => {}
         }
         match task {
-            Task::Open { .. } | Task::Amend(_) => result,
+            WriterTask::Open { .. } | WriterTask::Amend(_) => result,
             _ => result.map_err(after_method),
         }
     }
@@ -540,7 +550,7 @@ impl<W> RecordWriter<W> {
 
     // ---- Requests to the store -----------------------------------------------------------------------------------
 
-    fn send(&mut self, cx: &Context<'_>, need: Need, task: Option<&Task>) -> Action<W> {
+    fn send(&mut self, cx: &Context<'_>, need: Need, task: Option<&WriterTask>) -> Action<W> {
         let is_background = task.is_none();
         let mut sent = Sent {
             need,
@@ -564,8 +574,11 @@ impl<W> RecordWriter<W> {
                 self.sent = Some(Box::new(sent));
                 return Action::Read;
             }
-            (Need::Amend, Some(Task::Amend(reminder))) => draft.amends = Some(reminder.clone()),
-            (Need::Write, Some(Task::Save(change) | Task::EndTurn(change) | Task::Close(change))) => {
+            (Need::Amend, Some(WriterTask::Amend(reminder))) => draft.amends = Some(reminder.clone()),
+            (
+                Need::Write,
+                Some(WriterTask::Save(change) | WriterTask::EndTurn(change) | WriterTask::Close(change)),
+            ) => {
                 draft.reminders.clone_from(&change.reminders);
                 (draft.rows, sent.has_rows) = (change.rows.clone(), !change.rows.is_empty());
                 sent.deletes = matches!(change.state, NewState::Deleted);
@@ -625,7 +638,7 @@ impl<W> RecordWriter<W> {
         }
         (self.tag, self.has_record, self.state) = (tag, state.is_some(), state);
         (self.own_tags, self.has_written_rows) = (OwnTags::new(cx.policy.signature, tag), false);
-        let is_contested = matches!(self.queue.front(), Some((Task::Open { is_contested: true }, _)));
+        let is_contested = matches!(self.queue.front(), Some((WriterTask::Open { is_contested: true }, _)));
         let is_fenced = tag.is_some_and(|tag| cx.policy.signature.is_on(tag));
         self.stage =
             if self.must_fence || is_contested && !is_fenced { Stage::Unfenced } else { Stage::Open };
@@ -755,7 +768,7 @@ impl<W> RecordWriter<W> {
 
     // ---- Moves ---------------------------------------------------------------------------------------------------
 
-    /// Records that the actor leaves this silo. Returns true if it needs a [`Task::Close`], although it has no object.
+    /// Records that the actor leaves this silo. Returns true if it needs a [`WriterTask::Close`], although it has no object.
     pub(crate) fn leave(&mut self) -> bool {
         let will_close = self.stage != Stage::Closed || !self.queue.is_empty();
         self.is_leaving = will_close || self.has_debts();

@@ -9,16 +9,14 @@ use serde_json::{Error, Map, Value};
 
 use crate::sets::Sets;
 
-/// Returns the places at which `T` reads a set from this JSON.
+/// Returns the places at which `T` reads a set from this JSON; `None` if the search cannot decode it.
 #[doc(hidden)]
 #[must_use]
-pub fn sets_in<T: DeserializeOwned>(json: &str) -> Sets {
+pub fn sets_in<T: DeserializeOwned>(json: &str) -> Option<Sets> {
     let found = RefCell::default();
-    if let Ok(value) = serde_json::from_str(json) {
-        // The method rejects an argument that cannot be decoded.
-        let _ = T::deserialize(Search { value, place: Vec::new(), found: &found });
-    }
-    found.into_inner()
+    let value = serde_json::from_str(json).ok()?;
+    T::deserialize(Search { value, place: Vec::new(), found: &found }).ok()?;
+    Some(found.into_inner())
 }
 
 struct Search<'a> {
@@ -130,9 +128,14 @@ mod tests {
 
     #[test]
     fn sets_are_found_within_enums_structs_options_and_maps() {
-        let sets = sets_in::<Offer>(r#"{"Tagged":{"steps":[1],"tags":[[1,2]],"by_shop":{"7":["a"]}}}"#);
+        let sets =
+            sets_in::<Offer>(r#"{"Tagged":{"steps":[1],"tags":[[1,2]],"by_shop":{"7":["a"]}}}"#).unwrap();
         let is_set = |place: &str| place.split('/').try_fold(&sets, Sets::within).is_some_and(Sets::is_set);
         let places = ["Tagged/tags", "Tagged/by_shop/7", "Tagged/steps", "Tagged/tags/0"];
         assert_eq!(places.map(is_set), [true, true, false, false]);
+        assert!(
+            sets_in::<BTreeMap<bool, HashSet<u8>>>(r#"{"true":[1]}"#)
+                .is_none_or(|sets| sets.within("true").is_some())
+        );
     }
 }

@@ -10,7 +10,7 @@ use super::method_errors::is_err;
 use super::unknown_fields::UnknownFields;
 use crate::host::{Command, Door, DueCall, Then};
 use crate::operation::{Operation, OperationKind};
-use crate::schedule::Schedule;
+use crate::reminder::Schedule;
 use crate::turn_changes::Timer;
 
 /// The turn of an actor. It gives access to the state, which is stored when the method returns `Ok` and rolled back when it

@@ -128,6 +128,20 @@ impl Committer {
         Some(at.elapsed()).filter(|age| *age < CLOCK_INTERVAL).map(|age| whole_millis(time + age))
     }
 
+    /// Returns the store's time, however old the last reading is; `None` without one.
+    pub(crate) fn estimated_time(&self) -> Option<SystemTime> {
+        self.0.clock.as_ref()?.reading().map(|(at, time)| time + at.elapsed())
+    }
+
+    /// See [`CommitStore::maintain`].
+    pub(crate) async fn maintain(&self, partitions: Vec<u16>) {
+        let _ = timeout(DEADLINE, self.0.store.maintain(partitions)).await;
+    }
+
+    pub(crate) fn has_strangers(&self) -> bool {
+        self.0.store.has_strangers()
+    }
+
     /// Has the store decide about a commit. A refusal is certain: the commit is not stored, and never will be.
     ///
     /// # Errors
@@ -325,9 +339,17 @@ impl StoreClock {
     }
 
     async fn read(&self) -> Result<SystemTime> {
-        let now = match self.store.reminders() {
+        let asked = Instant::now();
+        let read = match self.store.reminders() {
             Some(reminders) => reminders.now().await?,
             None => SystemTime::now(),
+        };
+        // The reading is as old as its way back. If the system's clock fits it, that is nearer to the truth.
+        let own = SystemTime::now();
+        let now = if (read..=read + asked.elapsed() + Duration::from_millis(1)).contains(&own) {
+            own
+        } else {
+            read
         };
         *self.reading() = Some((Instant::now(), now));
         Ok(now)

@@ -25,6 +25,32 @@ pub fn are_calls_stopped(request: &crate::Request) -> bool {
     request.method_run().is_some_and(|run| run.cancellation().is_some())
 }
 
+/// Returns the function that tells whether a request's method has made a call with a key that the program has given.
+#[doc(hidden)]
+pub fn key_watch(request: &crate::Request) -> impl Fn() -> bool + Send + Sync + use<> {
+    let run = request.method_run().cloned();
+    move || run.as_ref().is_some_and(|run| run.has_used_key())
+}
+
+/// Makes a request for work that has no caller, which its handler runs itself. Its reply is dropped; an error goes to `on_error`.
+///
+/// # Errors
+/// `OVERLOADED`, `NOT_RUNNING`, and those of an envelope that cannot be sent.
+#[doc(hidden)]
+pub fn local_request(
+    caller: &crate::Caller,
+    envelope: crate::Envelope,
+    on_error: impl Fn(crate::Error) + Send + Sync + 'static,
+) -> crate::Result<crate::Request> {
+    caller.0.local_request(envelope, Box::new(on_error))
+}
+
+/// Ends a [`local_request`] that is no longer wanted, without a trace in the metrics.
+#[doc(hidden)]
+pub fn withdraw(request: &mut crate::Request) {
+    request.withdraw();
+}
+
 /// Logs and counts a failure that has no request, such as a timer's, like that of a one-way request.
 pub fn report_unawaited(
     caller: &crate::Caller,

@@ -56,12 +56,23 @@ pub(crate) struct MethodRun {
     /// The number of its turn; 0 for an interleaved method.
     turn: u64,
     has_ended: AtomicBool,
+    /// It has made a call with a key that the program has given.
+    has_used_key: AtomicBool,
     cancellation: OnceLock<Error>,
 }
 
 impl MethodRun {
     pub(crate) fn new(turn: u64) -> Arc<Self> {
-        Arc::new(Self { turn, has_ended: AtomicBool::new(false), cancellation: OnceLock::new() })
+        let (has_ended, has_used_key, cancellation) = Default::default();
+        Arc::new(Self { turn, has_ended, has_used_key, cancellation })
+    }
+
+    pub(crate) fn use_key(&self) {
+        self.has_used_key.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_used_key(&self) -> bool {
+        self.has_used_key.load(Ordering::Relaxed)
     }
 
     pub(crate) fn turn(&self) -> u64 {

@@ -15,7 +15,7 @@ use crate::requests::admission::Admission;
 use crate::requests::answers_in_parts::PartsTable;
 use crate::requests::handler::BoxFuture;
 use crate::requests::handler_limits::{HandlerCapacity, Overload};
-use crate::requests::handler_table::{HandlerTable, Handlers};
+use crate::requests::handler_table::{HandlerEntry, HandlerTable, Handlers};
 use crate::requests::request::Request;
 use crate::telemetry::SiloMetrics;
 use crate::types::error::{Error, ErrorKind, not_running};
@@ -110,26 +110,10 @@ impl Inbox {
         now: Instant,
     ) -> Result<(), (Request, Error)> {
         let Some(handlers) = handlers else { return Err((request, not_running())) };
-        let actor_type = request.actor_type();
-        let Some(entry) = handlers.of(actor_type) else {
-            let message = format!("no handler for actor type {actor_type:?}");
-            return Err((request, Error::new(ErrorKind::NoHandler, message)));
+        let entry = match self.count_in(handlers, &mut request, now) {
+            Ok(entry) => entry,
+            Err(error) => return Err((request, error)),
         };
-        let capacity = self.capacity.for_type(actor_type);
-        match Admission::new(&entry.activity, request.envelope(), capacity, now) {
-            Ok(admission) => {
-                request.set_admission(admission);
-                request.accept_parts(&self.parts);
-            }
-            Err(overload) => {
-                let has = match overload {
-                    Overload::Requests => format!("{} requests", self.capacity.requests),
-                    Overload::Bytes => format!("payloads of up to {} bytes", self.capacity.bytes),
-                };
-                let message = format!("the handler of actor type {actor_type:?} has {has} already");
-                return Err((request, Error::new(ErrorKind::Overloaded, message)));
-            }
-        }
         if !self.is_open.load(Ordering::Acquire)
             && let Some(early) = &mut *self.lock_early()
         {
@@ -139,5 +123,44 @@ impl Inbox {
         }
         entry.handler.handle(request);
         Ok(())
+    }
+
+    /// Counts a request against the limits of its handler, which it is not passed to.
+    ///
+    /// # Errors
+    /// `NO_HANDLER`, `OVERLOADED` or `NOT_RUNNING`.
+    pub(crate) fn admit_own(&self, request: &mut Request, now: Instant) -> Result<(), Error> {
+        self.count_in(self.handlers().as_ref().ok_or_else(not_running)?, request, now).map(drop)
+    }
+
+    #[inline]
+    fn count_in<'a>(
+        &self,
+        handlers: &'a HandlerTable,
+        request: &mut Request,
+        now: Instant,
+    ) -> Result<&'a HandlerEntry, Error> {
+        let actor_type = request.actor_type();
+        let Some(entry) = handlers.of(actor_type) else {
+            return Err(Error::new(
+                ErrorKind::NoHandler,
+                format!("no handler for actor type {actor_type:?}"),
+            ));
+        };
+        let capacity = self.capacity.for_type(actor_type);
+        let admission =
+            Admission::new(&entry.activity, request.envelope(), capacity, now).map_err(|overload| {
+                let has = match overload {
+                    Overload::Requests => format!("{} requests", self.capacity.requests),
+                    Overload::Bytes => format!("payloads of up to {} bytes", self.capacity.bytes),
+                };
+                Error::new(
+                    ErrorKind::Overloaded,
+                    format!("the handler of actor type {actor_type:?} has {has} already"),
+                )
+            })?;
+        request.set_admission(admission);
+        request.accept_parts(&self.parts);
+        Ok(entry)
     }
 }

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use crate::requests::call_chain::{MethodRun, Turn};
 use crate::requests::request::Request;
+use crate::types::call_key::CallKey;
 use crate::types::envelope::{Envelope, Text};
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
 
@@ -143,6 +144,11 @@ pub(crate) fn inherit(envelope: &mut Envelope) -> Result<Option<Instant>> {
             let Some(lineage) = &current.lineage else { return Ok(current.deadline) };
             if let Some(error) = lineage.method_run.as_ref().and_then(|run| run.cancellation()) {
                 return Err(error.clone());
+            }
+            if let Some(run) = &lineage.method_run
+                && CallKey::split(&envelope.encoding).is_some_and(|(_, key)| !key.is_made())
+            {
+                run.use_key();
             }
             if envelope.traceparent.is_empty() {
                 envelope.traceparent.clone_from(&lineage.traceparent);

@@ -10,6 +10,7 @@ pub(crate) mod handler_limits;
 pub(crate) mod handler_table;
 pub(crate) mod inbox;
 pub(crate) mod inherited_context;
+pub(crate) mod local_request;
 pub(crate) mod parts_send_buffer;
 pub(crate) mod per_actor_order;
 pub(crate) mod request;

@@ -418,13 +418,18 @@ impl Request {
         self.0.reply_route.sink.clone().give_back(self, error);
     }
 
-    /// Converts an unanswered request into the response that returns it to its caller.
-    pub(crate) fn into_returned(mut self, error: &Error) -> (u64, PooledEnvelope) {
+    /// Ends the request without an answer, and undoes its admission.
+    pub(crate) fn withdraw(&mut self) {
         self.0.responder_taken = true;
         self.0.answered = true;
         if let Some(admission) = self.0.admission.take() {
             admission.undo();
         }
+    }
+
+    /// Converts an unanswered request into the response that returns it to its caller.
+    pub(crate) fn into_returned(mut self, error: &Error) -> (u64, PooledEnvelope) {
+        self.withdraw();
         self.0.envelope.give_back(error);
         (self.0.reply_route.token, std::mem::take(&mut self.0.envelope))
     }

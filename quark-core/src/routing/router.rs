@@ -24,6 +24,7 @@ use crate::metrics::Stopwatch;
 use crate::requests::handler::BoxFuture;
 use crate::requests::handler_table::HandlerTable;
 use crate::requests::inbox::Inbox;
+use crate::requests::local_request::NoCaller;
 use crate::requests::request::Request;
 use crate::ring::{HashRing, hash_actor};
 use crate::silo_info::SiloStatus;
@@ -31,6 +32,7 @@ use crate::transport::{
     Completion, Dispatch, Endings, Engine, MAX_SEND_BATCH, OneWayHandoff, Peer, PendingCall, QueuedRequest,
     Recipient, RequestReceiver, SharedCompletion, Ticket, begin_call_span, prepare_request,
 };
+use crate::types::argument_checks::MAX_TIMEOUT;
 use crate::types::call_key::CallKey;
 use crate::types::envelope::Envelope;
 use crate::types::envelope_pool::PooledEnvelope;
@@ -323,6 +325,27 @@ impl Router {
                 Ok(ticket)
             }
         }
+    }
+
+    /// Makes a request for a handler of this silo, which takes it from here. It has no deadline, and nobody gets its reply.
+    pub(crate) fn local_request(
+        &self,
+        mut envelope: Envelope,
+        on_error: Box<dyn Fn(Error) + Send + Sync>,
+    ) -> Result<Request> {
+        envelope.message_id = uuid::Uuid::new_v4().simple().to_string().into();
+        if envelope.correlation_id.is_empty() {
+            envelope.correlation_id.clone_from(&envelope.message_id);
+        }
+        let now = Instant::now();
+        let (envelope, deadline) = self.prepare(envelope.into(), Some(MAX_TIMEOUT), now)?;
+        let route = NoCaller::route(self.engine.local().clone(), self.engine.metrics().clone(), on_error);
+        let mut request = Request::new(envelope, deadline, route, true);
+        if let Err(error) = self.inbox.admit_own(&mut request, now) {
+            request.give_back();
+            return Err(error);
+        }
+        Ok(request)
     }
 
     /// Sends a request and passes the result to `done`, on any thread; `done` must not block.

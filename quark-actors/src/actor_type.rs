@@ -1,0 +1,270 @@
+//! An actor type as a handler of its silo: puts its parts together, and sends each request to the one that takes it.
+
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use quark_core::host::{self, CallKey};
+use quark_core::metrics::MetricSet;
+use quark_core::{BoxFuture, Caller, Error, ErrorKind, Handler, Request, Result, SiloBuilder, Text};
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use crate::actor::{Description, Entry};
+use crate::directory::{Directory, Runner as _};
+use crate::host::{Host, Hosted};
+use crate::inspect::{Details, LoopWatch, Reports, TypeMetrics, watchdog};
+use crate::interleave::wire;
+use crate::operation::{Operation, Purpose};
+use crate::options::Options;
+use crate::schedule::{REMIND, WAKE, Wakeup, holders, intake, scanner};
+use crate::storage::health::StoreHealth;
+use crate::storage::measured::MeasuredStore;
+use crate::storage::{Committer, Store};
+use crate::type_context::{SYSTEM, Stage, TypeContext, needs_store, silo_ended};
+use crate::{following, handover};
+
+/// Asks for the type's methods and their signatures, as a JSON list of pairs.
+const METHODS: &str = "quark.methods";
+
+/// Runs the actors of one type in one silo: activates them, runs their turns one at a time, and deactivates them.
+pub struct ActorType<H: Host>(Arc<Directory<Hosted<H>>>);
+
+impl<H: Host> ActorType<H> {
+    /// Creates a type without actors.
+    pub fn new(name: impl Into<Text>, mut options: Options, host: H) -> Self {
+        options.clamp_durations();
+        let (metrics, health) = (TypeMetrics::default(), Arc::<StoreHealth>::default());
+        let committer =
+            options.store.as_ref().map(|store| Committer::new(store, metrics.store(), health.clone()));
+        let measured = |store| -> Arc<dyn Store> {
+            Arc::new(MeasuredStore::new(store, metrics.store(), health.clone()))
+        };
+        options.store = options.store.map(measured);
+        let context = TypeContext::new(name.into(), options, host.operation_options().clamped(), committer);
+        let reports = Reports::new(context.clone(), metrics, health);
+        Self(Directory::new(context.clone(), |mailboxes| Hosted::new(host, &context, mailboxes, reports)))
+    }
+
+    /// Adds the type to a silo.
+    pub fn join(self, silo: SiloBuilder) -> SiloBuilder {
+        let (directory, context) = (self.0.clone(), self.0.context().clone());
+        let mut silo = scanner::add_to(silo.actors(context.name().to_string(), Arc::new(self)), &context);
+        if let Some(store) = context.options().store.clone() {
+            silo = silo.storage_id_with_retries(move || store.id());
+        }
+        if let Err(error) = context.check_settings() {
+            silo = silo.storage_id(move || std::future::ready(Err(error)));
+        }
+        silo.before_requests(move |caller| {
+            context.set_runtime(&Handle::current());
+            context.set_caller(caller);
+            context.spawn(directory.runner().dispatcher().clone().run());
+            context.spawn(watch(Arc::downgrade(&directory), caller.clone()));
+            directory.begin(caller);
+        })
+    }
+
+    /// # Errors
+    /// `INVALID_ARGUMENT` if the type cannot take the request.
+    fn purpose_of(&self, request: &Request) -> Result<Purpose> {
+        let (context, method, whole) =
+            (self.0.context(), request.method_name(), &*request.envelope().encoding);
+        let keyed = CallKey::split(whole);
+        context.check_encoding(keyed.as_ref().map_or(whole, |(encoding, _)| encoding))?;
+        if context.operations().is_job(method) {
+            return Err(Error::invalid("method", method, "is a job: start it with enqueue"));
+        }
+        let Some((_, key)) = keyed else {
+            return Ok(match method {
+                REMIND => Purpose::Reminder,
+                wire::LEND => Purpose::RemoteTurn,
+                _ => Purpose::Call,
+            });
+        };
+        key.check()?;
+        context.check_queues()?;
+        if request.is_one_way() || method.starts_with(SYSTEM) {
+            return Err(Error::invalid("idempotency_key", key.text(), "this kind of call cannot have a key"));
+        }
+        let operation = Operation::keyed_call(&context.key(&request.envelope().actor_id), method, key.text());
+        Ok(Purpose::Keyed(Arc::new((key, operation))))
+    }
+
+    /// Answers an internal request without activating an actor.
+    fn answer_system(&self, mut request: Request) {
+        let (directory, context, hosted) = (&self.0, self.0.context(), self.0.runner());
+        let reply: Bytes = match request.method_name() {
+            wire::RUN => return hosted.run_remote_turn(request),
+            wire::SAVE => return crate::host::save_remote_turn(directory.find(request.actor_id()), request),
+            intake::ENQUEUE => return context.spawn(take_in(directory.clone(), request)),
+            following::FOLLOW => return self.follow(request),
+            following::STATES => {
+                return match context.options().store.clone() {
+                    Some(store) => {
+                        context.spawn(following::list_states(request, store, context.max_payload()))
+                    }
+                    None => request.refuse(needs_store("lists of states")),
+                };
+            }
+            WAKE => {
+                if context.check_queues().is_ok() {
+                    hosted
+                        .dispatcher()
+                        .wake(request.envelope().actor_id.clone(), Wakeup::decode(request.payload()));
+                }
+                Bytes::new()
+            }
+            holders::HOLDS => hosted.dispatcher().answer_holds(&request),
+            watchdog::WAITS => {
+                watchdog::answer(directory.find(request.actor_id()).as_deref(), request.payload()).into()
+            }
+            METHODS => serde_json::to_vec(&context.options().methods).unwrap_or_default().into(),
+            handover::TAKE | handover::CLAIM => match directory.handover().answer(&request) {
+                Some(answer) => answer,
+                None => {
+                    let problem = "the message about moves cannot be read, or is for another incarnation";
+                    return request.refuse(Error::new(ErrorKind::Protocol, problem));
+                }
+            },
+            other => {
+                let error = Error::invalid("method", other, "is reserved and unknown to this version");
+                return request.refuse(error);
+            }
+        };
+        let _ = request.reply(reply);
+    }
+
+    fn follow(&self, request: Request) {
+        let context = self.0.context();
+        let store = match context.item_store() {
+            _ if !context.is_serving() => return request.give_back(),
+            Ok(store) => store,
+            Err(error) => return request.refuse(error),
+        };
+        let of_type = (context.options().encoding.clone(), context.operations().logs.as_deref());
+        let Some(runtime) = context.runtime() else { return request.refuse(silo_ended()) };
+        let _entered = runtime.enter();
+        runtime.spawn(self.0.runner().feeds().take(request, store, of_type, context.max_payload()));
+    }
+}
+
+impl<H: Host> Handler for ActorType<H> {
+    fn handle(&self, request: Request) {
+        let (context, method) = (self.0.context(), request.method_name());
+        if method.starts_with(SYSTEM) && method != REMIND && method != wire::LEND {
+            return self.answer_system(request);
+        }
+        let purpose = match self.purpose_of(&request) {
+            Ok(purpose) => purpose,
+            Err(error) => return request.refuse(error),
+        };
+        let (id, is_interleaved) = (request.envelope().actor_id.clone(), context.runs_beside(method));
+        let claim = matches!(purpose, Purpose::RemoteTurn).then(|| wire::claim_of(&request));
+        self.0.tell(&id, |actor, cx| {
+            match claim.map_or(Ok(()), |claim| actor.check_life(cx, claim.origin)) {
+                _ if !context.is_serving() => cx.give_back(vec![Entry::Request(request, purpose)]),
+                Err(error) => cx.refuse(vec![Entry::Request(request, purpose)], |_| error),
+                Ok(()) => actor.accept(cx, host::queued(request), purpose, is_interleaved),
+            }
+        });
+    }
+
+    fn start(&self, runtime: &Handle) {
+        self.0.context().set_runtime(runtime);
+    }
+
+    fn collect_metrics(&self, metrics: &mut MetricSet) {
+        self.0.runner().reports().metrics().collect(self.0.context().name(), metrics);
+    }
+
+    fn live_actors(&self) -> Option<usize> {
+        Some(self.0.live_count())
+    }
+
+    fn longest_queue(&self) -> Option<(Text, usize)> {
+        watchdog::longest_queue(&self.0)
+    }
+
+    fn describe_actor(&self, actor_id: &str) -> Option<String> {
+        serde_json::to_string(&self.0.find(actor_id)?.tell(|actor, cx| Description::of(actor, cx))?).ok()
+    }
+
+    fn actor_details(&self, actor_id: &str) -> Option<BoxFuture<'static, String>> {
+        let (directory, id) = (self.0.clone(), Text::from(actor_id));
+        Some(Box::pin(async move {
+            let hosted = directory.runner();
+            let details = Details::of(&directory, hosted.host().insight(), hosted.reports(), id).await;
+            serde_json::to_string(&details).unwrap_or_default()
+        }))
+    }
+
+    fn hand_over(&self, deadline: Instant) -> BoxFuture<'static, ()> {
+        let directory = self.0.clone();
+        Box::pin(async move { directory.leave(deadline).await })
+    }
+}
+
+impl<H: Host> Drop for ActorType<H> {
+    fn drop(&mut self) {
+        self.0.end();
+        self.0.runner().dispatcher().end();
+        self.0.runner().feeds().close(|_| true);
+    }
+}
+
+/// Handles the request to store a message from outside.
+async fn take_in<H: Host>(directory: Arc<Directory<Hosted<H>>>, mut request: Request) {
+    let (context, hosted) = (directory.context(), directory.runner());
+    let taken = async {
+        context.check_queues()?;
+        intake::take_in(
+            &request,
+            (context.caller().ok_or_else(silo_ended)?, context.link()?),
+            context.operations(),
+            |body| context.queue_for(body),
+            |name| _ = hosted.key_reader().take(request.actor_id(), name),
+            || hosted.dispatcher().work(),
+        )
+        .await
+    };
+    match taken.await {
+        Ok(()) => drop(request.reply(Bytes::new())),
+        Err(error) => request.refuse(error),
+    }
+}
+
+/// Runs the watchdog and the watch on the event loop, and updates the silo's health, until the type is dropped.
+async fn watch<H: Host>(directory: Weak<Directory<Hosted<H>>>, caller: Caller) {
+    let loop_watch = LoopWatch::default();
+    let watch_tasks = async {
+        let mut reported = None;
+        for round in 1.. {
+            tokio::time::sleep(watchdog::CHECK_INTERVAL).await;
+            let Some(this) = directory.upgrade().filter(|this| !this.context().has_reached(Stage::Dropped))
+            else {
+                return;
+            };
+            let (hosted, slow_turn) = (this.runner(), watchdog::check(&this, round));
+            let problem = hosted.reports().store_problem().or(loop_watch.problem()).or(slow_turn);
+            let problem = problem.or_else(|| hosted.dispatcher().problem());
+            if problem != reported {
+                reported.clone_from(&problem);
+                host::set_actor_problem(&caller, this.context().name(), problem);
+            }
+        }
+    };
+    let watch_loop = async {
+        let mut account = LoopWatch::account();
+        loop {
+            tokio::time::sleep(LoopWatch::INTERVAL).await;
+            let Some(this) = directory.upgrade() else { return };
+            let Some(insight) = this.runner().host().insight().filter(|insight| insight.has_loop()) else {
+                return;
+            };
+            if !this.watched().is_empty() || this.runner().has_interleaved() {
+                loop_watch.check(this.context(), insight, &mut account).await;
+            }
+        }
+    };
+    tokio::join!(watch_tasks, watch_loop);
+}

@@ -1,0 +1,162 @@
+//! What Quark finds out from the store before a host gets a task: whether a key has its answer, and whether a reminder is still due.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quark_core::{Result, host};
+use tokio::sync::oneshot;
+
+use super::keyed_turn;
+use super::runner::{HostSlot, TaskOf};
+use super::task::{Host, HostTask};
+use crate::actor::{Duty, Entry, Failure, Success};
+use crate::directory::Begun;
+use crate::operation::Purpose;
+use crate::operation::keys::KeyedAttempt;
+use crate::persist::StoreLink;
+use crate::schedule::ReminderRun;
+
+/// Returns the turn of a call with a key if that is known to be free. Otherwise it asks the store.
+pub(super) fn keyed_call<H: Host>(slot: &HostSlot<H>, task: TaskOf<H>) -> Begun<HostTask<H>> {
+    let Duty::Turn(request, Purpose::Keyed(keyed)) = &task.duty else { return Begun::Skipped };
+    let now = slot.context().link().ok().and_then(StoreLink::known_time);
+    match now.map(|now| KeyedAttempt::of(request, keyed.0.clone(), slot.context(), now)) {
+        Some(attempt) if slot.runner().key_reader().is_free(slot.id(), &attempt) => {
+            Begun::Task(HostTask::of_keyed_call(slot.clone(), task, attempt))
+        }
+        _ => {
+            slot.context().spawn(look_up_key(slot.clone(), task));
+            Begun::Elsewhere
+        }
+    }
+}
+
+/// Gives the turn of a call with a key its remembered answer, or else runs it.
+async fn look_up_key<H: Host>(slot: HostSlot<H>, mut task: TaskOf<H>) {
+    let (Duty::Turn(request, Purpose::Keyed(keyed)), number) = (&mut task.duty, task.number) else { return };
+    let looked_up = async {
+        let link = slot.context().link()?;
+        let attempt = KeyedAttempt::of(request, keyed.0.clone(), slot.context(), link.now().await?);
+        let stored = slot.runner().key_reader().load(&slot, link, number, &attempt).await?;
+        Result::<_>::Ok((attempt.recall(stored)?, attempt))
+    };
+    match (looked_up.await, task) {
+        (Ok((None, attempt)), task) => HostTask::of_keyed_call(slot, task, attempt).run(),
+        (Ok((Some((answer, rows)), attempt)), TaskOf::<H> { duty: Duty::Turn(request, _), .. }) => {
+            let answer = keyed_turn::answer(attempt, slot.context(), request, answer);
+            slot.tell(|actor, cx| actor.done_without_state(cx, number, false, rows, answer));
+        }
+        (Err(error), TaskOf::<H> { duty: Duty::Turn(request, _), .. }) => {
+            request.refuse(error);
+            slot.tell(|actor, cx| actor.skip(cx, number));
+        }
+        _ => {}
+    }
+}
+
+/// Turns the notice of a reminder into the call of its method, and runs that, if the reminder is still due.
+pub(super) async fn reminder<H: Host>(slot: HostSlot<H>, mut task: TaskOf<H>) {
+    let (Duty::Turn(request, _), number) = (&mut task.duty, task.number) else { return };
+    let amend = |reminder| {
+        let (sender, receiver) = oneshot::channel();
+        slot.tell(|actor, cx| {
+            actor.amend(cx, number, reminder, Box::new(|amended| drop(sender.send(amended))))
+        });
+        async { receiver.await.unwrap_or(Ok(false)) }
+    };
+    let (notice, key_watch) = (request.payload().clone(), host::key_watch(request));
+    match ReminderRun::begin(slot.context(), slot.key(), notice, key_watch, amend).await {
+        Ok(Some((running, Some(run)))) => {
+            slot.runner().reports().metrics().reminded(run.late());
+            let (method, arguments, encoding) = running.call();
+            host::redirect(request, method, arguments, encoding);
+            slot.tell(|actor, _| actor.call_reminder(number, running));
+            HostTask::of_reminder(slot, task, run).run();
+        }
+        Ok(Some((running, None))) => {
+            let Duty::Turn(mut request, _) = task.duty else { return };
+            let answer = Box::new(move |stored| match stored {
+                Ok(_) => drop(request.reply(Bytes::new())),
+                Err(error) => request.refuse(error),
+            });
+            slot.tell(|actor, cx| {
+                actor.call_reminder(number, running);
+                actor.done(cx, number, Success::default(), answer);
+            });
+        }
+        ended => {
+            match ended {
+                Err(error) => host::refuse_in_place(request, error),
+                Ok(_) => drop(request.reply(Bytes::new())),
+            }
+            slot.tell(|actor, cx| actor.skip(cx, number));
+        }
+    }
+}
+
+/// Returns true if an actor without a state would start for a request that may have nothing to run. Its start could undo a deletion.
+pub(super) fn may_be_needless<H: Host>(slot: &HostSlot<H>, start: &TaskOf<H>) -> bool {
+    let may_be_void = |purpose: &Purpose| match purpose {
+        Purpose::Keyed(keyed) => !keyed.0.is_made() || keyed.0.is_in_doubt(),
+        other => matches!(other, Purpose::Reminder),
+    };
+    start.state.is_none()
+        && slot.read(|actor| actor.first_waiting().and_then(Entry::purpose).is_some_and(may_be_void))
+}
+
+/// Answers such requests, and starts the actor if any other is left.
+pub(super) async fn start<H: Host>(slot: HostSlot<H>, task: TaskOf<H>) {
+    let number = task.number;
+    while may_be_needless(&slot, &task) {
+        match answer_first(&slot, number).await {
+            Ok(true) => {}
+            Ok(false) => break,
+            Err(error) => {
+                return drop(slot.tell(|actor, cx| actor.failed(cx, number, Failure::new(error, false))));
+            }
+        }
+    }
+    if slot.read(|actor| actor.waiting() > 0) {
+        return HostTask::new(slot, task).run();
+    }
+    slot.runner().key_reader().forget(slot.id());
+    slot.tell(|actor, cx| actor.skip_start(cx, number));
+}
+
+/// Returns false if the first request has to run.
+async fn answer_first<H: Host>(slot: &HostSlot<H>, number: u64) -> Result<bool> {
+    let link = slot.context().link()?;
+    let now = link.now().await?;
+    let first = slot.read(|actor| match actor.first_waiting()? {
+        Entry::Request(request, Purpose::Keyed(keyed)) => {
+            Some((keyed.clone(), KeyedAttempt::of(request, keyed.0.clone(), slot.context(), now)))
+        }
+        _ => None,
+    });
+    let take = |is_it: &dyn Fn(&Purpose) -> bool| {
+        let taken = slot.tell(|actor, _| actor.withdraw(|entry| entry.purpose().is_some_and(is_it)));
+        taken
+            .into_iter()
+            .filter_map(|entry| if let Entry::Request(request, _) = entry { Some(request) } else { None })
+    };
+    let Some((keyed, attempt)) = first else {
+        // Only an actor with a state has reminders.
+        take(&|purpose| matches!(purpose, Purpose::Reminder))
+            .for_each(|mut notice| drop(notice.reply(Bytes::new())));
+        return Ok(true);
+    };
+    let stored = slot.runner().key_reader().peek(slot, link, number, &attempt).await?;
+    let Some(recalled) = attempt.recall(stored).transpose() else { return Ok(false) };
+    let Some(request) =
+        take(&|purpose| matches!(purpose, Purpose::Keyed(other) if Arc::ptr_eq(&other, &keyed))).next()
+    else {
+        return Ok(true);
+    };
+    match recalled {
+        Ok((answer, rows)) => keyed_turn::answer(attempt, slot.context(), request, answer)(
+            link.commit_rows(slot.key(), rows).await,
+        ),
+        Err(error) => request.refuse(error),
+    }
+    Ok(true)
+}

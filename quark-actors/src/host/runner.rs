@@ -1,0 +1,263 @@
+//! Turns what an actor asks for into tasks for its host, reads and commits.
+
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use quark_core::host::{self, CallKey};
+use quark_core::{Error, Request, Text};
+
+use super::task::{Host, HostTask};
+use super::{lending, preludes};
+use crate::actor::{Duty, Entry, RareAction, Report, Task};
+use crate::directory::{Begun, Mailboxes, Object, Runner, Slot};
+use crate::following::Feeds;
+use crate::inspect::Reports;
+use crate::interleave::{InterleavedRuns, Interleaves, RemoteTurns, TurnRequest, gone_error};
+use crate::key_reader::KeyReader;
+use crate::operation::Purpose;
+use crate::persist::Draft;
+use crate::schedule::Dispatcher;
+use crate::storage::commit::Outcome;
+use crate::type_context::TypeContext;
+
+/// A host, with the parts of Quark that work for its type.
+pub(crate) struct Hosted<H: Host> {
+    host: H,
+    interleaved: InterleavedRuns<Self>,
+    remote_turns: Arc<RemoteTurns<Self>>,
+    dispatcher: Arc<Dispatcher>,
+    key_reader: KeyReader,
+    feeds: Arc<Feeds>,
+    reports: Reports,
+}
+
+pub(super) type HostSlot<H> = Arc<Slot<Hosted<H>>>;
+pub(super) type TaskOf<H> = Task<Object<Hosted<H>>, TurnRequest<Hosted<H>>>;
+
+impl<H: Host> Hosted<H> {
+    pub(crate) fn new(
+        host: H,
+        context: &Arc<TypeContext>,
+        mailboxes: Weak<dyn Mailboxes>,
+        reports: Reports,
+    ) -> Self {
+        Self {
+            host,
+            interleaved: InterleavedRuns::new(),
+            remote_turns: RemoteTurns::new(),
+            dispatcher: Dispatcher::new(context.clone(), mailboxes),
+            key_reader: KeyReader::default(),
+            feeds: Arc::default(),
+            reports,
+        }
+    }
+
+    pub(crate) fn host(&self) -> &H {
+        &self.host
+    }
+
+    pub(crate) fn interleaved(&self) -> &InterleavedRuns<Self> {
+        &self.interleaved
+    }
+
+    pub(crate) fn dispatcher(&self) -> &Arc<Dispatcher> {
+        &self.dispatcher
+    }
+
+    pub(crate) fn key_reader(&self) -> &KeyReader {
+        &self.key_reader
+    }
+
+    pub(crate) fn feeds(&self) -> &Arc<Feeds> {
+        &self.feeds
+    }
+
+    pub(crate) fn reports(&self) -> &Reports {
+        &self.reports
+    }
+
+    /// Runs the turn that another silo gives to an interleaved method of this one.
+    pub(crate) fn run_remote_turn(&self, request: Request) {
+        if let Some((asked, turn)) = self.remote_turns.begin(request) {
+            HostTask::of_remote_turn(asked, turn).run();
+        }
+    }
+}
+
+impl<H: Host> Runner for Hosted<H> {
+    type Object = H::Object;
+    type Ticket = TurnRequest<Self>;
+    type Task = HostTask<H>;
+
+    const CANCELS_TURNS: bool = H::CANCELS_TURNS;
+
+    fn begin(slot: &HostSlot<H>, mut task: TaskOf<H>) -> Begun<HostTask<H>> {
+        let context = slot.context();
+        if let Duty::Turn(request, purpose) | Duty::Interleaved(request, purpose) = &mut task.duty
+            && !take_up(request, purpose)
+        {
+            return Begun::Skipped;
+        }
+        match &task.duty {
+            Duty::Start(_) if preludes::may_be_needless(slot, &task) => {
+                context.spawn(preludes::start(slot.clone(), task))
+            }
+            Duty::Turn(_, Purpose::Keyed(_)) => return preludes::keyed_call(slot, task),
+            Duty::Turn(_, Purpose::Reminder) => context.spawn(preludes::reminder(slot.clone(), task)),
+            Duty::Turn(_, Purpose::RemoteTurn) => {
+                context.spawn(lending::lend(HostTask::new(slot.clone(), task)))
+            }
+            Duty::Interleaved(..) => HostTask::new(slot.clone(), task).run(),
+            Duty::Granted { ticket, is_loan } => {
+                let allowed = match ticket.method.run().job() {
+                    _ if *is_loan && !H::TAKES_LOANS => Err(gone_error(slot)),
+                    // It may have been cancelled while it waited.
+                    Some(job) => job.check_may_take_turn(),
+                    None => Ok(()),
+                };
+                let Err(error) = allowed else { return Begun::Task(HostTask::new(slot.clone(), task)) };
+                if let Duty::Granted { ticket, .. } = task.duty {
+                    ticket.method.refuse(error);
+                }
+                return Begun::Skipped;
+            }
+            _ => return Begun::Task(HostTask::new(slot.clone(), task)),
+        }
+        Begun::Elsewhere
+    }
+
+    fn run(task: HostTask<H>) {
+        task.run();
+    }
+
+    fn perform(slot: &HostSlot<H>, action: RareAction<Object<Self>, TurnRequest<Self>>) {
+        let (this, context) = (slot.runner(), slot.context());
+        match action {
+            RareAction::Read => {
+                this.key_reader.forget(slot.id());
+                context.spawn(read_record(slot.clone()));
+            }
+            RareAction::Commit(draft) => context.spawn(commit(slot.clone(), draft)),
+            RareAction::Refuse(entries, error) => entries.into_iter().for_each(|entry| match entry {
+                Entry::Request(request, _) => request.refuse(error.clone()),
+                Entry::Ticket(ticket) => ticket.method.refuse(error.clone()),
+                Entry::Tick(_) => {}
+            }),
+            RareAction::GiveBack(entries) => entries.into_iter().for_each(|entry| match entry {
+                Entry::Request(request, purpose) => {
+                    purpose.delivery().inspect(|delivery| delivery.cancel());
+                    request.give_back();
+                }
+                Entry::Ticket(ticket) => this.remote_turns.ask(*ticket),
+                Entry::Tick(_) => {}
+            }),
+            RareAction::AwaitRight => slot.await_right(),
+            RareAction::Cancel(cancel) => cancel(),
+            RareAction::AnswerEarly(answer, error) => answer.fail(error),
+            RareAction::Drop(object) => {
+                this.key_reader.forget(slot.id());
+                drop(object);
+            }
+            RareAction::Concede(winner) => slot.directory().concede(slot.id().clone(), winner),
+            RareAction::Orphaned(origin) => this.interleaved.orphaned(origin),
+            RareAction::Stuck(change) => this.host.add_stuck(change),
+            RareAction::Failed(error) => this.reports.notify_supervisor(slot.id(), &error),
+            RareAction::Report(report) => {
+                if let Report::Started(_, Some(_)) = report {
+                    this.key_reader.forget(slot.id());
+                }
+                this.reports.add(slot.id(), report);
+            }
+        }
+    }
+
+    fn interrupt(&self, matches: &dyn Fn(&str) -> bool) -> Vec<Text> {
+        let busy = self.dispatcher.interrupt(matches);
+        self.feeds.close(matches);
+        busy
+    }
+
+    fn distrust(&self) {
+        self.dispatcher.distrust();
+    }
+
+    fn runs_messages(&self, id: &Text) -> bool {
+        self.dispatcher.runs_messages(id)
+    }
+
+    fn has_stored_work(&self) -> bool {
+        !self.dispatcher.is_idle()
+    }
+
+    fn has_interleaved(&self) -> bool {
+        !self.interleaved.is_empty()
+    }
+
+    fn cut_off(&self) {
+        self.dispatcher.abandon_jobs();
+    }
+}
+
+impl<H: Host> Interleaves for Hosted<H> {
+    type HostTicket = H::Ticket;
+
+    const TAKES_LOANS: bool = H::TAKES_LOANS;
+
+    fn refuse(&self, ticket: H::Ticket, error: Error) {
+        self.host.refuse(ticket, error);
+    }
+
+    fn silence_timeout(&self) -> std::time::Duration {
+        self.host.silence_timeout()
+    }
+}
+
+/// Starts a request, and takes its key from behind its encoding. Returns false if it is no longer wanted.
+fn take_up(request: &mut Request, purpose: &Purpose) -> bool {
+    if purpose.delivery().is_some_and(|delivery| !delivery.begin(request)) {
+        host::withdraw(request);
+        return false;
+    }
+    if !host::start_in_place(request, tokio::time::Instant::now().into_std()) {
+        return false;
+    }
+    if let Purpose::Keyed(_) = purpose
+        && let Some((encoding, _)) = CallKey::split(&request.envelope().encoding)
+    {
+        let (method, arguments, encoding): (_, Bytes, _) =
+            (request.method_name().into(), request.payload().clone(), encoding.into());
+        host::redirect(request, method, arguments, encoding);
+    }
+    true
+}
+
+async fn read_record<H: Host>(slot: HostSlot<H>) {
+    let read = async {
+        let link = slot.context().link()?;
+        // The actor goes by the store's clock. Without that, the read fails too.
+        let clock = async {
+            if link.estimated_time().is_none() {
+                drop(link.now().await)
+            }
+        };
+        tokio::join!(link.read(slot.key()), clock).0
+    };
+    let found = read.await;
+    slot.tell(|actor, cx| actor.read_ended(cx, found));
+}
+
+async fn commit<H: Host>(slot: HostSlot<H>, draft: Draft) {
+    let (items, deletes, settles) = (draft.rows().items().cloned(), draft.deletes(), draft.settles());
+    let Hosted { dispatcher, feeds, .. } = slot.runner();
+    let tell = |outcome: quark_core::Result<Outcome>| {
+        let is_stored = outcome.as_ref().is_ok_and(Outcome::is_stored);
+        match items {
+            _ if is_stored && deletes => feeds.end(slot.id()),
+            Some(items) if is_stored => feeds.push(slot.id(), &items),
+            _ if settles || !is_stored => feeds.outdate(slot.id()),
+            _ => {}
+        }
+        slot.tell(|actor, cx| actor.commit_ended(cx, outcome));
+    };
+    dispatcher.commit(slot.id(), draft, tell).await;
+}

@@ -1,0 +1,145 @@
+//! A handle to one running task, which does not name the type of its host: saves for it, and checks what it wants stored.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quark_core::{Error, ErrorKind, Result};
+
+use super::collections::Collections;
+use super::save_target::SaveTarget;
+use crate::actor::{Answer, Success};
+use crate::letter::{Letter, OutgoingMessage};
+use crate::operation::Delivery;
+use crate::storage::ActorKey;
+use crate::storage::commit::RowChange;
+use crate::storage::queues::{MessageId, Queue};
+use crate::turn_changes::TurnChanges;
+use crate::type_context::silo_ended;
+
+/// Does the work of the commands of a `Door`, and of the methods of [`HostTask`](super::HostTask) with the same names.
+pub(super) struct TaskHandle {
+    target: Arc<dyn SaveTarget>,
+    number: u64,
+    /// The job that takes this turn.
+    job: Option<Arc<Delivery>>,
+}
+
+impl TaskHandle {
+    pub(super) fn new(target: Arc<dyn SaveTarget>, number: u64, job: Option<Arc<Delivery>>) -> Self {
+        Self { target, number, job }
+    }
+
+    pub(super) fn save(
+        &self,
+        state: Option<Bytes>,
+        changes: &mut TurnChanges,
+        answer: impl FnOnce(Result<()>) + Send + 'static,
+    ) {
+        // A save that is refused must leave the changes to the end of the turn.
+        if let Err(error) = self.target.check_may_save() {
+            return answer(Err(error));
+        }
+        let (taken, confirm) = (changes.take_stored(), changes.confirmation());
+        let (mut changes, answer): (_, Answer) = (taken, Box::new(|saved| answer(saved.map(|_| confirm()))));
+        let answer = guarded(self.job.clone(), &mut changes, answer);
+        self.target.clone().save(
+            self.number,
+            Success::new(self.target.context().policy(), state, changes),
+            answer,
+        );
+    }
+
+    pub(super) fn check_may_save(&self) -> Result<()> {
+        self.target.check_may_save()
+    }
+
+    pub(super) fn collections(&self, changes: &TurnChanges) -> Collections {
+        Collections::of_turn(self.target.clone(), changes.edits(|| self.target.index()))
+    }
+
+    /// Same as [`collections`](Self::collections), unless the task was given up before it got its index, which is then not its own.
+    pub(super) fn collections_in_time(&self, changes: &TurnChanges) -> Result<Collections> {
+        let is_first_use = changes.used_edits().is_none();
+        let collections = self.collections(changes);
+        if is_first_use {
+            self.check_in_time()?;
+        }
+        Ok(collections)
+    }
+
+    /// # Errors
+    /// `HANDLER_FAILED` if the task was given up.
+    pub(super) fn check_in_time(&self) -> Result<()> {
+        if self.target.is_with_host(self.number) {
+            return Ok(());
+        }
+        let ActorKey { actor_type, actor_id } = self.target.key();
+        let message = format!("{actor_type}/{actor_id} took too long and was given up; nothing is stored");
+        Err(Error::new(ErrorKind::HandlerFailed, message))
+    }
+
+    /// # Errors
+    /// `INVALID_ARGUMENT` for a job.
+    pub(super) fn check_is_no_job(&self, method: &str) -> Result<()> {
+        let problem = "is a job, which no timer or reminder can start; call a method that sends it";
+        if self.target.context().operations().is_job(method) {
+            Err(Error::invalid("method", method, problem))
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(super) fn check_reminders(&self) -> Result<()> {
+        self.target.context().check_reminders()
+    }
+
+    pub(super) fn enqueue(&self, changes: &mut TurnChanges, letter: Letter) -> Result<MessageId> {
+        let (letter, sender, queue) = self.seal(letter)?;
+        changes.rows().enqueue(&letter, sender, queue)
+    }
+
+    pub(super) fn on_error(
+        &self,
+        changes: &mut TurnChanges,
+        message: MessageId,
+        instead: Letter,
+    ) -> Result<()> {
+        changes.rows().on_error(message, self.seal(instead)?.0)
+    }
+
+    pub(super) fn cancel_jobs(&self, changes: &mut TurnChanges) {
+        if self.target.context().check_queues().is_ok() {
+            changes.rows().push(RowChange::Clear { queue: Queue::JOBS, sender: None });
+        }
+    }
+
+    pub(super) fn finish_job(&self, changes: &mut TurnChanges) -> Result<()> {
+        if self.job.is_none() {
+            return Err(Error::new(ErrorKind::InvalidArgument, "only the turn of a job can be its last one"));
+        }
+        changes.end_job();
+        Ok(())
+    }
+
+    /// Checks a letter of the actor. Returns it with its sender and its queue.
+    fn seal(&self, letter: Letter) -> Result<(OutgoingMessage, Queue, Queue)> {
+        let (context, author) = (self.target.context(), self.target.key());
+        context.check_queues()?;
+        let letter = letter.seal(Some(&author), context.caller().ok_or_else(silo_ended)?)?;
+        let (sender, to) = (Queue::of(&author), letter.to());
+        let is_job = to.actor_type == author.actor_type && context.queue_for(&letter.body)? == Queue::JOBS;
+        // Its own jobs skip its own queue, unless their commit finds messages there.
+        let queue = if is_job && to == author { Queue::JOBS } else { sender.clone() };
+        Ok((letter, sender, queue))
+    }
+}
+
+/// Makes the commit of a turn depend on the claim of its job, if it has one. Returns the answer to use in place of `answer`.
+pub(super) fn guarded(job: Option<Arc<Delivery>>, changes: &mut TurnChanges, answer: Answer) -> Answer {
+    let Some(job) = job else { return answer };
+    let decided = job.guard(changes);
+    Box::new(move |stored| {
+        decided(&stored);
+        answer(stored);
+    })
+}

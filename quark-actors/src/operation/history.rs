@@ -1,0 +1,66 @@
+//! What is remembered of the attempts at a message, a job or a reminder. It is stored, so its form is frozen.
+
+use prost::Message;
+use quark_core::Error;
+
+/// The longest text of an error that is kept, in characters.
+const MAX_PROBLEM: usize = 2_000;
+
+/// Times are Unix milliseconds. Silos of Quark 0.1.0 drop the fields from 7 on.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct History {
+    /// The attempts that have not succeeded, for whatever reason but a move, a stop or a conflict.
+    #[prost(uint32, tag = "1")]
+    pub(crate) attempts: u32,
+    /// The crashes in a row.
+    #[prost(uint32, tag = "2")]
+    pub(crate) crashes: u32,
+    #[prost(int64, optional, tag = "3")]
+    pub(crate) first_failure: Option<i64>,
+    /// The last error.
+    #[prost(string, tag = "4")]
+    pub(crate) problem: String,
+    #[prost(message, optional, tag = "5")]
+    pub(crate) claim: Option<Holder>,
+    /// The time up to which the keys of its calls are kept.
+    #[prost(int64, optional, tag = "6")]
+    pub(crate) keys_until: Option<i64>,
+    /// The attempts in which the method has failed.
+    #[prost(uint32, tag = "7")]
+    pub(crate) failures: u32,
+    /// The pauses in a row, each of which doubles the next.
+    #[prost(uint32, tag = "8")]
+    pub(crate) pauses: u32,
+    /// The beginning of the last pause.
+    #[prost(int64, optional, tag = "9")]
+    pub(crate) paused_at: Option<i64>,
+    /// Only for a reminder, which is set aside in its next turn.
+    #[prost(bool, tag = "10")]
+    pub(crate) is_given_up: bool,
+}
+
+impl History {
+    /// Counts an attempt that has ended with this error.
+    pub(crate) fn add_attempt(&mut self, error: &Error) {
+        self.attempts = self.attempts.saturating_add(1);
+        self.problem = error.message().chars().take(MAX_PROBLEM).collect();
+        self.claim = None;
+    }
+
+    /// Begins the count of crashes, the pauses and the time until it is given up anew.
+    pub(crate) fn forget_troubles(&mut self) {
+        (self.crashes, self.pauses, self.first_failure) = (0, 0, None);
+    }
+}
+
+/// The process that has claimed a message.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Holder {
+    #[prost(string, tag = "1")]
+    pub(crate) silo: String,
+    #[prost(uint64, tag = "2")]
+    pub(crate) incarnation: u64,
+    /// Tells the starts of a silo apart where the membership counts no incarnations.
+    #[prost(fixed64, tag = "3")]
+    pub(crate) start: u64,
+}

@@ -1,0 +1,369 @@
+//! One attempt at a message, a job or a due reminder, as a state machine. No I/O, clocks or locks.
+//!
+//! [`Run::on`] is the table of transitions. It keeps these rules:
+//!
+//! 1. **Claims.** A job is claimed before it runs, and so is anything that may have been running in a crash. The next run counts a
+//!    crash if it finds that claim, and its holder dead.
+//! 2. **A claim outlasts its run.** It is released only when the method has ended or was abandoned, and all its turns are decided.
+//! 3. **An ending is stored.** Until then, nothing runs in its place. So a store that takes no writes causes no repetition.
+//! 4. **Whatever has run and is not stored is followed by a pause**, which doubles. Only a move, a stop or a conflict is not.
+//! 5. **Only the method's own failures use up `attempts`.** All count towards `give_up_after`.
+//! 6. **Nothing runs again after its keys have ended**, because its calls could then take effect twice.
+
+use std::time::{Duration, SystemTime};
+
+use quark_core::host::RetryAdvice;
+use quark_core::{Error, ErrorKind};
+
+use super::OperationKind;
+use super::history::{History, Holder};
+use crate::retry::Retry;
+use crate::storage::{from_millis, to_millis, whole_millis};
+
+/// The number of crashes in a row after which work is given up.
+pub(crate) const MAX_CRASHES: u32 = 5;
+/// A job that stores turns for this long has got over its earlier troubles. Without such a time, one that stores a turn and then
+/// fails would be repeated for ever.
+const RECOVERY: Duration = Duration::from_secs(600);
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum State {
+    /// It was read from the store.
+    Ready,
+    /// Its claim is to be stored.
+    Claiming,
+    /// It waits in the mailbox.
+    Queued,
+    Running,
+    /// A job was cancelled, and its method has not ended yet.
+    Stopping,
+    /// The turn of a message has ended, and waits for the store.
+    Committing {
+        has_succeeded: bool,
+    },
+    /// This ending is to be stored by itself.
+    Recording(Ending),
+    Over(Ending),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Ending {
+    Done,
+    /// It runs again at this time.
+    Repeat(SystemTime),
+    /// It is set aside, or replaced by its `on_error`.
+    GivenUp(Error),
+    /// It has ended for no fault of its own, and may run again.
+    Released,
+    /// What is stored has changed since it was read.
+    Superseded,
+}
+
+pub(crate) enum Event {
+    /// `holder` is this silo. `has_crashed` if that of the stored claim is dead. `is_late` if the work may have been running in a
+    /// crash without a claim.
+    Found {
+        holder: Holder,
+        has_crashed: bool,
+        is_late: bool,
+    },
+    /// The store has taken the claim, or the ending.
+    Recorded,
+    /// It has refused them.
+    Superseded,
+    Begun,
+    /// Quark has ended the request in the host's place: the actor does not start, or the method is stuck.
+    Rejected(Error),
+    /// A job's method has ended in this way.
+    Returned,
+    Refused(Error),
+    /// The method has failed, or the turn of a message is not stored.
+    Failed(Error),
+    /// The turn of a message was handed to its actor.
+    HandedIn {
+        has_succeeded: bool,
+    },
+    /// Its commit is stored, with this ending.
+    Committed(Ending),
+    /// A turn of a job was handed to its actor.
+    TurnOffered {
+        is_last: bool,
+    },
+    TurnDecided {
+        is_last: bool,
+        is_stored: bool,
+    },
+    Cancelled,
+    /// Nobody waits for a cancelled job any longer.
+    Abandoned,
+}
+
+/// The surroundings of one event.
+pub(crate) struct Context<'a> {
+    pub(crate) retry: &'a Retry,
+    /// For a policy without a time limit of its own.
+    pub(crate) give_up_after: Option<Duration>,
+    pub(crate) keep_keys: Duration,
+    pub(crate) now: SystemTime,
+    /// From 0 to 1, for the jitter of a pause.
+    pub(crate) chance: f64,
+    /// The method has made a call with a key.
+    pub(crate) has_used_key: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LastTurn {
+    Open,
+    Offered,
+    Stored,
+}
+
+pub(crate) struct Run {
+    kind: OperationKind,
+    state: State,
+    history: History,
+    began: SystemTime,
+    /// The turns of a job that wait for the store.
+    undecided_turns: u32,
+    has_stored_turn: bool,
+    last_turn: LastTurn,
+    /// The error of an attempt that is worth a report.
+    failure: Option<Error>,
+    pause: Option<Duration>,
+}
+
+impl Run {
+    pub(crate) fn new(kind: OperationKind, history: History) -> Self {
+        Self {
+            kind,
+            state: State::Ready,
+            history,
+            began: SystemTime::UNIX_EPOCH,
+            undecided_turns: 0,
+            has_stored_turn: false,
+            last_turn: LastTurn::Open,
+            failure: None,
+            pause: None,
+        }
+    }
+
+    /// Takes an event. One that does not fit the state has come too late, and changes nothing.
+    pub(crate) fn on(&mut self, event: Event, cx: &Context<'_>) {
+        use State::{Claiming, Committing, Over, Queued, Ready, Recording, Running, Stopping};
+        let is_job = self.kind == OperationKind::Job;
+        self.state = match (self.state.clone(), event) {
+            (Ready, Event::Found { holder, has_crashed, is_late }) => {
+                self.found(holder, has_crashed, is_late, cx)
+            }
+
+            (Claiming, Event::Recorded) => Queued,
+            (Claiming | Recording(_), Event::Superseded) => Over(Ending::Superseded),
+
+            (Queued, Event::Begun) => {
+                self.began = cx.now;
+                Running
+            }
+            (Queued, Event::Cancelled) => self.released(),
+            (Queued, Event::Rejected(error)) => self.failed(error, false, cx),
+
+            (Running, Event::HandedIn { has_succeeded }) => Committing { has_succeeded },
+            (Committing { .. }, Event::Committed(ending)) => Over(ending),
+
+            (state, Event::TurnOffered { is_last }) => {
+                self.turn_offered(is_last, cx);
+                state
+            }
+            (state, Event::TurnDecided { is_last, is_stored }) => {
+                self.turn_decided(is_last, is_stored);
+                if is_last && is_stored && matches!(state, Recording(_)) { Over(Ending::Done) } else { state }
+            }
+            (Running, Event::Cancelled) if is_job => Stopping,
+            (
+                Running | Stopping,
+                Event::Returned
+                | Event::Refused(_)
+                | Event::Failed(_)
+                | Event::Rejected(_)
+                | Event::Abandoned,
+            ) if self.last_turn == LastTurn::Stored => Over(Ending::Done),
+            (Stopping, Event::Failed(error)) if is_crash(&error) => self.failed(error, true, cx),
+            (
+                Stopping,
+                Event::Returned
+                | Event::Refused(_)
+                | Event::Failed(_)
+                | Event::Rejected(_)
+                | Event::Abandoned,
+            )
+            | (Running | Committing { .. }, Event::Abandoned) => self.released(),
+            (Running, Event::Returned) => Recording(Ending::Done),
+            (Running, Event::Refused(error)) => Recording(Ending::GivenUp(error)),
+            (Running, Event::Rejected(error)) | (Running | Committing { .. }, Event::Failed(error)) => {
+                self.failed(error, true, cx)
+            }
+
+            (Recording(ending), Event::Recorded) => Over(ending),
+            (state, _) => state,
+        };
+    }
+
+    fn found(&mut self, holder: Holder, has_crashed: bool, is_late: bool, cx: &Context<'_>) -> State {
+        let (history, is_job) = (&mut self.history, self.kind == OperationKind::Job);
+        let earlier = history.claim.take();
+        if let Some(dead) = earlier.as_ref().filter(|_| has_crashed) {
+            history.add_attempt(&format!("silo {} ended while it ran", dead.silo).into());
+            history.crashes += 1;
+        }
+        if let Some(obstacle) = self.obstacle(cx.now, cx) {
+            return State::Recording(Ending::GivenUp(obstacle));
+        }
+        if is_job {
+            self.history.keys_until.get_or_insert(to_millis(cx.now + cx.keep_keys));
+        }
+        if is_job || is_late || self.history.crashes > 0 || earlier.is_some() {
+            self.history.claim = Some(holder);
+            return State::Claiming;
+        }
+        State::Queued
+    }
+
+    /// Returns the reason why the work must not run at this time.
+    fn obstacle(&self, time: SystemTime, cx: &Context<'_>) -> Option<Error> {
+        let History { crashes, keys_until, failures, is_given_up, problem, .. } = &self.history;
+        let (what, runs) = match self.kind {
+            OperationKind::Job => ("job", "runs"),
+            OperationKind::Reminder => ("reminder", "calls"),
+            _ => ("message", "runs"),
+        };
+        let reason = if *crashes >= MAX_CRASHES {
+            format!("its silo ended during {MAX_CRASHES} {runs} in a row")
+        } else if *is_given_up || cx.retry.is_used_up_by(*failures) {
+            problem.clone()
+        } else if keys_until.is_some_and(|until| from_millis(until) < time) {
+            let last =
+                if problem.is_empty() { String::new() } else { format!("; its last error: {problem}") };
+            format!(
+                "the {what} would run more than keep_keys after it began, so the calls that it would repeat could take effect again{last}"
+            )
+        } else {
+            return None;
+        };
+        Some(Error::new(ErrorKind::HandlerFailed, reason))
+    }
+
+    fn released(&mut self) -> State {
+        match self.history.claim.take() {
+            Some(_) => State::Recording(Ending::Released),
+            None => State::Over(Ending::Released),
+        }
+    }
+
+    fn failed(&mut self, error: Error, has_begun: bool, cx: &Context<'_>) -> State {
+        if matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotRunning) {
+            return self.released();
+        }
+        if self.has_stored_turn && cx.now >= self.began + RECOVERY {
+            self.history.forget_troubles();
+        }
+        let (before, history, advice) = (self.history.clone(), &mut self.history, error.retry_advice());
+        history.add_attempt(&error);
+        history.crashes = if is_crash(&error) { history.crashes + 1 } else { 0 };
+        history.failures +=
+            u32::from(has_begun && advice.is_none() && error.kind() != ErrorKind::StorageUnavailable);
+        history.paused_at = Some(to_millis(cx.now));
+        if cx.has_used_key {
+            history.keys_until.get_or_insert(to_millis(self.began + cx.keep_keys));
+        }
+        let pause = if let Some(RetryAdvice::After(pause)) = advice {
+            pause
+        } else {
+            self.failure = Some(error.clone());
+            history.pauses = history.pauses.saturating_add(1);
+            cx.retry.pause(before.pauses, cx.chance)
+        };
+        let first_failure = from_millis(*history.first_failure.get_or_insert(to_millis(cx.now)));
+        let is_over = advice == Some(RetryAdvice::Never)
+            || cx.retry.is_used_up_by(history.failures)
+            || cx
+                .retry
+                .time_limit()
+                .or(cx.give_up_after)
+                .is_some_and(|limit| first_failure + limit <= cx.now);
+        let due = whole_millis(cx.now + pause);
+        match if is_over { Some(error) } else { self.obstacle(due, cx) } {
+            Some(reason) => {
+                // The rows for this ending count the attempt.
+                self.history.attempts = before.attempts;
+                State::Recording(Ending::GivenUp(reason))
+            }
+            None => {
+                self.pause = Some(pause);
+                State::Recording(Ending::Repeat(due))
+            }
+        }
+    }
+
+    fn turn_offered(&mut self, is_last: bool, cx: &Context<'_>) {
+        self.undecided_turns += 1;
+        if is_last {
+            self.last_turn = LastTurn::Offered;
+        }
+        if self.state == State::Running && cx.now >= self.began + RECOVERY {
+            self.history.forget_troubles();
+        }
+    }
+
+    fn turn_decided(&mut self, is_last: bool, is_stored: bool) {
+        self.undecided_turns -= 1;
+        self.has_stored_turn |= is_stored;
+        if is_last && self.last_turn == LastTurn::Offered {
+            self.last_turn = if is_stored { LastTurn::Stored } else { LastTurn::Open };
+        }
+    }
+
+    // ---- Queries -------------------------------------------------------------------------------------------------
+
+    pub(crate) fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// Returns the history as it is to be stored.
+    pub(crate) fn history(&self) -> &History {
+        &self.history
+    }
+
+    /// Returns the ending once nothing is left but to store it.
+    pub(crate) fn ending(&self) -> Option<&Ending> {
+        match &self.state {
+            State::Recording(ending) if self.undecided_turns == 0 => Some(ending),
+            State::Over(ending) => Some(ending),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn failure(&self) -> Option<&Error> {
+        self.failure.as_ref()
+    }
+
+    /// Returns the time between a failure and the next run.
+    pub(crate) fn pause(&self) -> Option<Duration> {
+        self.pause
+    }
+
+    /// Returns true from the moment at which a job has offered its last turn, unless that is not stored.
+    pub(crate) fn is_finishing(&self) -> bool {
+        self.last_turn != LastTurn::Open
+    }
+
+    /// Returns true once the last turn of a job is stored.
+    pub(crate) fn has_finished(&self) -> bool {
+        self.last_turn == LastTurn::Stored
+    }
+}
+
+fn is_crash(error: &Error) -> bool {
+    error.retry_advice() == Some(RetryAdvice::Crash)
+}
+
+#[cfg(test)]
+mod tests;

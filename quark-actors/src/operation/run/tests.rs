@@ -1,0 +1,137 @@
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+/// A run with its policy and its time.
+struct Trial {
+    run: Run,
+    retry: Retry,
+    now: SystemTime,
+    has_used_key: bool,
+}
+
+impl Trial {
+    fn new(kind: OperationKind, retry: Retry) -> Self {
+        let now = SystemTime::UNIX_EPOCH + 100 * DAY;
+        Self { run: Run::new(kind, History::default()), retry, now, has_used_key: false }
+    }
+
+    fn on(&mut self, event: Event) -> &State {
+        let (retry, now, has_used_key) = (&self.retry, self.now, self.has_used_key);
+        let cx =
+            Context { retry, give_up_after: Some(DAY), keep_keys: 3 * DAY, now, chance: 0.0, has_used_key };
+        self.run.on(event, &cx);
+        self.run.state()
+    }
+
+    /// Begins the next run, with the history that the last one has left.
+    fn begin(&mut self, has_crashed: bool) -> &State {
+        self.run = Run::new(self.run.kind, self.run.history.clone());
+        if *self.on(Event::Found { holder: Holder::default(), has_crashed, is_late: false })
+            == State::Claiming
+        {
+            self.on(Event::Recorded);
+        }
+        self.on(Event::Begun)
+    }
+
+    /// Fails the running attempt, and waits for the next. Returns the pause; `None` if there is no next one.
+    fn end_with(&mut self, error: Error) -> Option<Duration> {
+        let State::Recording(Ending::Repeat(due)) = *self.on(Event::Failed(error)) else { return None };
+        due.duration_since(std::mem::replace(&mut self.now, due)).ok()
+    }
+
+    fn fail(&mut self, error: Error) -> Option<Duration> {
+        assert_eq!(*self.begin(false), State::Running);
+        self.end_with(error)
+    }
+
+    fn store_turn(&mut self, is_last: bool) {
+        self.on(Event::TurnOffered { is_last });
+        self.on(Event::TurnDecided { is_last, is_stored: true });
+    }
+}
+
+fn advised(advice: RetryAdvice) -> Error {
+    Error::from("advised").with_retry_advice(advice)
+}
+
+#[test]
+fn pauses_double_from_one_second_to_a_minute_and_end_after_a_day() {
+    let mut trial = Trial::new(OperationKind::Message, Retry::new());
+    let pauses: Vec<_> =
+        std::iter::from_fn(|| trial.fail("no".into())).map(|pause| pause.as_secs()).collect();
+    assert_eq!(pauses[..8], [1, 2, 4, 8, 16, 32, 60, 60]);
+    assert!((DAY.as_secs()..DAY.as_secs() + 60).contains(&pauses.iter().sum()));
+}
+
+#[test]
+fn only_failures_of_the_method_use_up_attempts() {
+    let mut trial = Trial::new(OperationKind::Message, Retry::new().attempts(2));
+    assert_eq!(trial.fail(advised(RetryAdvice::After(30 * SECOND))), Some(30 * SECOND));
+    assert_eq!(trial.fail(Error::new(ErrorKind::StorageUnavailable, "full")), Some(SECOND));
+    assert_eq!(trial.fail("first".into()), Some(2 * SECOND));
+    assert_eq!(trial.fail("second".into()), None);
+    assert_eq!(trial.run.ending(), Some(&Ending::GivenUp("second".into())));
+    assert_eq!(Trial::new(OperationKind::Job, Retry::new()).fail(advised(RetryAdvice::Never)), None);
+}
+
+#[test]
+fn the_fifth_crash_in_a_row_is_the_last() {
+    let mut trial = Trial::new(OperationKind::Job, Retry::new());
+    for _ in 0..MAX_CRASHES {
+        assert_eq!(*trial.begin(true), State::Running);
+    }
+    assert!(matches!(trial.begin(true), State::Recording(Ending::GivenUp(_))));
+
+    let mut trial = Trial::new(OperationKind::Message, Retry::new());
+    assert_eq!(std::iter::from_fn(|| trial.fail(advised(RetryAdvice::Crash))).count(), 4);
+}
+
+#[test]
+fn a_cancelled_job_keeps_its_claim_until_its_method_and_its_turn_have_ended() {
+    let mut trial = Trial::new(OperationKind::Job, Retry::new());
+    trial.begin(false);
+    trial.on(Event::TurnOffered { is_last: false });
+    assert_eq!(*trial.on(Event::Cancelled), State::Stopping);
+    trial.on(Event::Returned);
+    assert_eq!(trial.run.ending(), None);
+    trial.on(Event::TurnDecided { is_last: false, is_stored: true });
+    assert_eq!((trial.run.ending(), &trial.run.history.claim), (Some(&Ending::Released), &None));
+}
+
+#[test]
+fn a_job_that_has_returned_or_stored_its_last_turn_is_done_whatever_follows() {
+    let mut trial = Trial::new(OperationKind::Job, Retry::new());
+    trial.begin(false);
+    trial.on(Event::Returned);
+    assert_eq!(*trial.on(Event::Cancelled), State::Recording(Ending::Done));
+
+    trial.begin(false);
+    trial.store_turn(true);
+    assert_eq!(*trial.on(Event::Failed("afterwards".into())), State::Over(Ending::Done));
+}
+
+#[test]
+fn only_a_long_run_that_stores_turns_gets_over_earlier_failures() {
+    for (lasts, stores, goes_on) in [(DAY, true, true), (DAY, false, false), (SECOND, true, false)] {
+        let mut trial = Trial::new(OperationKind::Job, Retry::new());
+        trial.fail("once".into());
+        trial.now += DAY;
+        trial.begin(false);
+        if stores {
+            trial.store_turn(false);
+        }
+        trial.now += lasts;
+        assert_eq!(trial.end_with("twice".into()).is_some(), goes_on, "{lasts:?} {stores}");
+    }
+}
+
+#[test]
+fn a_message_that_has_used_a_key_does_not_outlive_it() {
+    for has_used_key in [false, true] {
+        let mut trial = Trial { has_used_key, ..Trial::new(OperationKind::Message, Retry::new()) };
+        assert_eq!(trial.fail(advised(RetryAdvice::After(4 * DAY))).is_none(), has_used_key);
+    }
+}

@@ -1,0 +1,116 @@
+//! The rounds of one type that are under way, for what must reach them from outside: a move, a stop, a commit that drops their work.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use quark_core::Text;
+use tokio::sync::{Notify, watch};
+
+use super::rounds::Kind;
+use crate::operation::{Delivery, Event, Reading};
+
+#[derive(Default)]
+pub(super) struct ActiveRounds {
+    rounds: Mutex<BTreeMap<(Kind, Text), Active>>,
+    /// The actors whose commit under way drops jobs.
+    cancelling: watch::Sender<BTreeSet<Text>>,
+}
+
+#[derive(Default)]
+struct Active {
+    reading: Reading,
+    /// It has begun to claim or run what it has read.
+    is_engaged: bool,
+    job: Option<(Arc<Delivery>, Arc<Notify>)>,
+}
+
+impl ActiveRounds {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(Kind, Text), Active>> {
+        self.rounds.lock().expect("no panic while locked")
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.lock().is_empty()
+    }
+
+    pub(super) fn add(&self, kind: Kind, id: &Text) -> Reading {
+        self.lock().entry((kind, id.clone())).or_default().reading.clone()
+    }
+
+    /// Returns true if the round was engaged.
+    pub(super) fn remove(&self, kind: Kind, id: &Text) -> bool {
+        let removed = self.lock().remove(&(kind, id.clone()));
+        removed.is_some_and(|round| round.is_engaged)
+    }
+
+    /// Lets a round act on what it has read. Returns false if that is outdated.
+    pub(super) fn engage(&self, kind: Kind, id: &Text) -> bool {
+        self.lock().get_mut(&(kind, id.clone())).is_some_and(|round| {
+            round.is_engaged = !round.reading.is_outdated();
+            round.is_engaged
+        })
+    }
+
+    pub(super) fn is_engaged(&self, kind: Kind, id: &Text) -> bool {
+        self.lock().get(&(kind, id.clone())).is_some_and(|round| round.is_engaged)
+    }
+
+    /// Lists the job of a round. Returns what tells it to look whether it is still stored.
+    pub(super) fn set_job(&self, id: &Text, job: Arc<Delivery>) -> Arc<Notify> {
+        let doubt = Arc::<Notify>::default();
+        if let Some(round) = self.lock().get_mut(&(Kind::Jobs, id.clone())) {
+            round.job = Some((job, doubt.clone()));
+        }
+        doubt
+    }
+
+    pub(super) fn doubt_job(&self, id: &Text) {
+        if let Some((_, doubt)) =
+            self.lock().get(&(Kind::Jobs, id.clone())).and_then(|round| round.job.as_ref())
+        {
+            doubt.notify_one();
+        }
+    }
+
+    /// Outdates what a round has read. Returns its job.
+    pub(super) fn outdate(&self, kind: Kind, id: &Text) -> Option<Arc<Delivery>> {
+        let rounds = self.lock();
+        let round = rounds.get(&(kind, id.clone()))?;
+        round.reading.outdate();
+        round.job.as_ref().map(|(job, _)| job.clone())
+    }
+
+    /// Outdates the rounds of the actors that match, and cancels their jobs. Returns the actors whose messages still run.
+    pub(super) fn interrupt(&self, matches: &dyn Fn(&str) -> bool) -> Vec<Text> {
+        let (mut jobs, mut busy) = (Vec::new(), Vec::new());
+        for ((kind, id), round) in self.lock().iter().filter(|((_, id), _)| matches(id)) {
+            round.reading.outdate();
+            jobs.extend(round.job.as_ref().map(|(job, _)| job.clone()));
+            busy.extend((*kind == Kind::Messages && round.is_engaged).then(|| id.clone()));
+        }
+        jobs.iter().for_each(|job| job.cancel());
+        busy
+    }
+
+    /// Outdates all that was read. Jobs that run go on.
+    pub(super) fn outdate_all(&self) {
+        self.lock().values().for_each(|round| round.reading.outdate());
+    }
+
+    /// Stops waiting for the jobs that were cancelled.
+    pub(super) fn abandon_jobs(&self) {
+        let jobs: Vec<_> =
+            self.lock().values().filter_map(|round| Some(round.job.as_ref()?.0.clone())).collect();
+        jobs.iter().for_each(|job| job.report(Event::Abandoned));
+    }
+
+    pub(super) fn set_cancelling(&self, id: &Text, is_cancelling: bool) {
+        self.cancelling
+            .send_if_modified(|ids| if is_cancelling { ids.insert(id.clone()) } else { ids.remove(id) });
+    }
+
+    /// Waits for the end of a commit that drops the actor's jobs. A job that was claimed meanwhile may be one of them, or a new one.
+    pub(super) async fn after_cancellation(&self, id: &Text) {
+        let _ = self.cancelling.subscribe().wait_for(|ids| !ids.contains(id)).await;
+    }
+}

@@ -1,0 +1,151 @@
+//! Counts the messages and jobs that wait in this silo's partitions. A count of many queues takes several looks of the scanner.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard};
+use std::time::SystemTime;
+
+use quark_core::metrics::{Backlog, Instrument, InstrumentKind, MetricSet, QueueBacklog};
+use tokio::time::Instant;
+
+use crate::storage::ActorKey;
+use crate::storage::queues::{Queue, QueueSummary};
+
+/// The number of queues that inspection tools get by name.
+const MAX_NAMED: usize = 20;
+
+const WAITING: Instrument = Instrument {
+    name: "quark.messages.waiting",
+    unit: "{message}",
+    kind: InstrumentKind::UpDownCounter,
+    description: "Messages and jobs that wait or run, in the partitions that this silo reads.",
+};
+const SET_ASIDE: Instrument = Instrument {
+    name: "quark.messages.set_aside",
+    unit: "{message}",
+    kind: InstrumentKind::UpDownCounter,
+    description: "Messages and jobs that were set aside, in the partitions that this silo reads.",
+};
+const AGE: Instrument = Instrument {
+    name: "quark.messages.age",
+    unit: "s",
+    kind: InstrumentKind::Gauge,
+    description: "Age of the oldest message that waits, in the partitions that this silo reads. Jobs do not count.",
+};
+
+/// For each lane of the store.
+#[derive(Default)]
+pub(super) struct Census(Mutex<BTreeMap<u64, Counts>>);
+
+#[derive(Default)]
+struct Counts {
+    complete: Count,
+    /// The count that is under way, with its last queue and its beginning.
+    partial: Option<(Count, (ActorKey, Queue), Instant)>,
+}
+
+#[derive(Default)]
+struct Count {
+    queues: usize,
+    types: BTreeMap<String, Backlog>,
+    most_urgent: Vec<QueueBacklog>,
+}
+
+impl Counts {
+    /// Returns the last whole count, until the next one has passed it.
+    fn best(&self) -> &Count {
+        let partial = self.partial.as_ref().map(|(count, ..)| count);
+        partial.filter(|partial| partial.queues > self.complete.queues).unwrap_or(&self.complete)
+    }
+}
+
+impl Census {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Counts>> {
+        self.0.lock().expect("no panic while locked")
+    }
+
+    pub(super) fn keep_lanes(&self, is_kept: impl Fn(u64) -> bool) {
+        self.lock().retain(|lane, _| is_kept(*lane));
+    }
+
+    /// Returns the queue after which the count of a lane goes on, and the time at which it has begun.
+    pub(super) fn place(&self, lane: u64) -> (Option<(ActorKey, Queue)>, Instant) {
+        let lanes = self.lock();
+        let partial = lanes.get(&lane).and_then(|counts| counts.partial.as_ref());
+        partial.map_or((None, Instant::now()), |(_, last, began)| (Some(last.clone()), *began))
+    }
+
+    /// Counts the next queues of a lane. `outdated` are the actors whose silo knows no messages.
+    pub(super) fn add(
+        &self,
+        lane: u64,
+        page: &[QueueSummary],
+        is_last: bool,
+        now: SystemTime,
+        outdated: &BTreeSet<ActorKey>,
+    ) {
+        let mut lanes = self.lock();
+        let counts = lanes.entry(lane).or_default();
+        let (mut count, began) = counts
+            .partial
+            .take()
+            .map_or((Count::default(), Instant::now()), |(count, _, began)| (count, began));
+        for queue in page {
+            let backlog = backlog_of(queue, now, outdated.contains(&queue.actor));
+            count.types.entry(queue.actor.actor_type.to_string()).or_default().add(&backlog);
+            count.most_urgent.push(named(queue, now));
+        }
+        count.queues += page.len();
+        QueueBacklog::keep_most_urgent(&mut count.most_urgent, MAX_NAMED);
+        match page.last().filter(|_| !is_last) {
+            Some(last) => counts.partial = Some((count, (last.actor.clone(), last.queue.clone()), began)),
+            None => counts.complete = count,
+        }
+    }
+
+    /// By actor type.
+    pub(super) fn backlogs(&self) -> BTreeMap<String, Backlog> {
+        let mut all = BTreeMap::<_, Backlog>::new();
+        for (actor_type, backlog) in self.lock().values().flat_map(|counts| &counts.best().types) {
+            all.entry(actor_type.clone()).or_default().add(backlog);
+        }
+        all
+    }
+
+    pub(super) fn most_urgent(&self) -> Vec<QueueBacklog> {
+        self.lock().values().flat_map(|counts| counts.best().most_urgent.clone()).collect()
+    }
+
+    pub(super) fn collect(&self, metrics: &mut MetricSet) {
+        for (actor_type, Backlog { waiting, set_aside, age, .. }) in self.backlogs() {
+            for (instrument, number) in [(WAITING, waiting as f64), (SET_ASIDE, set_aside as f64), (AGE, age)]
+            {
+                metrics.number(instrument, vec![("quark.actor.type", actor_type.clone())], number);
+            }
+        }
+    }
+}
+
+/// `is_outdated` is true if the actor's silo knows no messages.
+fn backlog_of(queue: &QueueSummary, now: SystemTime, is_outdated: bool) -> Backlog {
+    if queue.queue == Queue::ASIDE {
+        return Backlog { set_aside: queue.length, ..Backlog::default() };
+    }
+    let age = now.duration_since(queue.sent).ok().filter(|_| queue.queue.is_for_turns());
+    Backlog {
+        waiting: queue.length,
+        waiting_for_update: if is_outdated { queue.length } else { 0 },
+        set_aside: 0,
+        age: age.unwrap_or_default().as_secs_f64(),
+    }
+}
+
+fn named(queue: &QueueSummary, now: SystemTime) -> QueueBacklog {
+    let name = |actor: &ActorKey| format!("{}/{}", actor.actor_type, actor.actor_id);
+    QueueBacklog {
+        actor: name(&queue.actor),
+        sender: queue.queue.sender().as_ref().map(name),
+        status: queue.queue.status().to_owned(),
+        length: queue.length,
+        age: now.duration_since(queue.sent).unwrap_or_default().as_secs_f64(),
+    }
+}

@@ -1,0 +1,259 @@
+//! Carries out what the [`Run`] of a message or a job asks for: stores its claim, puts it into the mailbox, and stores its ending.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use quark_core::host::{self, Activity, ActorWork};
+use quark_core::{Caller, Envelope, Error, Request, Result};
+use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::time::{sleep, timeout};
+
+use super::active_rounds::ActiveRounds;
+use super::holders::{self, Fate};
+use super::suspects::{LATE, Suspects};
+use super::wakeup::Receivers;
+use crate::clock::Alarm;
+use crate::directory::Mailboxes;
+use crate::operation::{
+    Delivery, Ending, Event, OperationKind, QueuedMessage, Reading, Run, State, run_context,
+};
+use crate::persist::StoreLink;
+use crate::rows::Rows;
+use crate::storage::ActorKey;
+use crate::storage::queues::Queue;
+use crate::type_context::{Stage, TypeContext, silo_ended};
+
+/// The first pause before an ending is sent to the store again, and the longest.
+const STORE_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+/// The longest time until a running job looks whether it is still stored. A wake-up has it look at once.
+const JOB_CHECK: Duration = Duration::from_secs(15);
+/// How long a job that was running in crashes keeps other suspects from running.
+const PROBATION: Duration = Duration::from_secs(60);
+
+/// Works for one actor, during one round.
+pub(super) struct Courier<'a> {
+    pub(super) context: &'a Arc<TypeContext>,
+    pub(super) caller: &'a Caller,
+    pub(super) link: &'a StoreLink,
+    pub(super) mailboxes: &'a dyn Mailboxes,
+    pub(super) active: &'a ActiveRounds,
+    pub(super) alarm: &'a Arc<Alarm>,
+    pub(super) actor: ActorKey,
+    pub(super) reading: Reading,
+}
+
+/// A run that has begun, with its right to do so if it is a suspect.
+pub(super) struct Begun {
+    delivery: Arc<Delivery>,
+    permit: Option<OwnedSemaphorePermit>,
+    doubt: Option<Arc<Notify>>,
+}
+
+impl Begun {
+    /// Waits until the turn of a message has ended. Returns true if the next one may follow before that is stored.
+    pub(super) async fn has_succeeded(&self) -> bool {
+        self.delivery.until(|run| !matches!(run.state(), State::Queued | State::Running)).await;
+        self.delivery.read(|run| {
+            matches!(run.state(), State::Committing { has_succeeded: true } | State::Over(Ending::Done))
+        })
+    }
+
+    /// Waits until the run is decided, and stores nothing.
+    pub(super) async fn end(&self) {
+        self.delivery.until(|run| run.ending().is_some()).await;
+    }
+}
+
+/// Returns true for a message that may have been running in a crash. `woken` is the time at which this silo heard of its queue.
+pub(super) fn is_late(message: &QueuedMessage, woken: Option<SystemTime>) -> bool {
+    woken.is_some_and(|woken| message.sent().max(message.due()) + LATE <= woken)
+}
+
+impl Courier<'_> {
+    /// Returns true while this silo serves the actor.
+    pub(super) fn is_here(&self) -> bool {
+        self.context.is_serving()
+            && self.caller.owns(&self.actor.actor_type, &self.actor.actor_id).unwrap_or(false)
+    }
+
+    /// Begins the run of the first message of a queue. Returns `None` while another silo holds it.
+    pub(super) async fn begin(&self, mut message: QueuedMessage, is_late: bool) -> Result<Option<Begun>> {
+        let (kind, id) = (message.kind(), &self.actor.actor_id);
+        let is_job = kind == OperationKind::Job;
+        let fate = match &message.history().claim {
+            Some(holder) => {
+                Box::pin(holders::fate(self.caller, holder, &self.actor, is_job, self.link.has_strangers()))
+                    .await
+            }
+            None => Fate::HasLetGo,
+        };
+        if fate == Fate::Holds {
+            return Ok(None);
+        }
+        let (mut run, cx) = (Run::new(kind, message.history().clone()), run_context(self.context, false));
+        let found =
+            Event::Found { holder: holders::own(self.caller), has_crashed: fate == Fate::Died, is_late };
+        run.on(found, &cx);
+        let mut permit = None;
+        if *run.state() == State::Claiming {
+            permit = host::silo_data::<Suspects>(self.caller).admit(run.history().crashes, is_job).await?;
+            let (rows, claimed) = message.claimed(run.history());
+            let is_claimed = !self.reading.is_outdated() && self.commit(rows).await?;
+            run.on(if is_claimed { Event::Recorded } else { Event::Superseded }, &cx);
+            message = claimed;
+        }
+        let delivery = Delivery::new(self.context.clone(), message, run, self.reading.clone());
+        let doubt = is_job.then(|| self.active.set_job(id, delivery.clone()));
+        if is_job {
+            self.active.after_cancellation(id).await;
+        }
+        if delivery.read(|run| *run.state() == State::Queued) {
+            match self.request_for(&delivery) {
+                Ok(Some(request)) => self.mailboxes.deliver(request, delivery.clone()),
+                Ok(None) => delivery.cancel(),
+                Err(error) => delivery.report(Event::Rejected(error)),
+            }
+        }
+        Ok(Some(Begun { delivery, permit, doubt }))
+    }
+
+    /// Returns the request that the host gets; `None` if the silo takes none now.
+    ///
+    /// # Errors
+    /// The reason why the type cannot take the message.
+    fn request_for(&self, delivery: &Arc<Delivery>) -> Result<Option<Request>> {
+        let unreadable =
+            || Error::from("the stored message cannot be read").with_retry_advice(host::RetryAdvice::Never);
+        let body = delivery.message().body().ok_or_else(unreadable)?;
+        if delivery.is_job() && !self.context.operations().is_job(&body.method) {
+            let problem = "was enqueued as a job, but this program has no job of that name";
+            return Err(Error::invalid("method", &body.method, problem));
+        }
+        self.context.queue_for(body)?;
+        let mut envelope = Envelope::default();
+        (envelope.actor_type, envelope.actor_id) =
+            (self.actor.actor_type.clone(), self.actor.actor_id.clone());
+        (envelope.method_name, envelope.payload) = (body.method.as_str().into(), body.arguments.clone());
+        (envelope.encoding, envelope.correlation_id) =
+            (body.encoding.as_str().into(), body.correlation_id.as_str().into());
+        (envelope.traceparent, envelope.tracestate) =
+            (body.traceparent.as_str().into(), body.tracestate.as_str().into());
+        let delivery = delivery.clone();
+        match host::local_request(self.caller, envelope, move |error| delivery.report(Event::Rejected(error)))
+        {
+            Ok(request) => Ok(Some(request)),
+            Err(error) if error.is_retryable() || !self.caller.is_running() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Waits until the method of a job has ended, or has outlasted its cancellation by `turn_timeout`.
+    pub(super) async fn attend_job(&self, Begun { delivery, permit, doubt }: &mut Begun) {
+        let probation = async {
+            sleep(PROBATION).await;
+            permit.take();
+        };
+        let watch = async {
+            tokio::join!(probation, self.check_job(delivery, doubt.take().unwrap_or_default()));
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            () = delivery.until(|run| !matches!(run.state(), State::Queued | State::Running)) => {}
+            () = watch => {}
+        }
+        let patience = self.context.options().turn_timeout;
+        if timeout(patience, delivery.until(|run| *run.state() != State::Stopping)).await.is_err() {
+            let (ActorKey { actor_type, actor_id }, method) = (&self.actor, delivery.message().method());
+            tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, turn_timeout = ?patience,
+                "a cancelled job has not ended, and is given up; the next run may overlap it");
+            delivery.report(Event::Abandoned);
+        }
+        // What the method has left running gets no turn, and makes no call.
+        delivery.cancel();
+    }
+
+    /// Cancels a running job once an operator has dropped it.
+    async fn check_job(&self, delivery: &Delivery, doubt: Arc<Notify>) {
+        loop {
+            let _ = timeout(JOB_CHECK, doubt.notified()).await;
+            let Ok(first) = self.link.first_message(self.actor.clone(), Queue::JOBS).await else { continue };
+            let Some(first) = first.filter(|first| first.id == delivery.message().id()) else {
+                return delivery.cancel_dropped();
+            };
+            let first = QueuedMessage::new(self.actor.clone(), Queue::JOBS, first);
+            if let Some(other) = first
+                .history()
+                .claim
+                .as_ref()
+                .filter(|_| first.history().claim != delivery.message().history().claim)
+            {
+                let (ActorKey { actor_type, actor_id }, silo) = (&self.actor, &other.silo);
+                return tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method = first.method(), %silo,
+                    "another silo has taken over a job that still runs here; all silos of a store need the same membership");
+            }
+        }
+    }
+
+    /// Waits for the ending of a run, and stores it unless its turn has.
+    ///
+    /// # Errors
+    /// Those of the store, if the ending is left to the next owner.
+    pub(super) async fn finish(&self, begun: Begun) -> Result<Ending> {
+        begun.end().await;
+        let Begun { delivery, .. } = begun;
+        let (state, failure) = delivery.read(|run| (run.state().clone(), run.failure().cloned()));
+        let (message, attempt) = (delivery.message(), delivery.operation().attempt);
+        let activity = if delivery.is_job() { Activity::Job } else { Activity::Message };
+        let ActorKey { actor_type, actor_id } = &self.actor;
+        let work = ActorWork { activity, actor_type, actor_id, method: message.method() };
+        if let State::Recording(ending) = &state {
+            if let Some(error) = &failure {
+                host::report_failure(self.caller, &work, error, Some(attempt), delivery.read(Run::pause));
+            }
+            let is_stored = Box::pin(self.record(&delivery, ending)).await?;
+            delivery.report(if is_stored { Event::Recorded } else { Event::Superseded });
+        }
+        let ending = delivery.read(|run| run.ending().cloned()).unwrap_or(Ending::Superseded);
+        if let Ending::GivenUp(error) = &ending {
+            message.report_given_up(error);
+        }
+        // The success of another message with the same method does not end the report of this one's failures.
+        if matches!(ending, Ending::Done | Ending::GivenUp(_)) && (attempt > 1 || failure.is_some()) {
+            host::report_recovery(self.caller, &work);
+        }
+        Ok(ending)
+    }
+
+    /// Sends an ending until the store decides about it. The next owner waits for that of a job, but calls wait for that of a message.
+    async fn record(&self, delivery: &Delivery, ending: &Ending) -> Result<bool> {
+        let mut pause = STORE_PAUSES.0;
+        loop {
+            let error = match self.commit(delivery.rows_for(ending)).await {
+                Ok(is_stored) => return Ok(is_stored),
+                Err(error) => error,
+            };
+            if self.context.has_reached(Stage::CutOff)
+                || !self.caller.is_running()
+                || !(delivery.is_job() || self.is_here())
+            {
+                return Err(error);
+            }
+            sleep(pause).await;
+            pause = STORE_PAUSES.1.min(2 * pause);
+        }
+    }
+
+    /// Commits rows by themselves, and wakes the receivers of their messages. Returns false if their message has changed meanwhile.
+    pub(super) async fn commit(&self, rows: Rows) -> Result<bool> {
+        if !self.caller.is_running() {
+            return Err(silo_ended());
+        }
+        let receivers = Receivers::of(&rows);
+        let result = Box::pin(self.context.link()?.commit_rows(self.actor.clone(), rows)).await;
+        if result != Ok(false) {
+            receivers.wake(self.caller, None, || self.alarm.work());
+        }
+        result
+    }
+}

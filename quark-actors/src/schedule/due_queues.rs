@@ -1,0 +1,139 @@
+//! The scanner's look at queues: wakes the actors whose messages and jobs are due soon, and goes on with the [`Census`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+use futures_util::future::join_all;
+use quark_core::{Caller, Result};
+use tokio::time::Instant;
+
+use super::census::Census;
+use super::wakeup::{WAKE, Wakeup, is_unknown};
+use crate::clock::{Clock, WorkGuard};
+use crate::operation::QueuedMessage;
+use crate::persist::StoreLink;
+use crate::storage::queues::{Queue, QueueSummary};
+use crate::storage::{ActorKey, Store};
+
+/// The pause between two looks.
+pub(super) const INTERVAL: Duration = Duration::from_secs(10);
+/// The number of queues that are read, and woken, at a time.
+const PAGE: usize = 1_000;
+/// A pause that seems to lie further in the future was stored before the store's clock was set back.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
+/// For this long after that, silos may still go by their last reading of the clock.
+const CLOCK_MEMORY: Duration = Duration::from_secs(90);
+
+/// Returns how far ahead a dispatcher keeps the times of its retries. A test clock must know all, to stop at each.
+pub(super) fn horizon(clock: &Clock) -> Duration {
+    if clock.is_test_clock() { Clock::MAX_ADVANCE } else { INTERVAL + Duration::from_secs(2) }
+}
+
+pub(super) struct DueQueues {
+    link: StoreLink,
+    clock: Clock,
+    census: Census,
+    /// The time from which a count that begins finds no pause of before a set-back of the clock.
+    trusted_from: Mutex<Option<Instant>>,
+    has_failed: AtomicBool,
+}
+
+impl DueQueues {
+    pub(super) fn new(link: StoreLink, clock: &Clock) -> Self {
+        let (census, trusted_from, has_failed) = Default::default();
+        Self { link, clock: clock.clone(), census, trusted_from, has_failed }
+    }
+
+    pub(super) fn census(&self) -> &Census {
+        &self.census
+    }
+
+    /// Has the pauses of all queues checked, because the store's clock was set back.
+    pub(super) fn distrust_pauses(&self) {
+        *self.trusted_from.lock().expect("no panic while locked") = Some(Instant::now() + CLOCK_MEMORY);
+    }
+
+    /// Returns false if a lane could not be read.
+    pub(super) async fn look(
+        self: Arc<Self>,
+        caller: Caller,
+        store: Arc<dyn Store>,
+        lanes: BTreeMap<u64, Vec<u16>>,
+        _work: WorkGuard,
+    ) -> bool {
+        self.census.keep_lanes(|lane| lanes.contains_key(&lane));
+        let looks =
+            lanes.into_iter().map(|(lane, partitions)| self.look_at(&caller, &*store, lane, partitions));
+        let looked: Result<()> = join_all(looks).await.into_iter().collect();
+        if let (false, Err(error)) = (self.has_failed.swap(looked.is_err(), Ordering::Relaxed), &looked) {
+            tracing::warn!(target: quark_core::HANDLER, %error, "messages cannot be read");
+        }
+        looked.is_ok()
+    }
+
+    async fn look_at(
+        &self,
+        caller: &Caller,
+        store: &dyn Store,
+        lane: u64,
+        partitions: Vec<u16>,
+    ) -> Result<()> {
+        self.link.maintain(partitions.clone()).await;
+        let Some(clock) = store.reminders() else { return Ok(()) };
+        let now = clock.now().await? + self.clock.ahead();
+        let (mut after, mut pages, mut outdated) = (None, 0, BTreeSet::new());
+        loop {
+            let mut page =
+                self.link.due_queues(partitions.clone(), now + horizon(&self.clock), after, PAGE).await?;
+            outdated.extend(wake(caller, &page).await);
+            (pages, after) = (pages + 1, page.pop().filter(|_| page.len() + 1 == PAGE));
+            if after.is_none() {
+                break;
+            }
+        }
+        // The count gets as many reads as the work that is due, and one more. So its cost does not grow with the work that waits.
+        for _ in 0..=pages {
+            let (after, began) = self.census.place(lane);
+            let page = self.link.list_queues(partitions.clone(), after, PAGE).await?;
+            let is_distrusted =
+                self.trusted_from.lock().expect("no panic while locked").is_some_and(|time| began < time);
+            let is_suspect = |queue: &&QueueSummary| {
+                queue.due > now + CLOCK_TOLERANCE && (is_distrusted || queue.sent > now + CLOCK_TOLERANCE)
+            };
+            join_all(page.iter().filter(is_suspect).map(|queue| self.end_stale_pause(caller, queue, now)))
+                .await;
+            self.census.add(lane, &page, page.len() < PAGE, now, &outdated);
+            if page.len() < PAGE {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes a queue due whose pause has begun at a time that the store's clock has not reached again.
+    async fn end_stale_pause(&self, caller: &Caller, queue: &QueueSummary, now: SystemTime) -> Result<()> {
+        let QueueSummary { actor, queue: name, .. } = queue;
+        let first = self.link.first_message(actor.clone(), name.clone()).await?;
+        let first = first.map(|first| QueuedMessage::new(actor.clone(), name.clone(), first));
+        if let Some(rows) = first.and_then(|first| first.unpaused_after(now + CLOCK_TOLERANCE))
+            && self.link.commit_rows(actor.clone(), rows).await?
+        {
+            wake(caller, std::slice::from_ref(queue)).await;
+        }
+        Ok(())
+    }
+}
+
+/// Wakes the receivers of queues. Returns those whose silo knows no messages.
+async fn wake(caller: &Caller, queues: &[QueueSummary]) -> Vec<ActorKey> {
+    let receivers: BTreeSet<_> =
+        queues.iter().map(|queue| (&queue.actor, queue.queue == Queue::JOBS)).collect();
+    let calls = receivers.into_iter().filter_map(|(actor, has_jobs)| {
+        let call = if has_jobs { Wakeup::Jobs } else { Wakeup::Messages }.call(caller, actor.clone())?;
+        let actor = actor.clone();
+        Some(async move { call.await.is_err_and(|error| is_unknown(WAKE, &error)).then_some(actor) })
+    });
+    join_all(calls.collect::<Vec<_>>()).await.into_iter().flatten().collect()
+}

@@ -1,0 +1,116 @@
+//! Stores messages from outside of actors, whose senders may have no store.
+//!
+//! The request goes to the receiver's silo, which knows its methods, or else to the scanner of its partition. Each message has a
+//! key, so that the request can be repeated.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message;
+use quark_core::host::{self, CallKey};
+use quark_core::{Caller, Delivered, Error, ErrorKind, Request, Result};
+
+use super::wakeup::{Wakeup, is_unknown};
+use crate::clock::WorkGuard;
+use crate::letter::{Body, OutgoingMessage};
+use crate::operation::keys::{KeyUse, KeyedAttempt};
+use crate::persist::StoreLink;
+use crate::settings::OperationOptions;
+use crate::storage::queues::Queue;
+
+pub(crate) const ENQUEUE: &str = "quark.enqueue";
+/// The actor type whose ring shares out the partitions for queues.
+pub(super) const MESSAGES: &str = "quark.messages";
+
+/// Returns the actor id under which a partition is on a ring.
+pub(super) fn partition_id(partition: u16) -> String {
+    format!("{partition:03x}")
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Handed {
+    #[prost(message, required, tag = "1")]
+    letter: OutgoingMessage,
+    /// As in the encoding of a call.
+    #[prost(string, tag = "2")]
+    key: String,
+}
+
+/// Has a silo store a message. Returns when it is stored.
+pub(crate) async fn hand_in(
+    caller: &Caller,
+    letter: OutgoingMessage,
+    key: CallKey,
+    timeout: Option<Duration>,
+) -> Result<()> {
+    let to = &letter.to();
+    let attempt = |key: &CallKey, left| {
+        let handed =
+            Bytes::from(Handed { letter: letter.clone(), key: key.behind("").into() }.encode_to_vec());
+        async move {
+            let view = caller.view();
+            if view.has_actors(&to.actor_type) {
+                let receiver = (to.actor_type.clone(), to.actor_id.clone());
+                match caller.call(receiver, ENQUEUE, handed.clone()).timeout(left).await {
+                    // The silo is of an earlier version. The message waits for its update.
+                    Err(error) if is_unknown(ENQUEUE, &error) => {}
+                    result => return result,
+                }
+            }
+            if !view.has_actors(MESSAGES) {
+                let message = "no silo can store the message: none has actors, a store that keeps messages, and a version that knows them";
+                return Err(Error::new(ErrorKind::NoSilo, message));
+            }
+            caller.call((MESSAGES, partition_id(to.partition())), ENQUEUE, handed).timeout(left).await
+        }
+    };
+    caller.repeat(key, timeout, attempt).await.map(drop)
+}
+
+/// Handles [`ENQUEUE`]. `queue_for` checks the message, and chooses its queue. `uses_key` gets the name of its key once that may be stored.
+pub(crate) async fn take_in(
+    request: &Request,
+    (caller, link): (&Caller, &StoreLink),
+    options: &OperationOptions,
+    queue_for: impl FnOnce(&Body) -> Result<Queue>,
+    uses_key: impl FnOnce(&str),
+    work: impl Fn() -> WorkGuard,
+) -> Result<()> {
+    let unreadable = || {
+        Error::new(ErrorKind::Protocol, "the message to enqueue cannot be read").with_delivered(Delivered::No)
+    };
+    let Handed { letter, key } = Handed::decode(request.payload().clone()).map_err(|_| unreadable())?;
+    let ((_, key), to, body) = (CallKey::split(&key).ok_or_else(unreadable)?, letter.to(), &letter.body);
+    host::check_call(&to.actor_type, &to.actor_id, &body.method)?;
+    if std::iter::successors(Some(body), |body| body.on_error.as_ref().map(|next| &next.body))
+        .any(|body| body.is_own)
+    {
+        return Err(unreadable());
+    }
+    let queue = queue_for(body)?;
+    let usage = KeyUse {
+        method: &body.method,
+        arguments: &body.arguments,
+        encoding: &body.encoding,
+        options,
+        is_message: true,
+        time_left: request.time_left(),
+        may_take: Duration::ZERO,
+    };
+    let attempt = KeyedAttempt::new(key, &usage, link.now().await?);
+    let mut rows = attempt.remember(&Ok(Bytes::new()));
+    rows.enqueue(&letter, Queue::OUTSIDE, queue.clone())?;
+    let is_new = link.commit_rows(to.clone(), rows).await;
+    if !attempt.key().is_made() {
+        uses_key(attempt.name());
+    }
+    if !is_new? {
+        let stored = link.load_key(to.clone(), attempt.name().clone()).await?;
+        let late =
+            || Error::new(ErrorKind::Conflict, "the message reached the store too late, and is not stored");
+        let (_, again) = attempt.recall(stored)?.ok_or_else(late)?;
+        link.commit_rows(to.clone(), again).await?;
+    }
+    Wakeup::of(&queue).send(caller, to, work());
+    Ok(())
+}

@@ -1,0 +1,253 @@
+//! A round reads the fronts of one actor's queues, and runs their messages: those of a queue one after another, the queues side by
+//! side. So the mailbox holds at most one message of each, and calls get their share. A message follows as soon as the turn before it
+//! has succeeded, so that they can share a commit. Jobs have rounds of their own, one for each run.
+//!
+//! Nothing is read until the actor's hand-over to this silo has ended, and the hand-over from this silo waits for its messages.
+
+use std::time::{Duration, SystemTime};
+
+use futures_util::future::join_all;
+use quark_core::Result;
+use tokio::time::{Instant, sleep};
+
+use super::courier::{Begun, Courier, is_late};
+use super::rounds::{Kind, Next, Source};
+use super::wakeup::{NewestRead, Wakeup};
+use crate::clock::WorkGuard;
+use crate::operation::{Ending, QueuedMessage};
+use crate::storage::queues::{DueMessages, PageSize, Queue, StoredMessage};
+
+/// The most that a round reads. It leaves half of the mailbox to calls.
+const PAGE: PageSize = PageSize { queues: 64, each: 32, bytes: 256 << 10 };
+/// A round takes as many retries as new messages, but at least this many.
+const MIN_RETRIES: usize = 16;
+/// The pause after a round that has met a move, a conflict or an outage.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// How long a round waits for its actor's hand-over before it lets others go first, and how often it looks.
+const HANDOVER_WAIT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(10));
+/// The most by which two silos may differ about the store's time.
+const CLOCK_SLACK: Duration = Duration::from_millis(250);
+
+/// How a queue has fared. Of several, the last in this order counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Progress {
+    /// The messages have left it.
+    Gone,
+    /// It must be read again.
+    Changed,
+    Interrupted,
+}
+
+pub(super) struct Round<'a> {
+    pub(super) courier: Courier<'a>,
+    pub(super) newest_read: &'a NewestRead,
+}
+
+impl Round<'_> {
+    /// `woken` is the time of the wake-up. `work` is dropped while a job runs, because test clocks do not wait for jobs.
+    pub(super) async fn run(
+        self,
+        kind: Kind,
+        source: Source,
+        woken: Option<Instant>,
+        work: &mut WorkGuard,
+    ) -> Next {
+        let Courier { context, caller, actor, alarm, .. } = &self.courier;
+        let next = match kind {
+            _ if !self.has_arrived().await => Ok(Next::Awaited(woken)),
+            Kind::Messages => self.run_messages(source, woken).await,
+            Kind::Jobs => Box::pin(self.run_job(work)).await,
+        };
+        if self.courier.is_here() {
+            return next.unwrap_or_else(|_| self.after(Progress::Interrupted));
+        }
+        let owner = caller.owner(&actor.actor_type, &actor.actor_id).ok().flatten();
+        if owner.is_some_and(|owner| owner != *caller.id()) {
+            let wakeup = if kind == Kind::Jobs { Wakeup::Jobs } else { Wakeup::Messages };
+            wakeup.send(caller, actor.clone(), alarm.work());
+            return Next::Nothing;
+        }
+        // The silo may only be cut off for a moment.
+        if context.is_serving() { self.after(Progress::Interrupted) } else { Next::Nothing }
+    }
+
+    /// Waits for a while until this silo may start the actor.
+    async fn has_arrived(&self) -> bool {
+        let (Courier { mailboxes, actor, .. }, began) = (&self.courier, Instant::now());
+        while self.courier.is_here() && began.elapsed() < HANDOVER_WAIT.0 {
+            if mailboxes.has_right(&actor.actor_id) {
+                return true;
+            }
+            sleep(HANDOVER_WAIT.1).await;
+        }
+        false
+    }
+
+    fn at(&self, due: SystemTime, now: SystemTime) -> Next {
+        Next::At(self.courier.alarm.now() + due.duration_since(now).unwrap_or_default())
+    }
+
+    fn after(&self, progress: Progress) -> Next {
+        match progress {
+            Progress::Gone => Next::Nothing,
+            Progress::Changed => Next::Again,
+            Progress::Interrupted => Next::At(self.courier.alarm.now() + RETRY_DELAY),
+        }
+    }
+
+    /// Waits for the ending of a run, and stores it.
+    async fn finish(&self, begun: Begun, queue: &Queue) -> Progress {
+        match self.courier.finish(begun).await {
+            Ok(Ending::Done | Ending::GivenUp(_)) => Progress::Gone,
+            Ok(Ending::Repeat(_)) if *queue == Queue::OUTSIDE => Progress::Gone,
+            Ok(Ending::Repeat(_) | Ending::Superseded) => Progress::Changed,
+            Ok(Ending::Released) | Err(_) => Progress::Interrupted,
+        }
+    }
+
+    // ---- Messages ------------------------------------------------------------------------------------------------
+
+    async fn run_messages(&self, source: Source, woken: Option<Instant>) -> Result<Next> {
+        let Courier { link, active, actor, alarm, .. } = &self.courier;
+        let now = link.now().await?.shown;
+        let woken = woken.map(|woken| now - alarm.now().saturating_duration_since(woken));
+        let page = match self.carried(source, now) {
+            Some(page) => page,
+            None => Box::pin(self.read(now)).await?,
+        };
+        if !active.engage(Kind::Messages, &actor.actor_id) {
+            return Ok(Next::Again);
+        }
+        let queues = page.queues.into_iter().map(|(queue, messages)| self.run_queue(queue, messages, woken));
+        Ok(match join_all(queues).await.into_iter().max().unwrap_or(Progress::Gone) {
+            Progress::Gone if page.has_more => Next::Again,
+            Progress::Gone => page.next.map_or(Next::Nothing, |due| self.at(due, now)),
+            progress => self.after(progress),
+        })
+    }
+
+    fn max_queues(&self) -> usize {
+        (self.courier.context.options().mailbox / 2).clamp(1, PAGE.queues)
+    }
+
+    /// Returns the messages that have come with wake-ups, if nobody can have read them: they are younger than the actor's object.
+    fn carried(&self, source: Source, now: SystemTime) -> Option<DueMessages> {
+        let (Source::Wakeups(messages), actor) = (source, &self.courier.actor) else { return None };
+        let since = now.checked_sub(self.courier.mailboxes.age_of(&actor.actor_id)?)? + CLOCK_SLACK;
+        let is_new =
+            |message: &StoredMessage| message.sent > since && !self.newest_read.may_include(actor, message);
+        (messages.len() <= self.max_queues() && messages.iter().all(is_new)).then(|| DueMessages {
+            queues: messages.into_iter().map(|message| (message.sender.clone(), vec![message])).collect(),
+            ..DueMessages::default()
+        })
+    }
+
+    /// Reads the due queues, and shares the round between retries and new messages.
+    async fn read(&self, now: SystemTime) -> Result<DueMessages> {
+        let (Courier { link, actor, .. }, size) =
+            (&self.courier, PageSize { queues: self.max_queues(), ..PAGE });
+        let mut page = link.due_messages(actor.clone(), now, size).await?;
+        let is_retry =
+            |(_, messages): &(Queue, Vec<StoredMessage>)| messages[0].progress.due > SystemTime::UNIX_EPOCH;
+        let (mut retries, mut new): (Vec<_>, Vec<_>) = page.queues.into_iter().partition(is_retry);
+        if page.has_more && new.is_empty() {
+            // Retries come first, and have filled the page.
+            new = link.due_messages(actor.clone(), SystemTime::UNIX_EPOCH, size).await?.queues;
+            new.retain(|(queue, _)| retries.iter().all(|(other, _)| other != queue));
+        }
+        let share = MIN_RETRIES.max(new.iter().map(|(_, messages)| messages.len()).sum());
+        page.has_more |= retries.len() > share;
+        retries.truncate(share);
+        retries.append(&mut new);
+        if let Some(sent) =
+            retries.iter().flat_map(|(_, messages)| messages).map(|message| message.sent).max()
+        {
+            self.newest_read.add(actor, sent);
+        }
+        Ok(DueMessages { queues: retries, ..page })
+    }
+
+    async fn run_queue(
+        &self,
+        queue: Queue,
+        messages: Vec<StoredMessage>,
+        mut woken: Option<SystemTime>,
+    ) -> Progress {
+        let (courier, mut under_way, mut may_overlap) = (&self.courier, Vec::new(), true);
+        for message in messages {
+            let message = QueuedMessage::new(courier.actor.clone(), queue.clone(), message);
+            let is_late = is_late(&message, woken.take());
+            // After a crash, each message is stored before the next runs, so that one which ends its silo soon is the first.
+            may_overlap &= !is_late && message.history().claim.is_none() && message.history().crashes == 0;
+            let is_job = courier.context.operations().is_job(message.method());
+            let overlaps = may_overlap && message.is_fresh() && !is_job;
+            let mut progress =
+                if overlaps { Progress::Gone } else { self.finish_all(&mut under_way, &queue).await };
+            if progress == Progress::Gone {
+                progress = match courier.reading.is_outdated() || !courier.is_here() {
+                    true => Progress::Changed,
+                    false if is_job => self.move_to_jobs(&message).await,
+                    false => match courier.begin(message, is_late).await {
+                        Ok(Some(begun)) => {
+                            let goes_on = overlaps && begun.has_succeeded().await;
+                            under_way.push(begun);
+                            if goes_on {
+                                Progress::Gone
+                            } else {
+                                self.finish_all(&mut under_way, &queue).await
+                            }
+                        }
+                        Ok(None) | Err(_) => Progress::Interrupted,
+                    },
+                };
+            }
+            if progress != Progress::Gone {
+                return progress.max(self.finish_all(&mut under_way, &queue).await);
+            }
+        }
+        self.finish_all(&mut under_way, &queue).await
+    }
+
+    /// Finishes runs in their order. Those behind one that stays in its queue have nothing to store.
+    async fn finish_all(&self, under_way: &mut Vec<Begun>, queue: &Queue) -> Progress {
+        let mut progress = Progress::Gone;
+        for begun in under_way.drain(..) {
+            if progress == Progress::Gone {
+                progress = self.finish(begun, queue).await;
+            } else {
+                begun.end().await;
+            }
+        }
+        progress
+    }
+
+    async fn move_to_jobs(&self, job: &QueuedMessage) -> Progress {
+        match self.courier.commit(job.moved_to_jobs()).await {
+            Ok(true) => Progress::Gone,
+            Ok(false) => Progress::Changed,
+            Err(_) => Progress::Interrupted,
+        }
+    }
+
+    // ---- Jobs ----------------------------------------------------------------------------------------------------
+
+    async fn run_job(&self, work: &mut WorkGuard) -> Result<Next> {
+        let Courier { link, active, actor, alarm, .. } = &self.courier;
+        let Some(job) = link.first_message(actor.clone(), Queue::JOBS).await? else {
+            return Ok(Next::Nothing);
+        };
+        let (job, now) = (QueuedMessage::new(actor.clone(), Queue::JOBS, job), link.now().await?.shown);
+        if job.due() > now {
+            return Ok(self.at(job.due(), now));
+        }
+        if !active.engage(Kind::Jobs, &actor.actor_id) {
+            return Ok(Next::Again);
+        }
+        // Its holder sends a wake-up when it lets go, and the scanner repeats that.
+        let Some(mut begun) = self.courier.begin(job, false).await? else { return Ok(Next::Nothing) };
+        *work = WorkGuard::default();
+        self.courier.attend_job(&mut begun).await;
+        *work = alarm.work();
+        Ok(self.after(self.finish(begun, &Queue::JOBS).await.max(Progress::Changed)))
+    }
+}
