@@ -47,6 +47,7 @@ struct ActorOptions {
     Timeout give_up_after = std::nullopt;
     std::optional<std::uint32_t> max_jobs = std::nullopt;
     bool overlap_saves = false;
+    Retry retry_policy = Retry();
 };
 
 namespace detail {
@@ -87,7 +88,8 @@ Config &add_actor(Config &config, F create, const ActorOptions &options = {}) {
     const quark_actor_functions_t functions = {Functions::activate, Functions::request, Functions::deactivate, Functions::destroy};
     Result<std::string> first = Encoding::encode_state(typename A::StateType(), typename Encoding::Rest());
     const std::string first_default = first ? *std::move(first) : std::string();
-    quark_config_set_actor(to, type, &functions, new Functions{std::move(create), {options.schema, first_default, Functions::has_method}}, detail::destroy<Functions>);
+    const detail::ActorKind kind{options.schema, first_default, Functions::has_method, detail::Policy::never(options.retry_policy)};
+    quark_config_set_actor(to, type, &functions, new Functions{std::move(create), kind}, detail::destroy<Functions>);
     quark_config_set_actor_encoding(to, type, Encoding::name, options.schema);
     const auto set_time = [&](auto *setter, const char *name, const Timeout &time) {
         if (!time) return;
@@ -100,6 +102,7 @@ Config &add_actor(Config &config, F create, const ActorOptions &options = {}) {
     set_time(quark_config_set_actor_save_every_ms, "save_every", options.save_every);
     set_time(quark_config_set_actor_keep_keys_ms, "keep_keys", options.keep_keys);
     set_time(quark_config_set_actor_give_up_after_ms, "give_up_after", options.give_up_after);
+    detail::Policy::set(config, type, options.retry_policy);
     quark_config_set_actor_overlap_saves(to, type, options.overlap_saves);
     if (options.max_jobs) quark_config_set_actor_max_jobs(to, type, *options.max_jobs);
     if (options.mailbox) quark_config_set_actor_mailbox(to, type, *options.mailbox);

@@ -52,16 +52,21 @@ public:
     std::optional<Error> inner() const;
     /// True if the program has created this error with refusal(); false for the error of a call.
     bool is_own_refusal() const noexcept { return is_own_refusal_; }
+    /// The pause if this is a RetryLater, or a copy of one.
+    std::optional<std::chrono::milliseconds> retry_after() const noexcept { return retry_after_; }
     /// The C error; nullptr if the program has created this one.
     const quark_error_t *get() const noexcept { return source_.get(); }
 
 private:
+    friend class RetryLater;
+
     quark_status_t code_;
     std::int32_t delivered_ = 0;
     bool retryable_ = false, is_own_refusal_ = false;
     std::uint64_t view_version_ = 0;
     std::string message_, data_;
     std::shared_ptr<quark_error_t> source_;
+    std::optional<std::chrono::milliseconds> retry_after_;
 };
 
 inline std::optional<Error> Error::inner() const {

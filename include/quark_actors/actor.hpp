@@ -6,6 +6,7 @@
 #include <atomic>
 
 #include "methods.hpp"
+#include "retries.hpp"
 
 namespace quark {
 
@@ -51,12 +52,15 @@ struct ActorKind {
     /// The encoded default state. An object whose own differs has a default that is not constant.
     std::string first_default;
     bool (*has_method)(std::string_view name);
+    std::vector<IsFinal> never;
 };
 
 /// Ends a turn that has changed nothing with the error of its method. That of a call keeps its code for Error::inner().
 inline void refuse_turn(quark_turn_t *turn, const Error &error) {
     if (error.get() != nullptr) {
         quark_turn_pass_on(turn, error.get());
+    } else if (error.retry_after()) {
+        quark_turn_retry_later(turn, static_cast<std::uint64_t>(error.retry_after()->count()));
     } else if (error.is_own_refusal()) {
         quark_turn_refuse_explicitly(turn, error.message().c_str(), error.data().get());
     } else if (quark_turn_needs_explicit_refusal(turn)) {
@@ -219,6 +223,15 @@ struct RunningTurn {
     static quark_turn_t *of(const ActorBase &actor) noexcept { return actor.turn_; }
     template <class A>
     static quark_turn_t *of(const Beside<A> &beside) noexcept { return beside.turn_; }
+
+    /// Applies Retry::never() to an error with which a turn is about to end.
+    static void judge(const ActorBase &actor, quark_turn_t *turn, const std::exception &error) noexcept {
+        const bool is_call = quark_turn_request(turn) != nullptr && !quark_turn_drops_result(turn);
+        if (is_call || actor.actor_kind_ == nullptr) return;
+        for (const IsFinal &is_final : actor.actor_kind_->never) {
+            if (caught([&] { return Result<bool>(is_final(error)); }).value_or(false)) quark_turn_give_up_on_failure(turn);
+        }
+    }
 };
 
 /// Begins the span of the request that a turn handles. Timers have none.

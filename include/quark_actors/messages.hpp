@@ -184,7 +184,7 @@ public:
 
     /// Unique in the cluster, and the same in each run. Make the keys of nested calls from it.
     std::string id() const { return id_; }
-    /// 1, plus the earlier failures and counted crashes of a message or a job.
+    /// 1 in the first run; see quark_turn_attempt.
     std::uint32_t attempt() const noexcept { return attempt_; }
     /// In a message that Letter::on_error() has sent: why the first one did not succeed.
     std::optional<Error> cause() const { return cause_; }

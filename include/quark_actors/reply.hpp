@@ -25,8 +25,10 @@ private:
     std::atomic<quark_turn_t *> turn_;
 };
 
-}  // namespace detail
+template <class T, class F>
+void ending_on_throw(Reply<T> &reply, F &&method) noexcept;
 
+}  // namespace detail
 
 /// Handle for a deferred reply, usable from any thread. Without a reply, the call fails.
 template <class T>
@@ -39,15 +41,15 @@ public:
     /// Ends the call with a result, or refuses it with an error. Only the first answer counts.
     void operator()(Result<T> result) {
         if (!*this) return;
+        if (!result) return refuse(result.error());
         Result<std::string> payload = std::string();
         if constexpr (std::is_void_v<T>) {
             payload = encode_(NoState());
         } else {
-            if (result) payload = detail::caught([&] { return encode_(*result); });
+            if (!drops_result_) payload = detail::caught([&] { return encode_(*result); });
         }
         quark_turn_t *const turn = turn_->take();
-        if (turn == nullptr) return;
-        result ? actor_->reply(turn, std::move(payload), stores_) : actor_->refuse(turn, result.error(), stores_);
+        if (turn != nullptr) actor_->reply(turn, std::move(payload), stores_);
     }
     /// Ends the call without a result.
     template <class U = T, class = std::enable_if_t<std::is_void_v<U>>>
@@ -63,18 +65,53 @@ public:
 private:
     template <class A>
     friend struct detail::ActorFunctions;
+    template <class U, class F>
+    friend void detail::ending_on_throw(Reply<U> &reply, F &&method) noexcept;
     using Encode = Result<std::string> (*)(const std::conditional_t<std::is_void_v<T>, NoState, T> &);
 
     Reply(quark_turn_t *turn, detail::ActorBase *actor, Encode encode, bool stores)
-        : turn_(std::make_shared<detail::SharedTurn>(turn)), actor_(actor), encode_(encode), stores_(stores) {}
+        : turn_(std::make_shared<detail::SharedTurn>(turn)), actor_(actor), encode_(encode), stores_(stores),
+          drops_result_(quark_turn_drops_result(turn)) {}
     Reply(const Reply &) = default;
+
+    /// Takes the turn in order to end it with this error; nullptr if it has ended.
+    quark_turn_t *take_for(const std::exception &error) noexcept {
+        quark_turn_t *const turn = turn_ ? turn_->take() : nullptr;
+        if (turn != nullptr) detail::RunningTurn::judge(*actor_, turn, error);
+        return turn;
+    }
+    void refuse(const Error &error) {
+        if (quark_turn_t *const turn = take_for(error)) actor_->refuse(turn, error, stores_);
+    }
+    void fail_by(const std::exception &error) {
+        if (quark_turn_t *const turn = take_for(error)) actor_->fail(turn, error.what());
+    }
 
     /// Shared with the code that invokes the method, so that it can end the turn if the method throws.
     std::shared_ptr<detail::SharedTurn> turn_;
     detail::ActorBase *actor_ = nullptr;
     Encode encode_ = nullptr;
-    bool stores_ = false;
+    bool stores_ = false, drops_result_ = false;
 };
+
+/// Runs a method. What it throws ends its turn.
+template <class T, class F>
+void detail::ending_on_throw(Reply<T> &reply, F &&method) noexcept {
+#if QUARK_HPP_EXCEPTIONS
+    try {
+        method();
+    } catch (const Error &error) {
+        reply.refuse(error);
+    } catch (const std::exception &error) {
+        reply.fail_by(error);
+    } catch (...) {
+        reply.fail("an exception of unknown type");
+    }
+#else
+    static_cast<void>(reply);
+    method();
+#endif
+}
 
 #if QUARK_HPP_COROUTINES
 namespace detail {
@@ -83,7 +120,7 @@ template <class T>
 struct TaskPromiseBase {
     Reply<T> reply;
     std::optional<Result<T>> result;
-    std::optional<std::string> failure;
+    std::exception_ptr thrown;
 
     /// Answers only after the coroutine's locals are destroyed, because the answer lets the actor's next call begin.
     struct End {
@@ -91,10 +128,10 @@ struct TaskPromiseBase {
         template <class P>
         void await_suspend(std::coroutine_handle<P> coroutine) noexcept {
             Reply<T> reply = std::move(coroutine.promise().reply);
-            const std::optional<std::string> failure = std::move(coroutine.promise().failure);
+            const std::exception_ptr thrown = std::move(coroutine.promise().thrown);
             std::optional<Result<T>> result = std::move(coroutine.promise().result);
             coroutine.destroy();
-            if (failure) return reply.fail(*failure);
+            if (thrown) return detail::ending_on_throw(reply, [&] { std::rethrow_exception(thrown); });
             if (result) reply(*std::move(result));
         }
         void await_resume() const noexcept {}
@@ -104,15 +141,7 @@ struct TaskPromiseBase {
     End final_suspend() noexcept { return {}; }
     void unhandled_exception() noexcept {
 #if QUARK_HPP_EXCEPTIONS
-        try {
-            throw;
-        } catch (const Error &error) {
-            result.emplace(error);
-        } catch (const std::exception &error) {
-            failure = error.what();
-        } catch (...) {
-            failure = "an exception of unknown type";
-        }
+        thrown = std::current_exception();
 #else
         std::terminate();
 #endif

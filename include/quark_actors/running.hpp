@@ -136,7 +136,7 @@ struct ActorFunctions {
             if (Result<std::string> before = Encoding::encode_state(base.state_, base.rest_)) base.loaded_ = *std::move(before);
             base.turn_ = turn;
             Reply<void> reply(owned.release(), &base, encoder<void>(), stores);
-            ending_on_throw(reply, [&] { base.on_deactivate(static_cast<EndReason>(reason)), reply(); });
+            detail::ending_on_throw(reply, [&] { base.on_deactivate(static_cast<EndReason>(reason)), reply(); });
         });
     }
 
@@ -154,7 +154,7 @@ struct ActorFunctions {
                 if (is_last) {
                     if (Result<void> last = checked([&](auto **error) { return quark_turn_finish_job(turn, error); }); !last) return last;
                 }
-                result.emplace(result_or_thrown<Value>([&]() -> Result<Value> {
+                result.emplace(result_or_thrown<Value>(actor, turn, [&]() -> Result<Value> {
                     if constexpr (std::is_void_v<Returned>) {
                         return call(actor), Result<void>();
                     } else {
@@ -189,36 +189,21 @@ private:
 #endif
     }
 
-    /// Returns the result of `function`, or the `Error` that it throws.
+    /// Returns the result of `function`, or the `Error` that it throws. The policy sees an exception while it has its class.
     template <class Value, class F>
-    static Result<Value> result_or_thrown(F &&function) {
+    static Result<Value> result_or_thrown([[maybe_unused]] const A &actor, [[maybe_unused]] quark_turn_t *turn, F &&function) {
 #if QUARK_HPP_EXCEPTIONS
         try {
             return function();
         } catch (const Error &error) {
+            RunningTurn::judge(actor, turn, error);
             return Result<Value>(error);
+        } catch (const std::exception &error) {
+            RunningTurn::judge(actor, turn, error);
+            throw;
         }
 #else
         return function();
-#endif
-    }
-
-    /// Runs a method. What it throws ends its turn.
-    template <class Value, class F>
-    static void ending_on_throw(Reply<Value> &reply, F &&method) noexcept {
-#if QUARK_HPP_EXCEPTIONS
-        try {
-            method();
-        } catch (const Error &error) {
-            reply(Result<Value>(error));
-        } catch (const std::exception &error) {
-            reply.fail(error.what());
-        } catch (...) {
-            reply.fail("an exception of unknown type");
-        }
-#else
-        static_cast<void>(reply);
-        method();
 #endif
     }
 
@@ -230,7 +215,7 @@ private:
             return refuse_turn(turn, Error(QUARK_HANDLER_FAILED, "a turn that took too long still uses the object of this method"));
         }
         Reply<void> reply(turn, &base, encoder<void>(), true);
-        ending_on_throw(reply, [&] {
+        detail::ending_on_throw(reply, [&] {
             const Result<void> read = quark_turn_is_loan(turn) ? base.load(turn) : Result<void>();
             reply(read ? change() : read);
         });
@@ -284,7 +269,7 @@ private:
                 reply(Result<Value>(call()));
             }
         };
-        ending_on_throw(reply, [&] { base.span_.run(invoke); });
+        detail::ending_on_throw(reply, [&] { base.span_.run(invoke); });
     }
 
     template <class Signature, class F>
@@ -315,13 +300,14 @@ private:
                 }
             };
             std::optional<Result<Value>> ended;
-            span.run([&] { ended.emplace(result_or_thrown<Value>([&] { return std::apply(call, std::move(arguments)); })); });
+            span.run([&] { ended.emplace(result_or_thrown<Value>(actor, turn, [&] { return std::apply(call, std::move(arguments)); })); });
             Result<Value> &result = *ended;
             Result<std::string> encoded = std::string();
             if (!result) {
+                RunningTurn::judge(actor, turn, result.error());
                 encoded = result.error();
             } else if constexpr (!std::is_void_v<Value>) {
-                encoded = encoder<Value>()(*result);
+                if (!quark_turn_drops_result(turn)) encoded = encoder<Value>()(*result);
             } else if constexpr (std::is_void_v<typename Signature::Part>) {
                 encoded = encoder<Value>()(NoState());
             }

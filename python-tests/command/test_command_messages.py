@@ -16,6 +16,8 @@ from support import LIMIT
 
 pytestmark = pytest.mark.one_python
 
+RETRIED = "1 retried\nCalls with keys get their remembered answers again, also refusals.\n"
+
 mended = threading.Event()
 
 
@@ -98,7 +100,7 @@ def test_a_message_that_was_set_aside_is_listed_and_takes_effect_after_a_retry(b
     assert (message["attempts"], json.loads(message["arguments"])) == (1, ["refused"])
     assert bank.listed("Account", "ann") == []
     mended.set()
-    assert printed("messages", "retry", "Account", "bob", message["message"], env=bank.both) == "1 retried\n"
+    assert printed("messages", "retry", "Account", "bob", message["message"], env=bank.both) == RETRIED
     until(lambda: bank.booked("bob") == ["next", "refused"])
     assert "has no message" in wrong("messages", "retry", "Account", "bob", message["message"], env=bank.store, code=2)
 
@@ -125,7 +127,7 @@ def test_a_job_that_is_older_than_its_keys_needs_force(bank: Bank) -> None:
     assert (refused.returncode, refused.stdout) == (1, "0 retried\n") and "--force" in refused.stderr
     unreachable = ["--membership", "redis://127.0.0.1:1", "--start-timeout", "0.1"]
     forced = run("messages", "retry", "Shipment", "--force", *unreachable, env=bank.store)
-    assert (forced.returncode, forced.stdout) == (0, "1 retried\n") and "within 10 s" in forced.stderr
+    assert (forced.returncode, forced.stdout) == (0, RETRIED) and "within 10 s" in forced.stderr
     assert bank.listed("--aside") == []
 
 

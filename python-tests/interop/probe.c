@@ -154,6 +154,25 @@ static void report(const quark_turn_t *turn, const char *path) {
     quark_items_free(notes);
 }
 
+static void write_attempt(const quark_turn_t *turn, const char *path) {
+    FILE *file = fopen(path, "a");
+    fprintf(file, "%u", (unsigned)quark_turn_attempt(turn));
+    fclose(file);
+}
+
+static void remind_soon(script_t *script, quark_turn_t *turn, quark_error_t **error) {
+    char text[TEXT];
+    snprintf(text, TEXT, "[\"%s\"]", script->rest);
+    *script->rest = '\0';
+    quark_turn_remind(turn, "run", view_of(text), 0, 0, NULL, error);
+}
+
+static void shut(quark_turn_t *turn, quark_error_t **error) {
+    char turn_script[] = "add refuse", job_script[] = "turn add refuse";
+    send(&(script_t){.rest = turn_script}, turn, "run", "shop", error);
+    if (*error == NULL) send(&(script_t){.rest = job_script}, turn, "work", "shop", error);
+}
+
 static void ignore(void *user_data, quark_bytes_t *reply, quark_error_t *error) {
     (void)user_data, quark_bytes_free(reply), quark_error_free(error);
 }
@@ -187,7 +206,7 @@ static void follow(void *user_data, quark_turn_t *turn) {
     char text[TEXT], *word;
     if (script->is_last) quark_turn_finish_job(turn, &error);
     while (error == NULL && (word = strtok_r(script->rest, " ", &script->rest)) != NULL) {
-        if (is(word, "refuse")) {
+        if (is(word, "refuse") || is(word, "variant")) {
             snprintf(text, TEXT, "{\"type\":\"Declined\",\"text\":\"\",\"fields\":{\"count\":%ld}}", probe->tally.count);
             probe->tally = before;
             quark_turn_refuse(turn, "Declined", view_of(text));
@@ -196,7 +215,13 @@ static void follow(void *user_data, quark_turn_t *turn) {
             probe->tally = before;
             quark_turn_refuse_explicitly(turn, "declined", QUARK_BYTES(""));
             return;
-        } else if (is(word, "fail")) {
+        } else if (is(word, "later")) {
+            if (quark_turn_attempt(turn) > 3) continue;
+            if (!script->is_interleaved) probe->tally = before;
+            quark_turn_retry_later(turn, 10);
+            return;
+        } else if (is(word, "fail") || is(word, "fatal")) {
+            if (is(word, "fatal")) quark_turn_give_up_on_failure(turn);
             (probe->tally.count == before.count ? quark_turn_fail_unchanged : quark_turn_fail)(turn, "broken");
             return;
         } else if (is(word, "turn") || is(word, "last")) {
@@ -220,6 +245,10 @@ static void follow(void *user_data, quark_turn_t *turn) {
         else if (is(word, "remind_job")) quark_turn_remind(turn, "work", QUARK_BYTES(""), 1000, 0, NULL, &error);
         else if (is(word, "nest")) quark_turn_ask(turn, nest, turn, &error);
         else if (is(word, "outside")) enqueue_outside(turn);
+        else if (is(word, "soon")) remind_soon(script, turn, &error);
+        else if (is(word, "remind_nan")) quark_turn_remind(turn, "nan", QUARK_BYTES(""), 0, 0, NULL, &error);
+        else if (is(word, "shut")) shut(turn, &error);
+        else if (word[0] == '+') write_attempt(turn, word + 1);
         else if (word[0] == '?') report(turn, word + 1);
         else if (is(word, "deactivate")) quark_turn_deactivate(turn);
         else if (is(word, "delete")) quark_turn_delete(turn);
@@ -266,11 +295,14 @@ static void on_log(void *user_data, int32_t level, const char *target, const cha
     fprintf(stderr, "%s: %s\n", target, message);
 }
 
+/* Returns NULL if the settings are refused. */
 static quark_silo_t *start(const char *id, const char *membership, const char *storage) {
     const quark_actor_functions_t functions = {activate, on_request, deactivate, free};
     char cluster[128], on_failure[16];
-    unsigned timeout, save_every, schema, overlap;
+    unsigned timeout, save_every, schema, overlap, threads, first, longest;
+    int attempts;
     if (scanf("%127s %15s %u %u %u %u", cluster, on_failure, &timeout, &save_every, &schema, &overlap) != 6) exit(2);
+    if (scanf("%u %d %u %u", &threads, &attempts, &first, &longest) != 4) exit(2);
     quark_config_t *config = quark_config_new(id);
     quark_config_set_membership(config, membership);
     quark_config_set_cluster(config, cluster);
@@ -290,11 +322,14 @@ static quark_silo_t *start(const char *id, const char *membership, const char *s
     quark_config_set_actor_silence_timeout_ms(config, "Probe", timeout);
     quark_config_set_actor_save_every_ms(config, "Probe", save_every);
     quark_config_set_actor_overlap_saves(config, "Probe", overlap != 0);
+    quark_config_set_actor_threads(config, "Probe", threads);
+    if (attempts >= 0) quark_config_set_actor_retry_policy(config, "Probe", (uint32_t)attempts, 0, first, longest);
     if (is(on_failure, "restart")) quark_config_set_actor_on_failure(config, "Probe", QUARK_ON_FAILURE_RESTART);
     if (is(on_failure, "stop")) quark_config_set_actor_on_failure(config, "Probe", QUARK_ON_FAILURE_STOP);
     quark_silo_t *silo = NULL;
     quark_error_t *error = NULL;
-    if (quark_silo_start(config, &silo, &error) != QUARK_OK) fprintf(stderr, "%s\n", quark_error_message(error)), exit(1);
+    if (quark_silo_start(config, &silo, &error) != QUARK_OK) printf("refused %s\n", quark_error_message(error));
+    quark_error_free(error);
     quark_config_free(config);
     return silo;
 }
@@ -303,17 +338,18 @@ int main(int argc, char **argv) {
     if (argc != 3) return 2;
     quark_set_log_callback(on_log, NULL, NULL, QUARK_LOG_WARN);
     quark_silo_t *silos[SILOS] = {NULL};
-    for (char command[16], id[64]; scanf("%15s %63s", command, id) == 2; puts("done"), fflush(stdout)) {
+    for (char command[16], id[64]; scanf("%15s %63s", command, id) == 2; fflush(stdout)) {
         int at = 0;
         if (is(command, "start")) {
             while (silos[at] != NULL) ++at;
-            silos[at] = start(id, argv[1], argv[2]);
+            if ((silos[at] = start(id, argv[1], argv[2])) == NULL) continue;
         } else {
             while (silos[at] == NULL || !is(quark_silo_id(silos[at]), id)) ++at;
             quark_silo_stop(silos[at], 10000, NULL);
             quark_silo_free(silos[at]);
             silos[at] = NULL;
         }
+        puts("done");
     }
     return 0;
 }

@@ -1,7 +1,9 @@
 // The probe that README.md in this folder describes, in C++.
 #include <quark_json.hpp>
 
+#include <cmath>
 #include <fstream>
+#include <future>
 #include <iostream>
 #include <set>
 #include <sstream>
@@ -24,6 +26,23 @@ struct Declined {
     static auto fields() { return quark::fields(quark::field("count", &Declined::count)); }
 };
 
+struct BadPrice {
+    static constexpr const char *type_name = "BadPrice";
+    double price = NAN;
+
+    static auto fields() { return quark::fields(quark::field("price", &BadPrice::price)); }
+};
+
+struct Tree {
+    std::vector<Tree> branches;
+
+    static auto fields() { return quark::fields(quark::field("branches", &Tree::branches)); }
+};
+
+struct Fatal : std::runtime_error {
+    Fatal() : std::runtime_error("broken") {}
+};
+
 class Probe : public quark::Actor<Tally, quark::Json> {
 public:
     static constexpr const char *type_name = "Probe";
@@ -33,17 +52,20 @@ public:
                               quark::method("_tick", &Probe::tick), quark::method("_fail", &Probe::failing_tick),
                               quark::job("work", &Probe::work), quark::method("_undo", &Probe::undo),
                               quark::method("read", &Probe::read_after), quark::interleaved("peek", &Probe::peek),
-                              quark::method("tag", &Probe::tag));
+                              quark::method("tag", &Probe::tag), quark::method("nan", &Probe::nan), quark::method("keep", &Probe::keep),
+                              quark::method("shut", &Probe::shut), quark::job("shut_job", &Probe::shut_job));
     }
-    static auto collections() { return quark::collections(notes, marks); }
+    static auto collections() { return quark::collections(notes, marks, trees); }
 
 private:
+    using Outcome = quark::Result<void>;
     using Seen = std::array<long, 3>;
     using Mark = std::pair<std::string, std::uint64_t>;
     using Kept = std::tuple<std::vector<long>, std::vector<std::pair<Mark, long>>, std::optional<long>>;
 
     static constexpr quark::Log<long> notes{"notes"};
     static constexpr quark::Map<Mark, long> marks{"marks"};
+    static constexpr quark::Log<Tree> trees{"trees"};
 
     void on_activate() override {
         if (id() == "eager") state().count += 10, run("remind note");
@@ -61,13 +83,16 @@ private:
         std::istringstream words(script);
         for (std::string word; words >> word;) {
             if (word == "add") ++state().count;
-            else if (word == "refuse") throw quark::refusal(Declined{state().count});
+            else if (word == "refuse" || word == "variant") throw quark::refusal(Declined{state().count});
+            else if (word == "refuse_nan") throw quark::refusal(BadPrice{});
+            else if (word == "soon") remind(&Probe::run, 0ms, rest_of(words));
+            else if (word == "remind_nan") remind(&Probe::nan, 0ms);
+            else if (word == "shut") send(quark::letter<Probe>(id(), &Probe::shut)), send(quark::letter<Probe>(id(), &Probe::shut_job));
             else if (word == "decline") throw quark::Error::refusal("declined");
             else if (word == "time_job") set_timer("work", 1s);
             else if (word == "remind_job") remind("work", 1s);
             else if (word == "outside") quark::enqueue_then(own_silo(), quark::letter<Probe>("bob", &Probe::run, "add"), [](auto) {});
             else if (word[0] == '?') report(notes.last(*this, 1).try_wait(), word.substr(1));
-            else if (word == "fail") throw std::runtime_error("broken");
             else if (word == "save") save();
             else if (word == "timer") set_timer(&Probe::tick, 20ms);
             else if (word == "bad_timer") set_timer(&Probe::failing_tick, 20ms);
@@ -91,10 +116,15 @@ private:
         for (std::string word; words >> word;) {
             if (word == "turn") probe.in_turn(&Probe::run, rest_of(words));
             else if (word == "nest") probe.in_turn([&](Probe &) { probe.in_turn([](Probe &) {}); });
+            else if (word == "spawn") spawn(probe, rest_of(words));
             else if (word == "last") probe.in_last_turn(&Probe::run, rest_of(words)), throw std::runtime_error("broken");
             else follow(probe.own_silo(), probe.operation(), word, words);
         }
         return {probe.state().count, probe.state().token, 0};
+    }
+
+    static void spawn(const quark::Beside<Probe> &probe, const std::string &script) {
+        probe.in_turn([&](Probe &) { return std::async(std::launch::async, [&] { beside(probe, script); }); }).get();
     }
 
     static void parts(quark::Beside<Probe> probe, quark::PartSender<long> sender, std::string script) {
@@ -109,7 +139,11 @@ private:
     Kept read_after(std::string script) { return run(std::move(script)), kept(*this); }
     static Kept peek(quark::Beside<Probe> probe, std::string script) { return beside(probe, std::move(script)), kept(probe); }
 
-    static void work(quark::Beside<Probe> probe, std::string script) { beside(probe, std::move(script)); }
+    static double work(quark::Beside<Probe> probe, std::string script) { return beside(probe, std::move(script)), NAN; }
+    double nan() { return run("add"), NAN; }
+    std::vector<Tree> keep(Tree tree) { return trees.append(*this, tree), trees.last(*this, 1).wait(); }
+    Outcome shut() { return quark::refusal(Declined{1}); }
+    static Outcome shut_job(quark::Beside<Probe>) { return quark::refusal(Declined{1}); }
     void send(const quark::Letter &letter) { quark::enqueue(*this, letter.on_error(quark::letter<Probe>(id(), &Probe::undo))); }
     void undo() { state().count += 100 * quark::refusal_of<Declined>(quark::Operation(*this).cause().value()).value_or(Declined{10}).count; }
     long tag(std::optional<std::set<std::pair<int, int>>>, double) { return ++state().count; }
@@ -128,6 +162,10 @@ private:
     /// Follows a word that needs no turn.
     static void follow(const quark::OwnSilo &silo, const quark::Operation &operation, const std::string &word, std::istream &words) {
         if (word == "charge") quark::ActorRef<Probe>(silo, "card").idempotency_key(operation.id()).call(&Probe::run, "add");
+        else if (word == "fail") throw std::runtime_error("broken");
+        else if (word == "fatal") throw Fatal();
+        else if (word == "later") operation.attempt() > 3 ? void() : throw quark::RetryLater{10ms};
+        else if (word[0] == '+') std::ofstream(word.substr(1), std::ios::app) << operation.attempt();
         else if (word != "first") wait(silo, word, words);
         else if (operation.attempt() > 1) rest_of(words);
     }
@@ -150,20 +188,25 @@ int main(int argc, char **argv) {
     if (argc != 3) return 2;
     quark::log_to([](std::int32_t, std::string_view, std::string_view message) { std::cerr << message << '\n'; }, QUARK_LOG_WARN);
     std::map<std::string, quark::Silo> silos;
-    for (std::string command, id; std::cin >> command >> id; std::cout << "done" << std::endl) {
+    for (std::string command, id; std::cin >> command >> id;) {
         if (command == "stop") {
             silos.extract(id).mapped().stop(10s);
+            std::cout << "done" << std::endl;
             continue;
         }
         std::string cluster, on_failure;
-        long timeout = 0, save_every = 0;
+        long timeout = 0, save_every = 0, attempts = 0, first = 0, longest = 0;
         quark::ActorOptions options;
         std::cin >> cluster >> on_failure >> timeout >> save_every >> options.schema >> options.overlap_saves;
+        std::cin >> options.threads.emplace() >> attempts >> first >> longest;
+        if (attempts >= 0) options.retry_policy = quark::Retry().attempts(attempts).pauses(first * 1ms, longest * 1ms).never<Fatal>();
         if (on_failure != "resume") options.on_failure = on_failure == "stop" ? quark::OnFailure::stop : quark::OnFailure::restart;
         options.turn_timeout = options.silence_timeout = timeout * 1ms;
         if (save_every > 0) options.save_every = save_every * 1ms;
         options.supervisor_type = "Probe", options.supervisor_id = "boss";
         quark::Config config(id);
-        silos.emplace(id, quark::Silo(quark::add_actor<Probe>(config.membership(argv[1]).cluster(cluster).storage(argv[2]), options)));
+        quark::Result<quark::Silo> silo = quark::Silo::start(quark::add_actor<Probe>(config.membership(argv[1]).cluster(cluster).storage(argv[2]), options));
+        std::cout << (silo ? "done" : "refused " + silo.error().message()) << std::endl;
+        if (silo) silos.emplace(id, *std::move(silo));
     }
 }

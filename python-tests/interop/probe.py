@@ -2,17 +2,25 @@
 
 import asyncio
 import contextlib
+import contextvars
 import dataclasses
 import itertools
+import math
 import pathlib
 import sys
+import threading
 import time
+import weakref
 from typing import Any, AsyncIterator, Iterator, List, Optional, Set, Tuple
 
 import quark
+from pydantic import JsonValue
 from quark import blocking
 
 NUMBERS = itertools.count(1)
+#: What libraries keep for the current task, and for the current context.
+OF_TASK: "weakref.WeakKeyDictionary[Any, str]" = weakref.WeakKeyDictionary()
+OF_CONTEXT: "contextvars.ContextVar[str]" = contextvars.ContextVar("user")
 
 
 @dataclasses.dataclass
@@ -25,9 +33,18 @@ class Declined(quark.ActorError):
     count: int
 
 
+class BadPrice(quark.ActorError):
+    price: float
+
+
+class Fatal(Exception):
+    pass
+
+
 class Base(quark.Actor[Tally]):
     notes = quark.Log[int]()
     marks = quark.Map[Tuple[str, int], int]()
+    trees = quark.Log[JsonValue]()
 
     @staticmethod
     def supervisor(actor_id: str) -> Any:
@@ -39,6 +56,17 @@ class Base(quark.Actor[Tally]):
     def tag(self, pairs: Optional[Set[Tuple[int, int]]], fee: float) -> int:
         self._do("add")
         return self.state.count
+
+    def nan(self) -> float:
+        self._do("add")
+        return math.nan
+
+    def shut(self) -> None:
+        raise Declined(1)
+
+    @quark.job
+    def shut_job(self) -> None:
+        raise Declined(1)
 
     def _activate(self) -> None:
         self._number = next(NUMBERS)
@@ -56,6 +84,23 @@ class Base(quark.Actor[Tally]):
             self.state.count += 1
         elif word == "refuse":
             raise Declined(self.state.count)
+        elif word == "variant":
+            self._do("refuse")
+        elif word == "refuse_nan":
+            raise BadPrice(math.nan)
+        elif word == "fatal":
+            raise Fatal("broken")
+        elif word == "later":
+            if quark.current_request().attempt <= 3:
+                raise quark.RetryLater(after=0.01)
+        elif word.startswith("+"):
+            with open(word[1:], "a") as file:
+                file.write(str(quark.current_request().attempt))
+        elif word == "remind_nan":
+            self.remind("nan", after=0)
+        elif word == "shut":
+            self.enqueue(self.shut).on_error(self._undo)
+            self.enqueue(self.shut_job).on_error(self._undo)
         elif word == "decline":
             raise Declined(10)
         elif word == "time_job":
@@ -134,12 +179,21 @@ class Async(Base):
             else:
                 await self._follow(iter([word]))
 
+    async def keep(self, tree: JsonValue) -> List[JsonValue]:
+        self.trees.append(tree)
+        return await self.trees.last(1)
+
+    async def local(self) -> Set[str]:
+        OF_CONTEXT.set(OF_CONTEXT.get(self.id))
+        return {OF_CONTEXT.get(), OF_TASK.setdefault(asyncio.current_task(), self.id)}
+
     async def on_child_failure(self, child: str, error: str) -> None:
         self._do("add")
 
     @quark.job
-    async def work(self, script: str) -> None:
+    async def work(self, script: str) -> float:
         await self._follow(iter(script.split()))
+        return math.nan
 
     async def _undo(self) -> None:
         self._add_for_cause()
@@ -165,6 +219,12 @@ class Async(Base):
                     await self._follow(words)
             elif word == "nest":
                 await self._follow(iter(["turn", "turn"]))
+            elif word == "spawn":
+                async with self.turn():
+                    task = asyncio.create_task(self._follow(words))
+                await task
+            elif word == "soon":
+                self.remind("run", after=0, args=[" ".join(words)])
             elif word == "last":
                 async with self.turn(last=True):
                     await self._follow(words)
@@ -212,12 +272,21 @@ class Def(Base):
             else:
                 self._follow(iter([word]))
 
+    def keep(self, tree: JsonValue) -> List[JsonValue]:
+        self.trees.append(tree)
+        return self.trees.blocking.last(1)
+
+    def local(self) -> Set[str]:
+        OF_CONTEXT.set(OF_CONTEXT.get(self.id))
+        return {OF_CONTEXT.get()}
+
     def on_child_failure(self, child: str, error: str) -> None:
         self._do("add")
 
     @quark.job
-    def work(self, script: str) -> None:
+    def work(self, script: str) -> float:
         self._follow(iter(script.split()))
+        return math.nan
 
     def _undo(self) -> None:
         self._add_for_cause()
@@ -248,6 +317,13 @@ class Def(Base):
                     self._follow(words)
             elif word == "nest":
                 self._follow(iter(["turn", "turn"]))
+            elif word == "spawn":
+                with self.turn():
+                    thread = threading.Thread(target=contextvars.copy_context().run, args=(self._follow, words))
+                    thread.start()
+                thread.join()
+            elif word == "soon":
+                self.remind("run", after=0, args=[" ".join(words)])
             elif word == "last":
                 with self.turn(last=True):
                     self._follow(words)
@@ -269,9 +345,15 @@ async def main() -> None:
     while line := await asyncio.to_thread(sys.stdin.readline):
         command, silo_id, *rest = line.split()
         if command == "start":
-            cluster, on_failure, timeout, save_every, schema, overlap = rest
+            cluster, on_failure, timeout, save_every, schema, overlap, threads, attempts, first, longest = rest
             settings = {"type_name": "Probe", "on_failure": on_failure, "schema": int(schema), "overlap_saves": overlap == "1"}
-            settings.update(turn_timeout=int(timeout) / 1000, silence_timeout=int(timeout) / 1000)
+            settings.update(turn_timeout=int(timeout) / 1000, silence_timeout=int(timeout) / 1000, threads=int(threads))
+            try:
+                if attempts != "-1":
+                    settings["retry_policy"] = quark.Retry(attempts=int(attempts), pauses=(int(first) / 1000, int(longest) / 1000), never=Fatal)
+            except quark.InvalidArgumentError as error:
+                print("refused", error.message, flush=True)
+                continue
             probe = type("Probe", (Async if kind == "async" else Def,), {**settings, "save_every": int(save_every) / 1000 or None})
             new = quark.Silo if kind == "async" else blocking.Silo
             silos[silo_id] = new(silo_id, membership=membership, cluster=cluster, storage=storage, actors=[probe])

@@ -1,16 +1,19 @@
 //! The probe that README.md in this folder describes, in Rust.
 
 use std::collections::{HashMap, HashSet};
+use std::io::Write as _;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quark_actors::collections::{self, KeyRange, Map, Reader};
 use quark_actors::host::Options;
-use quark_actors::messages::{self, Addressee as _, Enqueue as _, InOperation as _, Operation};
+use quark_actors::messages::{
+    self, Addressee as _, Enqueue as _, InOperation as _, Operation, Retry, RetryLater,
+};
 use quark_actors::{
-    ActorRef, Beside, Caller, EndReason, MethodError, OnFailure, Refusal, Result, Silo, Turn,
+    ActorRef, Beside, Caller, EndReason, MethodError, OnFailure, Refusal, Result, Schedule, Silo, Turn,
     WithActors as _, actor, in_turn,
 };
 use serde::{Deserialize, Serialize};
@@ -20,9 +23,12 @@ use tracing::span;
 static SILENCE_MS: AtomicI64 = AtomicI64::new(0);
 /// Its `overlap_saves`.
 static OVERLAPS: AtomicBool = AtomicBool::new(false);
+/// Its `retry_policy`.
+static POLICY: Mutex<Option<Retry>> = Mutex::new(None);
 
 const NOTES: collections::Log<i64> = collections::Log::new("notes");
 const MARKS: Map<(String, u64), i64> = Map::new("marks");
+const TREES: collections::Log<Tree> = collections::Log::new("trees");
 
 /// The notes, the marks, and one mark.
 type Kept = (Vec<i64>, Vec<((String, u64), i64)>, Option<i64>);
@@ -49,12 +55,28 @@ struct Declined {
     count: i64,
 }
 
+#[derive(Refusal, Serialize, Deserialize)]
+#[serde(tag = "kind")]
+enum Reason {
+    Declined { count: i64 },
+    BadPrice { price: f64 },
+}
+
+/// A `Result` under another name.
+type Outcome = Result<(), Declined>;
+
+#[derive(Serialize, Deserialize)]
+struct Tree {
+    branches: Vec<Tree>,
+}
+
 struct Probe(i64);
 
 #[actor(
     state = Tally,
     silence_timeout = Duration::from_millis(SILENCE_MS.load(Ordering::Relaxed).unsigned_abs()),
-    overlap_saves = OVERLAPS.load(Ordering::Relaxed)
+    overlap_saves = OVERLAPS.load(Ordering::Relaxed),
+    retry_policy = POLICY.lock().expect("no panic while locked").clone().unwrap_or_default()
 )]
 impl Probe {
     async fn on_activate(&self, tally: &mut Turn<Tally>) -> Result<()> {
@@ -84,6 +106,11 @@ impl Probe {
                 "fail" => return Err(MethodError::Failed("broken".into())),
                 "first" if is_repeated(tally.operation()) => break,
                 "first" => {}
+                "soon" => {
+                    let rest = words.by_ref().collect::<Vec<_>>().join(" ");
+                    tally.remind("run", Schedule::after(Duration::ZERO).arguments((rest,)))?;
+                }
+                _ if is_about_attempts(word) => attempt(word, tally.operation())?,
                 "charge" => charge(tally.silo(), tally.operation()).await?,
                 _ if word.starts_with("send:") || word.starts_with("job:") => send(tally, word, &mut words)?,
                 _ if word.contains(['/', ':']) => wait(tally.silo(), word, &mut words).await?,
@@ -124,8 +151,27 @@ impl Probe {
     }
 
     #[job]
-    async fn work(&self, tally: Beside<Tally>, script: String) -> Result<()> {
-        follow(&tally, &script).await
+    async fn work(&self, tally: Beside<Tally>, script: String) -> Result<f64> {
+        follow(&tally, &script).await.map(|()| f64::NAN)
+    }
+
+    async fn nan(&self, tally: &mut Turn<Tally>) -> f64 {
+        tally.count += 1;
+        f64::NAN
+    }
+
+    async fn keep(&self, tally: &mut Turn<Tally>, tree: Tree) -> Result<Vec<Tree>> {
+        TREES.append(tally, &tree)?;
+        TREES.last(tally, 1).await
+    }
+
+    async fn shut(&self, _tally: &mut Turn<Tally>) -> Outcome {
+        Err(Declined { count: 1 })
+    }
+
+    #[job]
+    async fn shut_job(&self, _tally: Beside<Tally>) -> Outcome {
+        Err(Declined { count: 1 })
     }
 
     async fn _undo(&self, tally: &mut Turn<Tally>) {
@@ -168,10 +214,29 @@ async fn follow(tally: &Beside<Tally>, script: &str) -> Result<()> {
             "first" if is_repeated(tally.operation()) => break,
             "first" => {}
             "charge" => charge(tally.silo(), tally.operation()).await?,
+            "fail" => return Err("broken".into()),
+            _ if is_about_attempts(word) => attempt(word, tally.operation())?,
             _ => wait(tally.silo(), word, &mut words).await?,
         }
     }
     Ok(())
+}
+
+fn is_about_attempts(word: &str) -> bool {
+    matches!(word, "fatal" | "later") || word.starts_with('+')
+}
+
+fn attempt(word: &str, operation: Option<&Operation>) -> Result<()> {
+    let attempt = operation.map_or(1, |operation| operation.attempt);
+    match word {
+        "fatal" => Err("broken for good".into()),
+        "later" if attempt <= 3 => Err(RetryLater::after(Duration::from_millis(10)).into()),
+        "later" => Ok(()),
+        _ => {
+            let file = std::fs::File::options().create(true).append(true).open(&word[1..]);
+            file.and_then(|mut file| write!(file, "{attempt}")).map_err(|error| error.to_string().into())
+        }
+    }
 }
 
 fn change(tally: &mut Turn<Tally>, word: &str) -> Result<()> {
@@ -179,6 +244,15 @@ fn change(tally: &mut Turn<Tally>, word: &str) -> Result<()> {
         "add" => tally.count += 1,
         "refuse" => return Err(Declined { count: tally.count }.into()),
         "decline" => return Err(Declined { count: 10 }.into()),
+        "variant" => return Err(Reason::Declined { count: tally.count }.into()),
+        "refuse_nan" => return Err(Reason::BadPrice { price: f64::NAN }.into()),
+        "remind_nan" => tally.remind("nan", Duration::ZERO)?,
+        "shut" => {
+            let own = Probe::to(tally.id());
+            tally.enqueue(own.shut().on_error(own._undo()))?;
+            tally.enqueue(own.shut_job().on_error(own._undo()))?;
+        }
+        _ if is_about_attempts(word) => attempt(word, tally.operation())?,
         "time_job" => tally.set_timer("work", Duration::from_secs(1))?,
         "remind_job" => tally.remind("work", Duration::from_secs(1))?,
         "outside" => {
@@ -275,7 +349,24 @@ pub(crate) async fn serve(membership: &str, storage: &str) -> Result<()> {
     let mut silos = HashMap::new();
     while let Ok(Some(Ok(line))) = tokio::task::spawn_blocking(|| std::io::stdin().lines().next()).await {
         match line.split(' ').collect::<Vec<_>>()[..] {
-            ["start", id, cluster, on_failure, timeout, save_every, schema, overlap] => {
+            [
+                "start",
+                id,
+                cluster,
+                on_failure,
+                timeout,
+                save_every,
+                schema,
+                overlap,
+                _threads,
+                attempts,
+                first,
+                longest,
+            ] => {
+                *POLICY.lock().expect("no panic while locked") = attempts.parse().ok().map(|attempts| {
+                    let policy = Retry::new().attempts(attempts).pauses(ms(first), ms(longest));
+                    policy.never(|error| error.message().contains("for good"))
+                });
                 OVERLAPS.store(overlap == "1", Ordering::Relaxed);
                 SILENCE_MS.store(number(timeout).into(), Ordering::Relaxed);
                 let options = Options {
@@ -292,8 +383,13 @@ pub(crate) async fn serve(membership: &str, storage: &str) -> Result<()> {
                 };
                 let silo =
                     Silo::builder(id).membership(membership.parse()?).cluster(cluster).storage(storage);
-                silos
-                    .insert(id.to_owned(), silo.actor_with(options, |_| Probe(next_number())).start().await?);
+                match silo.actor_with(options, |_| Probe(next_number())).start().await {
+                    Ok(silo) => drop(silos.insert(id.to_owned(), silo)),
+                    Err(error) => {
+                        println!("refused {}", error.message());
+                        continue;
+                    }
+                }
             }
             ["stop", id] => silos.remove(id).expect("it was started").stop(Duration::from_secs(10)).await,
             _ => return Err(line.clone().into()),

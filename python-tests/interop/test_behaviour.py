@@ -29,6 +29,10 @@ class Declined(quark.ActorError):
     count: int
 
 
+class Refused(Exception):
+    """A silo does not start with these settings."""
+
+
 class Host:
     """A process that starts and stops silos."""
 
@@ -40,6 +44,8 @@ class Host:
     async def tell(self, *words):
         print(*words, file=self.process.stdin, flush=True)
         answer = await asyncio.wait_for(asyncio.to_thread(self.process.stdout.readline), LIMIT)
+        if answer.startswith("refused "):
+            raise Refused(answer)
         assert answer == "done\n", self.log.read_text()[-2000:]
 
 
@@ -84,6 +90,22 @@ class Gate:
         self.path.touch()
 
 
+class Runs:
+    """A word at which a script writes down its attempt."""
+
+    def __init__(self, path):
+        self.path = path
+        path.touch()
+
+    def __str__(self):
+        return f"+{self.path}"
+
+    def take(self):
+        attempts = self.path.read_text()
+        self.path.write_text("")
+        return attempts
+
+
 class Stage:
     """The cluster of one scenario in one language."""
 
@@ -92,9 +114,10 @@ class Stage:
         self.client = quark.Client(membership=url, cluster=cluster)
         self.store = quark._quark.Store(url, cluster)
         self.gate = Gate(folder / host.name)
+        self.runs = Runs(folder / f"{host.name}.runs")
 
-    async def start(self, name, on_failure="resume", timeout=60_000, save_every=0, schema=1, overlap_saves=0):
-        await self.host.tell("start", name, self.cluster, on_failure, timeout, save_every, schema, overlap_saves)
+    async def start(self, name, on_failure="resume", timeout=60_000, save_every=0, schema=1, overlap_saves=0, threads=32, attempts=-1, pauses=(10, 20)):
+        await self.host.tell("start", name, self.cluster, on_failure, timeout, save_every, schema, overlap_saves, threads, attempts, *pauses)
         self.silos.append(name)
 
     async def stop(self, name):
@@ -139,6 +162,9 @@ class Stage:
     async def reaches(self, count, who="ann"):
         await self.until_stored(count, who)
         assert self.stored(who)["count"] == count
+
+    async def reminder_is_set_aside(self, who):
+        await until(f"the reminder of {who} is set aside", lambda: any(row[1] == who and row[-1] for row in self.store.reminders("Probe", None)))
 
 
 def scenario(**settings):
@@ -593,6 +619,126 @@ async def a_job_begins_again_after_a_move(stage):
     await stopping
     await stage.run("job:ann turn refuse")
     await stage.reaches(101)
+
+
+async def is_given_up(stage, ending, attempts):
+    """Checks the attempts of a message, a job, the turn of a job and a reminder that always end with this word."""
+    for number, script in enumerate(["send:bob {} add", "job:bob {}", "job:bob {} turn add"], 1):
+        await stage.run(f"{script.format(stage.runs)} {ending}")
+        await stage.reaches(1000 * number)
+        assert stage.runs.take() == attempts, script
+    await stage.run(f"soon {stage.runs} add {ending}", "bob")
+    await stage.reminder_is_set_aside("bob")
+    assert (stage.runs.take(), (await stage.run(who="bob")).count) == (attempts, 0)
+
+
+@scenario(attempts=3)
+async def a_message_a_job_and_a_reminder_are_given_up_after_their_attempts(stage):
+    await is_given_up(stage, "fail", "123")
+
+
+@scenario(attempts=3)
+async def an_error_that_is_never_repeated_ends_them_at_once(stage):
+    await is_given_up(stage, "fatal", "1")
+
+
+@scenario(attempts=2)
+async def retry_later_drops_the_changes_but_is_no_failure_and_uses_up_no_attempt(stage):
+    for number, script in enumerate(["send:patient {} add later", "job:patient {} later last add", "soon {} add later"], 1):
+        await stage.run(script.format(stage.runs), "patient")
+        await stage.reaches(number, "patient")
+        assert stage.runs.take() == "1234", script
+    assert (await stage.run(who="boss")).count == 0
+    assert not [line for line in stage.host.log.read_text().splitlines() if "patient" in line]
+
+
+@scenario(attempts=2)
+async def retry_later_in_a_call_is_a_failure_also_for_the_message_that_made_it(stage):
+    with pytest.raises(quark.HandlerFailedError, match="RetryLater"):
+        await stage.run("later", "eve")
+    await stage.until_stored(1, "boss")
+    await stage.run(f"send:bob {stage.runs} run:eve later")
+    await stage.reaches(1000)
+    assert stage.runs.take() == "12"
+
+
+@scenario()
+async def a_silo_does_not_start_with_a_policy_that_cannot_work(stage):
+    with pytest.raises(Refused, match=r"pauses=\(2\.0, 1\.0\)"):
+        await stage.start("b", attempts=1, pauses=(2000, 1000))
+    if stage.host.name != "c":  # There, 0 stands for the default.
+        with pytest.raises(Refused, match="attempts=0"):
+            await stage.start("b", attempts=0)
+        with pytest.raises(Refused, match=r"pauses=\(?0"):
+            await stage.start("b", attempts=1, pauses=(0, 1000))
+
+
+@scenario()
+async def the_result_of_a_message_a_job_or_a_reminder_is_not_encoded(stage):
+    await quark.enqueue(stage.client.actor("Probe", "ann").nan)
+    await stage.run("remind_nan")
+    await stage.reaches(2)
+    await stage.run("job:ann turn add")
+    await stage.run("job:ann turn refuse")
+    await stage.reaches(303)
+    if stage.host.name != "c":  # It encodes its replies itself.
+        for key in (None, "a"):
+            with pytest.raises(quark.HandlerFailedError, match="(?i)nan"):
+                await stage.client.actor("Probe", "ann", timeout=LIMIT, idempotency_key=key).nan()
+
+
+@scenario()
+async def a_refusal_that_is_returned_under_another_name_is_final(stage):
+    await stage.run("shut")
+    await stage.reaches(200)
+
+
+@scenario()
+async def a_refusal_keeps_its_name_in_any_form_and_no_field_silently_becomes_null(stage):
+    with pytest.raises(Declined) as refused:
+        await stage.run("add variant")  # Only Rust has refusals in several forms.
+    assert refused.value.count == 1
+    if stage.host.name != "c":  # It encodes its refusals itself.
+        with pytest.raises(quark.HandlerFailedError, match="(?i)nan") as refused:
+            await stage.run("refuse_nan")
+        assert getattr(refused.value, "data", {}).get("price", "absent") is not None
+
+
+@scenario()
+async def a_type_that_contains_itself_can_be_passed_and_stored(stage):
+    if stage.host.name != "c":  # It has only bytes.
+        tree = {"branches": [{"branches": [{"branches": []}]}, {"branches": []}]}
+        assert await stage.client.actor("Probe", "ann", timeout=LIMIT).keep(tree) == [tree]
+
+
+@scenario()
+async def a_method_that_never_waits_has_a_task_and_a_context_of_its_own(stage):
+    if stage.host.name in ("async", "def"):  # Only Python gives a method these.
+        for who in ("ann", "bob", "ann"):
+            assert await stage.client.actor("Probe", who, timeout=LIMIT).local() == [who]
+
+
+@scenario()
+async def a_task_that_was_begun_in_a_turn_takes_its_own_afterwards(stage):
+    if stage.host.name not in ("rust", "c"):  # A task in Rust cannot borrow the `Beside`, and C passes each turn by hand.
+        await stage.run(f"job:ann spawn {stage.gate} turn add")
+        await stage.gate.reached()
+        await stage.run()  # The first turn has ended.
+        stage.gate.open()
+        await stage.reaches(1)
+
+
+@scenario(threads=2)
+async def no_more_methods_run_at_once_than_the_type_has_threads(stage):
+    most = 5 if stage.host.name in ("async", "rust") else 2  # Their methods need no thread while they wait.
+    for who in "abcde":
+        await stage.run(who=who)
+    calls = asyncio.gather(*(stage.run(f"{stage.runs} {stage.gate}", who) for who in "abcde"))
+    await until(f"{most} methods run", lambda: len(stage.runs.path.read_text()) >= most)
+    await asyncio.sleep(0.2)  # Gives the others time to begin, which they must not.
+    assert stage.runs.take() == "1" * most
+    stage.gate.open()
+    await calls
 
 
 def kept(*notes, start=0):

@@ -266,9 +266,9 @@ def test_the_page_has_the_settings_of_actors() -> None:
     attributes = {name for name, value in vars(quark.Actor).items() if name[0] != "_" and isinstance(value, plain)} - {"id"}
     on_the_page = settings("Actors")
     python = [setting.name for setting in on_the_page if setting.is_in("Python")]
-    compare("quark.Actor", python, {*attributes, "supervisor", "threads"})
+    compare("quark.Actor", python, {*attributes, "supervisor", "threads", "retry_policy"})
     of_the_host = {"interleaved", "methods", "default_state", "encoding"}  # Set by `actor_with`, or for other languages.
-    of_the_macro = {"silence_timeout", "keep_keys", "give_up_after", "max_jobs", "overlap_saves"}  # Arguments of `#[actor]`.
+    of_the_macro = {"silence_timeout", "keep_keys", "give_up_after", "retry_policy", "max_jobs", "overlap_saves"}  # Arguments of `#[actor]`.
     in_rust = [setting.name for setting in on_the_page if setting.is_in("Rust")]
     compare("host::Options", in_rust, {*OPTIONS} - of_the_host | of_the_macro)
     for setting in on_the_page:

@@ -8,6 +8,7 @@ Each `type: ignore` is on a line that must be a type error. Both checkers report
 import asyncio
 import dataclasses
 import functools
+from datetime import timedelta
 from typing import Any, Dict, List, Optional, Tuple, Type
 
 from typing_extensions import assert_type
@@ -224,3 +225,17 @@ async def read_from_outside(silo: quark.Silo) -> None:
         assert_type(entry, Tuple[int, str])
     async for pair in silo.states(Cart):
         assert_type(pair, Tuple[str, Basket])
+
+
+class Mailer(quark.Actor[int]):
+    retry_policy = quark.Retry(attempts=5, pauses=(10, timedelta(minutes=10)), never=(ValueError, KeyError))
+
+    async def send(self) -> None:
+        quark.Retry(never=ValueError)
+        quark.Retry(never=[ValueError, KeyError], give_up_after=timedelta(days=1))
+        quark.Retry(never=lambda error: error.status < 500)
+        quark.Retry(5)  # type: ignore[call-arg]
+        quark.Retry(pauses=10)  # type: ignore[arg-type]
+        self.retry_policy.attempts = 6  # type: ignore[misc]
+        assert_type(quark.RetryLater(timedelta(seconds=30)).after, float)
+        raise quark.RetryLater(after=30)

@@ -352,7 +352,7 @@ fn result(output: &ReturnType) -> (proc_macro2::TokenStream, bool) {
     (quote!(#returned), false)
 }
 
-/// Generates the match arm that decodes the arguments, runs the method and encodes its result.
+/// Generates the match arm that decodes the arguments, runs the method and encodes its result for its caller.
 fn arm(this: &Type, method: &Method) -> proc_macro2::TokenStream {
     let ident = &method.signature.ident;
     let name = name_of(ident);
@@ -378,9 +378,13 @@ fn arm(this: &Type, method: &Method) -> proc_macro2::TokenStream {
     quote! {
         #name => {
             let _arguments: (#(#types,)*) = ::quark_actors::arguments(#name, &[#(#texts),*], payload)?;
+            let drops_result = access.__drops_result();
             #before
             let ended = <#this>::#ident(self, access, #(_arguments.#positions),*).await;
             #check
+            if drops_result {
+                return ::std::result::Result::Ok(::std::default::Default::default());
+            }
             ::std::result::Result::Ok(::quark_actors::encode(#name, &ended)?)
         }
     }

@@ -76,7 +76,11 @@ impl Retry {
         }
         if self.first_pause.is_zero() || self.first_pause > self.longest_pause {
             let pauses = (self.first_pause.as_secs_f64(), self.longest_pause.as_secs_f64());
-            return Err(Error::invalid("pauses", pauses, "the first must be above 0, and not above the longest"));
+            return Err(Error::invalid(
+                "pauses",
+                pauses,
+                "the first must be above 0, and not above the longest",
+            ));
         }
         Ok(())
     }

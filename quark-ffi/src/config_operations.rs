@@ -1,9 +1,10 @@
 //! Settings of an actor type for keys, messages, jobs and collections.
 
 use std::ffi::c_char;
+use std::time::Duration;
 
 use quark_actors::host::check_collection_name;
-use quark_actors::messages::Parameter;
+use quark_actors::messages::{Parameter, Retry};
 use quark_core::Error;
 
 use crate::config::quark_config_t;
@@ -76,6 +77,38 @@ pub unsafe extern "C" fn quark_config_set_actor_give_up_after_ms(
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live config, and NULL or strings.
     unsafe { set_value(config, actor_type, "give_up_after", time(time_ms)) }
+}
+
+/// Sets how the messages, jobs and reminders of the type are repeated after a failure. One is given up when its method
+/// has failed `attempts` times, or fails `give_up_after_ms` after its first failure. The pauses double from the first
+/// to the longest, and are by chance up to a fifth shorter. Each 0 stands for the default: any number of attempts, the
+/// time of `quark_config_set_actor_give_up_after_ms`, 1 s and 1 min. The first pause must not be above the longest.
+/// See also `quark_turn_retry_later` and `quark_turn_give_up_on_failure`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_actor_retry_policy(
+    config: *mut quark_config_t,
+    actor_type: *const c_char,
+    attempts: u32,
+    give_up_after_ms: u64,
+    first_pause_ms: u64,
+    longest_pause_ms: u64,
+) -> quark_status_t {
+    let or = |ms, default| Duration::from_millis(if ms == 0 { default } else { ms });
+    let mut policy = Retry::new().pauses(or(first_pause_ms, 1000), or(longest_pause_ms, 60_000));
+    if attempts > 0 {
+        policy = policy.attempts(attempts);
+    }
+    if give_up_after_ms > 0 {
+        policy = policy.give_up_after(Duration::from_millis(give_up_after_ms));
+    }
+    // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
+    unsafe {
+        set(config, "actor_retry_policy", actor_type, |actors| {
+            policy.check()?;
+            actors.operations.retry_policy = policy;
+            Ok(())
+        })
+    }
 }
 
 /// Describes the next parameter of a method whose arguments are JSON. A repeated call with a key may then spell the

@@ -1,6 +1,6 @@
 //! The turn object passed to an actor's callbacks, and its accessors.
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::ffi::c_char;
 use std::ptr;
 use std::sync::{Arc, OnceLock};
@@ -22,10 +22,10 @@ use crate::turn_asking::TurnTicket;
 
 /// A turn of an actor, or its start or end. Its owner must end it exactly once, with `quark_turn_reply`,
 /// `quark_turn_activated`, `quark_turn_refuse`, `quark_turn_refuse_explicitly`, `quark_turn_pass_on`,
-/// `quark_turn_reject`, `quark_turn_fail`, `quark_turn_fail_unchanged` or `quark_turn_free`, and must not use it
-/// afterwards. It may be passed to another thread, but only one thread may use it at a time. Everything obtained from
-/// it is valid until it has ended. Once it was abandoned after its timeout, whatever it reads from a log or a map, or
-/// changes besides its state, fails with `QUARK_HANDLER_FAILED`.
+/// `quark_turn_reject`, `quark_turn_fail`, `quark_turn_fail_unchanged`, `quark_turn_retry_later` or `quark_turn_free`,
+/// and must not use it afterwards. It may be passed to another thread, but only one thread may use it at a time.
+/// Everything obtained from it is valid until it has ended. Once it was abandoned after its timeout, whatever it reads
+/// from a log or a map, or changes besides its state, fails with `QUARK_HANDLER_FAILED`.
 pub struct quark_turn_t {
     pub(crate) job: Job<ActorHost>,
     pub(crate) kind: TurnKind,
@@ -43,6 +43,8 @@ pub struct quark_turn_t {
     pub(crate) saving: Option<Arc<OnceLock<bool>>>,
     /// The error of a save that was not allowed. It has reset the state, but has left the messages in the door.
     pub(crate) lost_state: Option<Error>,
+    /// The program wants no further attempt if the turn fails.
+    pub(crate) gives_up: Cell<bool>,
     pub(crate) door: Door,
     pub(crate) data_use: Option<DataUse>,
 }
@@ -88,6 +90,7 @@ impl quark_turn_t {
             saved: None,
             saving: None,
             lost_state: None,
+            gives_up: Cell::new(false),
             data_use: None,
         }))
     }

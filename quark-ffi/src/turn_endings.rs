@@ -1,9 +1,12 @@
 //! The functions that end a turn.
 
 use std::ffi::{c_char, c_void};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quark_actors::host::{Failure, Job};
+use quark_actors::messages::{Operation, RetryLater};
+use quark_core::host::RetryAdvice;
 use quark_core::{Error, ErrorKind, Result, host};
 
 use crate::actor_host::{ActorData, ActorHost};
@@ -70,6 +73,7 @@ impl quark_turn_t {
 
     /// Fails the turn and discards its changes.
     pub(crate) fn fail(self: Box<Self>, mut failure: Failure) {
+        self.advise(&mut failure);
         let Self { job, kind, data_use, door, .. } = *self;
         drop(data_use);
         // The error of the turn's own read keeps its code, so that a call with a key is repeated.
@@ -89,6 +93,24 @@ impl quark_turn_t {
             TurnKind::Timer(_) | TurnKind::Start | TurnKind::End(_) => {}
         };
         run(job.failed_after_saves(answer, failure));
+    }
+
+    /// Decides what a failure says about the next attempt.
+    fn advise(&self, Failure { error, is_refusal, .. }: &mut Failure) {
+        // Such a turn hands its error to its method, which may pass it on.
+        let is_granted = matches!(self.kind, TurnKind::Granted(_));
+        let has_attempts = is_granted || self.job.operation().is_some_and(Operation::drops_result);
+        let advice = error.retry_advice();
+        if let Some(RetryAdvice::After(_)) = advice {
+            *is_refusal = is_granted;
+        }
+        if advice.is_some() && !has_attempts {
+            // A message that passes the error of its call on must not take the advice for its own.
+            let plain = Error::new(error.kind(), error.message()).with_data(error.data().clone());
+            *error = plain.with_explicit_refusal(error.is_explicit_refusal());
+        } else if advice.is_none() && has_attempts && self.gives_up.get() {
+            *error = error.clone().with_retry_advice(RetryAdvice::Never);
+        }
     }
 }
 
@@ -209,7 +231,10 @@ pub unsafe extern "C" fn quark_turn_pass_on(
         end_with(turn, c"".as_ptr(), |_| {
             let cause = pointer::borrow(cause, "cause")?.error();
             let data = cause.clone().uncaught().data().clone();
-            let error = Error::new(ErrorKind::HandlerFailed, cause.message()).with_data(data);
+            let mut error = Error::new(ErrorKind::HandlerFailed, cause.message()).with_data(data);
+            if let Some(advice) = cause.retry_advice() {
+                error = error.with_retry_advice(advice);
+            }
             Ok(Failure {
                 error: error.with_explicit_refusal(cause.is_explicit_refusal()),
                 changed: false,
@@ -258,6 +283,35 @@ pub unsafe extern "C" fn quark_turn_fail_unchanged(
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live turn that is not used again, and NULL or a string.
     unsafe { end_with(turn, message, |error| Ok(Failure::new(error, false))) }
+}
+
+/// Ends a message, a job or a reminder, and asks for its next attempt after this many milliseconds. Nothing that the
+/// turn set is stored, and it must have left the actor's data unchanged. This is no failure, and counts only towards
+/// `give_up_after`. In a turn from `quark_turn_ask`, it makes the error of that function, which the job can pass on.
+/// In a call, it is the same as `quark_turn_fail_unchanged`. Any thread; never blocks.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT` for NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_retry_later(turn: *mut quark_turn_t, after_ms: u64) -> quark_status_t {
+    let later = RetryLater::after(Duration::from_millis(after_ms));
+    // SAFETY: quark.h requires NULL or a live turn that is not used again.
+    unsafe { end_with(turn, c"".as_ptr(), |_| Ok(Failure::new(later.into(), false))) }
+}
+
+/// Says that no later attempt would help: if the turn now ends with an error, for example by `quark_turn_fail` or
+/// `quark_turn_pass_on`, its message, job or reminder is given up at once. In a turn from `quark_turn_ask`, this holds
+/// if the job passes the error on. It has no effect on a call, or on `quark_turn_retry_later`.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT` for NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_give_up_on_failure(turn: *mut quark_turn_t) -> quark_status_t {
+    boundary::status(|| {
+        // SAFETY: quark.h requires NULL or a live turn.
+        let turn = unsafe { pointer::borrow(turn, "turn") }?;
+        host::check_fork()?;
+        turn.gives_up.set(true);
+        Ok(())
+    })
 }
 
 /// # Safety

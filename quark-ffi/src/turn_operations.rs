@@ -23,7 +23,8 @@ pub unsafe extern "C" fn quark_turn_operation_id(turn: *const quark_turn_t) -> *
     }
 }
 
-/// Returns 1, plus the earlier failures and counted crashes of a message or a job; 0 for NULL.
+/// Returns 1, plus the earlier runs of a message, a job or a reminder that have failed, have asked for a later attempt or
+/// were counted as crashes; 0 for NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_attempt(turn: *const quark_turn_t) -> u32 {
     // SAFETY: quark.h requires NULL or a live turn.
@@ -43,6 +44,13 @@ pub unsafe extern "C" fn quark_turn_cause(turn: *const quark_turn_t) -> *mut qua
 pub unsafe extern "C" fn quark_turn_needs_explicit_refusal(turn: *const quark_turn_t) -> bool {
     // SAFETY: quark.h requires NULL or a live turn.
     unsafe { read(turn, false, |turn| Some(turn.door.needs_explicit_refusal())) }
+}
+
+/// Returns true in a message, a job and a reminder. Nobody gets their reply, so it need not be encoded. False for NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_drops_result(turn: *const quark_turn_t) -> bool {
+    // SAFETY: quark.h requires NULL or a live turn.
+    unsafe { read(turn, false, |turn| turn.job.operation().map(Operation::drops_result)) }
 }
 
 /// Returns whether this run of a job was cancelled, by `quark_turn_cancel_jobs`, a move or a stop. It gets no more

@@ -8,9 +8,9 @@ use pyo3::exceptions::{PyRuntimeError, PyTypeError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyCFunction};
 use quark_actors::host::{Command, Door, Failure, Job as CoreJob, Pending, Then, TurnChanges, Turns, Work};
-use quark_actors::messages::{Operation, OperationKind};
+use quark_actors::messages::{Operation, OperationKind, RetryLater};
 use quark_actors::{Schedule, Timer};
-use quark_core::host::{self, RequestScope};
+use quark_core::host::{self, RequestScope, RetryAdvice};
 use quark_core::{Delivered, Error, ErrorKind, Text};
 
 use crate::actor_host::{ActorTask, PythonHost};
@@ -41,6 +41,9 @@ pub(crate) struct Job {
     /// True if the called method is a `quark.job`.
     #[pyo3(get)]
     is_job: bool,
+    /// True in a message, a `quark.job` and a reminder, whose result nobody gets.
+    #[pyo3(get)]
+    drops_result: bool,
     /// The reason for a deactivation or, with a ticket, for denying the turn.
     #[pyo3(get)]
     reason: Option<String>,
@@ -59,6 +62,8 @@ pub(crate) struct Job {
     is_on_thread: AtomicBool,
     /// The operation id of a step without a request.
     operation_id: OnceLock<Text>,
+    /// What the step's failure says about the next attempt.
+    advice: OnceLock<RetryAdvice>,
 }
 
 impl Job {
@@ -70,6 +75,7 @@ impl Job {
             request: None,
             interleaved: false,
             is_job: false,
+            drops_result: false,
             reason: None,
             ticket: None,
             timer: None,
@@ -78,6 +84,7 @@ impl Job {
             denial: None,
             is_on_thread: AtomicBool::new(false),
             operation_id: OnceLock::new(),
+            advice: OnceLock::new(),
         };
         let mut job = match task {
             ActorTask::Job(job) => job,
@@ -87,6 +94,7 @@ impl Job {
             }
         };
         (this.scope, this.is_loan) = (job.take_scope(), job.is_loan());
+        this.drops_result = job.operation().is_some_and(Operation::drops_result);
         match job.take_work() {
             Some(Work::Turn(request)) => this.request = Py::new(py, Request::of_actor(request, &job)).ok(),
             Some(Work::Interleaved(request)) => {
@@ -157,7 +165,10 @@ impl Job {
         self.job.lock().expect("no panic while locked").as_ref().map(|(job, _)| read(job))
     }
 
-    fn fail_with(&self, py: Python<'_>, failure: Failure) -> PyResult<Option<Self>> {
+    fn fail_with(&self, py: Python<'_>, mut failure: Failure) -> PyResult<Option<Self>> {
+        if let Some(advice) = self.advice.get() {
+            failure.error = failure.error.with_retry_advice(*advice);
+        }
         let request = self.request.as_ref().map(|request| request.clone_ref(py));
         let answer = move |error| {
             if let Some(request) = request {
@@ -322,6 +333,19 @@ impl Job {
         let error = Error::new(kind, message).with_data(data.unwrap_or_default().to_vec());
         let error = error.with_delivered(delivered).with_retryable(false).with_explicit_refusal(refusal);
         self.fail_with(py, Failure { error, changed, is_refusal: refusal })
+    }
+
+    /// Says what follows when the step now fails: `never`, `crash`, or the seconds until the next attempt.
+    fn advise(&self, advice: &Bound<'_, PyAny>) -> PyResult<()> {
+        let advice = match advice.extract::<String>().as_deref() {
+            Ok("never") => Some(RetryAdvice::Never),
+            Ok("crash") => Some(RetryAdvice::Crash),
+            _ => Error::from(RetryLater::after(args::delay("after", advice)?)).retry_advice(),
+        };
+        if let Some(advice) = advice {
+            let _ = self.advice.set(advice);
+        }
+        Ok(())
     }
 
     /// Ends a step whose arguments cannot be used. Nothing ran.

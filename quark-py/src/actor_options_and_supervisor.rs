@@ -12,6 +12,7 @@ use quark_core::Text;
 use crate::args;
 use crate::errors::OrRaise as _;
 use crate::interpreter_state::call_python;
+use crate::retry_policy;
 use crate::shared_callable::SharedCallable;
 
 /// Returns the table of settings: name, kind and, for a count, its largest value.
@@ -56,6 +57,7 @@ pub(crate) fn settings(given: &Bound<'_, PyDict>) -> PyResult<Settings> {
             "default_state" => options.default_state = value.extract::<Vec<u8>>()?.into(),
             "interleaved" => options.interleaved = texts()?,
             "methods" => options.methods = value.extract()?,
+            "retry_policy" => operations.retry_policy = retry_policy::convert(&value)?,
             "jobs" => operations.jobs = texts()?,
             "has_collections" => operations.has_collections = value.extract()?,
             "logs" => operations.logs = Some(texts()?),

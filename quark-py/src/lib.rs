@@ -37,6 +37,7 @@ mod parts;
 mod placement;
 mod ranges;
 mod request;
+mod retry_policy;
 mod ring;
 mod shared_callable;
 mod silo_or_client;
@@ -88,6 +89,8 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(constructor_options::new_silo_id, module)?)?;
     module.add_function(wrap_pyfunction!(errors::error_kinds, module)?)?;
     module.add_function(wrap_pyfunction!(actor_options_and_supervisor::actor_settings, module)?)?;
+    module.add_function(wrap_pyfunction!(retry_policy::check_retry_policy, module)?)?;
+    module.add_function(wrap_pyfunction!(retry_policy::retry_pause, module)?)?;
     module.add_function(wrap_pyfunction!(log::set_log, module)?)?;
     module.add_function(wrap_pyfunction!(log::set_log_level, module)?)?;
     module.add_function(wrap_pyfunction!(interpreter_state::after_fork_in_child, module)?)?;

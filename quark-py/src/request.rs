@@ -165,7 +165,7 @@ impl Request {
         self.operation().is_some_and(|it| matches!(it.kind, OperationKind::Message | OperationKind::Job))
     }
 
-    /// For a message or a job: 1, plus its failures and counted crashes so far. Otherwise 1.
+    /// For a message, a job or a reminder: 1, plus its failures, pauses by ``RetryLater`` and counted crashes so far. Otherwise 1.
     #[getter]
     fn attempt(&self) -> u32 {
         self.operation().map_or(1, |operation| operation.attempt)

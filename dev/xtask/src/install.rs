@@ -19,7 +19,7 @@ const TEMPLATES: [(&str, &str); 5] = [
 ];
 
 /// Files that are installed unchanged, except for links in Markdown pages.
-const FILES: [(&str, &str); 53] = [
+const FILES: [(&str, &str); 54] = [
     ("include/quark.h", "include/quark.h"),
     ("include/quark.hpp", "include/quark.hpp"),
     ("include/quark/bytes.hpp", "include/quark/bytes.hpp"),
@@ -44,6 +44,7 @@ const FILES: [(&str, &str); 53] = [
     ("include/quark_actors/methods.hpp", "include/quark_actors/methods.hpp"),
     ("include/quark_actors/reading.hpp", "include/quark_actors/reading.hpp"),
     ("include/quark_actors/reply.hpp", "include/quark_actors/reply.hpp"),
+    ("include/quark_actors/retries.hpp", "include/quark_actors/retries.hpp"),
     ("include/quark_actors/running.hpp", "include/quark_actors/running.hpp"),
     ("include/quark_json.hpp", "include/quark_json.hpp"),
     ("include/quark_otel.hpp", "include/quark_otel.hpp"),

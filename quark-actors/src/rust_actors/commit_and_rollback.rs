@@ -33,11 +33,8 @@ pub(super) fn end_turn<A: Actor>(
         (Ok(_), Err(error)) => (error, true, None),
         (Err(error), encoded) => {
             let is_failure = error.is_failure(&turn.door);
-            (
-                caller_error(error, turn.saves.error.as_ref().or(turn.door.read_error().as_ref())),
-                is_failure,
-                encoded.ok(),
-            )
+            let own = turn.saves.error.clone().or_else(|| turn.door.read_error());
+            (caller_error(error, own.as_ref(), job.operation()), is_failure, encoded.ok())
         }
     };
     let before = turn.saves.before;

@@ -134,6 +134,13 @@ impl<S: Send + 'static> Beside<S> {
     pub fn __has_no_caller(&self) -> bool {
         self.operation.as_ref().is_some_and(|operation| operation.kind == OperationKind::Job)
     }
+
+    /// Returns true if nobody gets the method's result.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn __drops_result(&self) -> bool {
+        self.operation.as_ref().is_some_and(Operation::drops_result)
+    }
 }
 
 impl<S> Deref for Beside<S> {
@@ -201,7 +208,8 @@ pub(super) async fn run_interleaved<A: Actor>(
             let own = not_stored.lock().expect("no panic while locked").take();
             let own = own.filter(|error| error.delivered() != Delivered::No);
             let is_refusal = !error.is_failure(&Door::of(&job));
-            let failure = Failure { error: caller_error(error, own.as_ref()), changed: false, is_refusal };
+            let error = caller_error(error, own.as_ref(), job.operation());
+            let failure = Failure { error, changed: false, is_refusal };
             job.failed(|error| answer(request, Err(error)), failure)
         }
     }

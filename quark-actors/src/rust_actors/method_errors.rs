@@ -10,6 +10,8 @@ use futures_util::FutureExt as _;
 use quark_core::{Error, ErrorKind, Result};
 
 use crate::host::{Door, Host, Job};
+use crate::operation::Operation;
+use crate::retry::RetryLater;
 
 /// The reason why a method gave no reply. A method may return it, to choose between a refusal and a failure.
 #[derive(Debug)]
@@ -26,7 +28,7 @@ impl MethodError {
     pub(super) fn is_failure(&self, door: &Door) -> bool {
         match self {
             Self::Rejected(_) => false,
-            Self::Refused(error) => !door.is_refused_by(error),
+            Self::Refused(error) => error.retry_advice().is_some() || !door.is_refused_by(error),
             Self::Failed(_) => true,
         }
     }
@@ -40,6 +42,12 @@ impl MethodError {
 impl From<Error> for MethodError {
     fn from(error: Error) -> Self {
         Self::Refused(error)
+    }
+}
+
+impl From<RetryLater> for MethodError {
+    fn from(later: RetryLater) -> Self {
+        Self::Failed(later.into())
     }
 }
 
@@ -155,9 +163,20 @@ pub(super) fn panicked(panic: &(dyn std::any::Any + Send)) -> MethodError {
 
 /// Maps errors of the actor's own calls to `HANDLER_FAILED`, because their delivery state would mislead its caller.
 /// `not_stored`, the error of the actor's save, passes unchanged.
-pub(super) fn caller_error(error: MethodError, not_stored: Option<&Error>) -> Error {
+pub(super) fn caller_error(
+    error: MethodError,
+    not_stored: Option<&Error>,
+    operation: Option<&Operation>,
+) -> Error {
+    let has_caller = !operation.is_some_and(Operation::drops_result);
     match error {
         MethodError::Rejected(error) => error,
+        // A message that passes the error of its call on must not take the advice for its own.
+        MethodError::Refused(error) | MethodError::Failed(error)
+            if has_caller && error.retry_advice().is_some() =>
+        {
+            Error::new(error.kind(), error.message()).with_data(error.data().clone())
+        }
         MethodError::Refused(error) | MethodError::Failed(error) if not_stored == Some(&error) => error,
         MethodError::Refused(error) | MethodError::Failed(error) => error.uncaught(),
     }
@@ -165,7 +184,31 @@ pub(super) fn caller_error(error: MethodError, not_stored: Option<&Error>) -> Er
 
 #[cfg(test)]
 mod tests {
-    use super::is_err;
+    use std::time::Duration;
+
+    use quark_core::Error;
+    use quark_core::host::RetryAdvice;
+
+    use super::{IntoMethodError as _, MethodError, Operation, RetryLater, caller_error, is_err};
+    use crate::storage::ActorKey;
+
+    #[test]
+    fn retry_later_keeps_its_advice_in_every_spelling_but_not_for_a_caller() {
+        let (actor, pause) = (ActorKey::new("Mailer", "ann"), Duration::from_secs(30));
+        let reminder = Operation::reminder(&actor, "send", std::time::UNIX_EPOCH);
+        let keyed = Operation::keyed_call(&actor, "send", "17");
+        let later = RetryLater::after(pause);
+        for (operation, advice) in
+            [(Some(&reminder), Some(RetryAdvice::After(pause))), (Some(&keyed), None), (None, None)]
+        {
+            for error in
+                [later.into_method_error(), Error::from(later).into_method_error(), MethodError::from(later)]
+            {
+                let error = caller_error(error, None, operation);
+                assert_eq!((error.message(), error.retry_advice()), ("RetryLater: after=30", advice));
+            }
+        }
+    }
 
     #[test]
     fn only_the_err_of_a_result_is_one() {

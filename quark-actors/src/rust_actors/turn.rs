@@ -138,6 +138,13 @@ impl<S> Turn<S> {
         self.operation.as_ref().is_some_and(|operation| operation.kind == OperationKind::Message)
     }
 
+    /// Returns true in a message and a reminder.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn __drops_result(&self) -> bool {
+        self.operation.as_deref().is_some_and(Operation::drops_result)
+    }
+
     fn check_turn(&self, method: &str) -> Result<()> {
         let problem = "the actor has no such method that takes turns";
         if (self.is_turn)(method) { Ok(()) } else { Err(Error::invalid("method", method, problem)) }

@@ -309,6 +309,8 @@ fn wants_new(function: &Function) -> bool {
         "_reject",
         "_pass_on",
         "_fail_unchanged",
+        "_retry_later",
+        "_give_up_on_failure",
         "_ask",
         "_ask_async",
         "_activated",
@@ -437,7 +439,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         ("size_t", "at_most" | "most" | "limit") => "10",
         ("int64_t", "value") => "1",
         ("uint32_t", "virtual_nodes" | "min_silos") => "10",
-        ("uint32_t", "threads" | "max_jobs") => "2",
+        ("uint32_t", "threads" | "max_jobs" | "attempts") => "2",
         ("uint32_t", "position") => "1",
         ("uint32_t", "requests") | ("size_t", "requests" | "calls") => "100",
         ("uint32_t", "streams") | ("size_t", "links" | "connections") => "10",
@@ -450,6 +452,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
             "uint64_t",
             "idle_ms" | "interval_ms" | "patience_ms" | "time_ms" | "after_ms" | "every_ms" | "every_us",
         ) => "60000",
+        ("uint64_t", "give_up_after_ms" | "first_pause_ms" | "longest_pause_ms") => "60000",
         ("uint64_t", "delay_ms" | "jitter_ms") => "0",
         ("int32_t", "on_failure") => "QUARK_ON_FAILURE_STOP",
         ("uint32_t", "schema") => "2",
@@ -530,6 +533,7 @@ fn call(
                 "_reject",
                 "_pass_on",
                 "_fail_unchanged",
+                "_retry_later",
                 "_activated",
             ];
             let is_consumed = consumes.iter().any(|end| function.name.ends_with(end));

@@ -82,6 +82,8 @@ __all__ = [
     "ReentrantError",
     "Reminder",
     "Request",
+    "Retry",
+    "RetryLater",
     "Silo",
     "SiloInfo",
     "SiloStatus",
@@ -110,6 +112,7 @@ if TYPE_CHECKING:
     from ._actors.following import Entries, States
     from ._actors.interleaving import interleaved, job
     from ._actors.messages import enqueue
+    from ._actors.retries import Retry, RetryLater
     from ._silo.asyncio_api import Client, Membership, Silo, Transport
 else:
     # Imported on first use, because blocking programs do not need asyncio, which takes a third of an idle silo's
@@ -120,6 +123,7 @@ else:
         **dict.fromkeys(("interleaved", "job"), "_actors.interleaving"),
         **dict.fromkeys(("Log", "Map"), "_actors.collections"),
         **dict.fromkeys(("Entries", "States"), "_actors.following"),
+        **dict.fromkeys(("Retry", "RetryLater"), "_actors.retries"),
         "enqueue": "_actors.messages",
     }
 

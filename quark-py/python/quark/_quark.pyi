@@ -41,6 +41,8 @@ __all__ = [
     "set_log_level",
     "actor_settings",
     "certs",
+    "check_retry_policy",
+    "retry_pause",
     "check_store",
     "postgres_schema",
     "environment",
@@ -62,6 +64,8 @@ _Message = Tuple[str, str, str, Payload, Optional[str], Optional[str], Optional[
 
 def actor_settings() -> List[Tuple[str, str, int]]: ...
 def certs(words: List[str]) -> str: ...
+def check_retry_policy(policy: object) -> None: ...
+def retry_pause(after: Seconds) -> float: ...
 def check_store(dispatch: Callable[[str, Tuple[Any, ...]], Any]) -> Optional[str]: ...
 def environment() -> Dict[str, Union[str, int, bool]]: ...
 def new_silo_id() -> str: ...
@@ -146,7 +150,7 @@ class Request:
         """The reminder that triggered this call, if any."""
     @property
     def attempt(self) -> int:
-        """For a message or a job: 1, plus its failures and counted crashes so far. Otherwise 1."""
+        """For a message, a job or a reminder: 1, plus its failures, pauses by ``RetryLater`` and counted crashes so far. Otherwise 1."""
     @property
     def cause(self) -> Optional[QuarkError]:
         """In a method that ``on_error`` has named: the error of the first message, as a caller would have got it. Otherwise None."""
@@ -307,6 +311,7 @@ class Job:
     request: Optional[Request]
     interleaved: bool
     is_job: bool
+    drops_result: bool
     is_cancelled: bool
     is_loan: bool
     reason: Optional[str]
@@ -325,6 +330,7 @@ class Job:
         refusal: bool = False,
         code: Optional[int] = None,
     ) -> Optional[Job]: ...
+    def advise(self, advice: Union[str, float]) -> None: ...
     def reject(self, message: str) -> Optional[Job]: ...
     def ask_turn(self, ticket: Any) -> None: ...
     def await_turn(self, ticket: Any, prepare: Callable[[Callable[[], object]], object]) -> None: ...

@@ -69,6 +69,7 @@ class Actor(Generic[StateT]):
     Wherever seconds are given, a ``timedelta`` works too.
 
     Besides the settings below, ``threads = 4`` limits the ``def`` methods of a class that run at once; the default is 32.
+    ``retry_policy = quark.Retry(…)`` says how its messages, jobs and reminders are repeated after a failure.
     """
 
     __slots__ = (
@@ -239,7 +240,7 @@ class Actor(Generic[StateT]):
         ``_``.
 
         The reminder is stored with this turn, or not at all, and replaces the one with the same ``name`` (default: the method's).
-        A call that fails is repeated until it succeeds. In the method, ``quark.current_request().reminder`` has the
+        A call that fails is repeated, by the class's ``retry_policy``. In the method, ``quark.current_request().reminder`` has the
         time at which the call was due. The return value of ``remind()`` may be awaited, but need not be.
         """
         self._quark_require_turn("remind() works")

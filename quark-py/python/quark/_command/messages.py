@@ -131,6 +131,8 @@ def _change(options: Options, messages: _quark.Messages) -> int:
     if len(options.words) == 3 and not changed and not too_old:
         raise _missing(options) if last is None else options.refused(_why_unchanged(options, last))
     print(f"{changed} {'retried' if options.action == 'retry' else 'dropped'}")
+    if changed and options.action == "retry":
+        print("Calls with keys get their remembered answers again, also refusals.")
     if too_old:
         jobs = "1 job is older than its keys" if too_old == 1 else f"{too_old} jobs are older than their keys"
         print(f"quark: {jobs}, so repeated calls could take effect again (hint: --force retries anyway)", file=sys.stderr)

@@ -12,6 +12,7 @@ from .._actors.encoding import Method, State, own_method, shortened, turn_method
 from .._actors.interleaving import NO_TURN, Turn, View, running
 from .._actors.messages import enqueue_in_turn
 from .._actors.refusals import ArgumentsError, failure, is_own, own
+from .._actors.retries import Retry, RetryLater, is_final, sole_member
 from .._runtime import logging, requests
 from .._runtime.errors import InvalidArgumentError, QuarkError, StorageUnavailableError
 from .._runtime.parts import send_all, send_all_blocking
@@ -41,6 +42,8 @@ class Job(Protocol):
     #: True if the called method is a `quark.job`, and if its run was cancelled.
     is_job: bool
     is_cancelled: bool
+    #: True in a message, a `quark.job` and a reminder, whose result nobody gets.
+    drops_result: bool
     #: The reason for a deactivation or, with a ticket, for denying the turn.
     reason: Optional[str]
     #: The turn that an interleaved method asked for, if that is the step.
@@ -66,6 +69,8 @@ class Job(Protocol):
         refusal: bool = False,
         code: Optional[int] = None,
     ) -> "Optional[Job]": ...
+    def advise(self, advice: Union[str, float]) -> None:
+        """Says what follows when the step now fails: ``never``, ``crash``, or the seconds until the next attempt."""
     def reject(self, message: str) -> "Optional[Job]": ...
     def ask_turn(self, ticket: Turn) -> None: ...
     def await_turn(self, ticket: Turn, prepare: Callable[[Callable[[], object]], object]) -> None:
@@ -127,6 +132,7 @@ class Runner:
         self._has_loop = has_loop
         self._kind, self.actor_type = kind, kind.type_name
         self.state, self.silo, self.enqueue = state, silo, enqueue_in_turn
+        self.retry_policy = Retry()
         #: The interleaved methods that were reported for a change outside of a turn.
         self._careless: Set[str] = set()
         self._create, self._methods, self._handler_context = create, methods, handler_context
@@ -244,7 +250,8 @@ class Runner:
 
     def end(self, job: Job, actor: Any, method: Union[Method, Hook], result: Any) -> Optional[Job]:
         """Ends a step that succeeded."""
-        reply = method.reply(result)
+        # A coroutine is work that has not run, so it stays an error.
+        reply = None if job.drops_result and not inspect.iscoroutine(result) else method.reply(result)
         if method.is_interleaved:
             running.get().check_unchanged()
             following = job.finish(None, reply)
@@ -327,7 +334,11 @@ class Runner:
         is_left_running: bool = False,
     ) -> Optional[Job]:
         """Ends a step that raised. With `is_left_running`, its thread still runs, so the state counts as changed."""
+        if job.drops_result and isinstance(later := sole_member(error), RetryLater):
+            error, log = later, False
         message, data, is_refusal = failure(error)
+        if job.drops_result and method is not None:
+            self._advise(job, method, sole_member(error), is_refusal)
         changed = False
         if method is not None and not method.is_interleaved:
             changed = self.undo_turn(actor) or is_left_running
@@ -341,6 +352,20 @@ class Runner:
         if isinstance(error, QuarkError) and is_own(error):
             return job.fail(error.message, None, changed, is_refusal, error.code)
         return job.fail(message, data, changed, is_refusal)
+
+    def _advise(self, job: Job, method: Union[Method, Hook], error: BaseException, is_refusal: bool) -> None:
+        """Tells the silo what the exception of a message, a job or a reminder means for its next attempt."""
+        # Cancellations, Ctrl-C and failed saves are not the method's fault.
+        if job.is_cancelled or not isinstance(error, (Exception, SystemExit)) or (isinstance(error, QuarkError) and is_own(error)):
+            return
+        if is_refusal and job.request is not None and job.request._is_enqueued:  # It is given up anyway.
+            return
+        if isinstance(error, RetryLater):
+            job.advise(error.after)
+        elif is_final(self.retry_policy, error, self.actor_type):
+            job.advise("never")
+        elif isinstance(error, SystemExit) and method.is_async:  # It ends the event loop.
+            job.advise("crash")
 
     def reject(self, job: Job, error: ArgumentsError) -> Optional[Job]:
         """Ends a step whose arguments do not fit."""

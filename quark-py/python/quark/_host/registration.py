@@ -10,10 +10,12 @@ from .._actors.base import FREE_NAMES, SETTINGS, Actor, hidden_by_actor
 from .._actors.collections import check_collections
 from .._actors.encoding import Method, State, methods_of, own_method
 from .._actors.functions import functions_of, member_of
+from .._actors.retries import Retry
 from .._runtime import logging, requests
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import is_async
 from .._values.converter import warn
+from .._values.messages import shortened
 from .lifecycle import Hook, Runner, run_on_loop
 
 #: Type name, function that runs jobs, whether it also takes the bridge of its event loop, and options.
@@ -84,6 +86,8 @@ def _native_actor(
         if job.name not in methods:
             job.check_types()
     options.update(_settings(kind, bool(jobs)))
+    policy = runner.retry_policy = _retry_policy(kind)
+    options["retry_policy"] = policy
     options["jobs"] = [job.name for job in jobs]
     options["parameters"] = [(method.name, method.spellings()) for method in methods.values()]
     options["has_collections"], options["logs"] = check_collections(kind)
@@ -112,6 +116,17 @@ def _settings(kind: Any, has_jobs: bool) -> Dict[str, Any]:
                 raise InvalidArgumentError(problem)
             logging.logger("quark.handler").warning("%s to be a setting; Quark uses %s", problem, getattr(Actor, name, "its default"))
     return settings
+
+
+def _retry_policy(kind: Any) -> Retry:
+    """Returns the policy of a class. One with jobs may be older than the name too, so no value stops it."""
+    value = inspect.getattr_static(kind, "retry_policy", None)
+    if isinstance(value, Retry):
+        return value
+    if value is not None and not hasattr(value, "__get__"):
+        text = "%s.retry_policy=%s: must be a quark.Retry to be a setting; Quark uses its default"
+        logging.logger("quark.handler").warning(text, kind.__name__, shortened(value))
+    return Retry()
 
 
 def _supervisor(find: Callable[[str], Any], actor_id: str) -> Optional[Tuple[str, str]]:

@@ -1,0 +1,91 @@
+"""The policy for repeating messages, jobs and reminders, and what an exception means for their next attempt."""
+
+import dataclasses
+import inspect
+from typing import Any, Callable, Optional, Sequence, Tuple, Type, Union
+
+from .. import _quark
+from .._runtime import logging
+from .._runtime.types import Seconds
+from .._values.messages import shortened
+
+_Classes = Tuple[Type[BaseException], ...]
+
+
+@dataclasses.dataclass(frozen=True, init=False)
+class Retry:
+    """The policy by which the messages, jobs and reminders of an actor class are repeated after a failure.
+
+        class Mailer(quark.Actor):
+            retry_policy = quark.Retry(attempts=5, pauses=(10, 600), never=ValueError)
+
+    Times are seconds or a ``timedelta``.
+    """
+
+    #: Quark gives up when the method has failed this often, so 1 means no repetition. None sets no limit.
+    attempts: Optional[int]
+    #: Quark gives up at a failure that comes this long after the first. None stands for the ``give_up_after`` of the class.
+    give_up_after: Optional[Seconds]
+    #: The first pause, and the longest. Each is twice the one before, and by chance up to a fifth shorter.
+    pauses: Tuple[Seconds, Seconds]
+    #: The exceptions after which Quark gives up at once: classes, or a function that returns True for them.
+    never: Union[_Classes, Callable[[Any], object]]
+
+    def __init__(
+        self,
+        *,
+        attempts: Optional[int] = None,
+        give_up_after: Optional[Seconds] = None,
+        pauses: Tuple[Seconds, Seconds] = (1.0, 60.0),
+        never: Union[Type[BaseException], Sequence[Type[BaseException]], Callable[[Any], object], None] = None,
+    ) -> None:
+        vars(self).update(attempts=attempts, give_up_after=give_up_after, pauses=_pair(pauses), never=_never(never))
+        _quark.check_retry_policy(self)
+
+
+class RetryLater(Exception):
+    """Asks for the next attempt of a message, a job or a reminder after this many seconds: ``raise quark.RetryLater(after=30)``.
+
+    The changes of the turn are dropped, but it has not failed: nothing is logged, and the attempt counts only towards
+    ``give_up_after``. A time below zero counts as zero. In a call, this is an exception like any other.
+    """
+
+    def __init__(self, after: Seconds) -> None:
+        #: The pause in seconds.
+        self.after: float = _quark.retry_pause(after)
+        self.args = (self.after,)  # For pickle.
+
+    def __str__(self) -> str:
+        return f"after={self.after:g}"
+
+
+def _pair(pauses: Any) -> Tuple[Any, ...]:
+    if not isinstance(pauses, (tuple, list)) or len(pauses) != 2:
+        raise TypeError(f"pauses={shortened(pauses)}: must be the first pause and the longest, as in (1, 60)")
+    return tuple(pauses)
+
+
+def _never(given: Any) -> Any:
+    if callable(given) and not isinstance(given, type) and not inspect.iscoroutinefunction(given):
+        return given
+    classes = tuple(given) if isinstance(given, (tuple, list)) else () if given is None else (given,)
+    if not all(isinstance(one, type) and issubclass(one, BaseException) for one in classes):
+        raise TypeError(f"never={shortened(given)}: must be a class of exceptions, a tuple or list of them, or a `def` function")
+    return classes
+
+
+def sole_member(error: BaseException) -> BaseException:
+    """Returns the only exception of a group, as a ``TaskGroup`` raises it; any other exception stands for itself."""
+    # By name, because before Python 3.11 the class comes from a library.
+    is_group = any(base.__name__ == "BaseExceptionGroup" for base in type(error).__mro__)
+    members = getattr(error, "exceptions", ()) if is_group else ()
+    return sole_member(members[0]) if len(members) == 1 else error
+
+
+def is_final(policy: Retry, error: BaseException, actor_type: str) -> bool:
+    """Returns whether the policy never repeats this exception."""
+    try:
+        return isinstance(error, policy.never) if isinstance(policy.never, tuple) else bool(policy.never(error))
+    except BaseException as problem:  # The step must end, whatever the function does.
+        logging.log_failure("quark.handler", actor_type, problem, "`never` of %s.retry_policy failed, and counts as False", actor_type)
+        return False
