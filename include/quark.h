@@ -118,10 +118,10 @@ extern "C" {
 /**
  * A turn of an actor, or its start or end. Its owner must end it exactly once, with `quark_turn_reply`,
  * `quark_turn_activated`, `quark_turn_refuse`, `quark_turn_refuse_explicitly`, `quark_turn_pass_on`,
- * `quark_turn_reject`, `quark_turn_fail`, `quark_turn_fail_unchanged` or `quark_turn_free`, and must not use it
- * afterwards. It may be passed to another thread, but only one thread may use it at a time. Everything obtained from
- * it is valid until it has ended. Once it was abandoned after its timeout, whatever it reads from a log or a map, or
- * changes besides its state, fails with `QUARK_HANDLER_FAILED`.
+ * `quark_turn_reject`, `quark_turn_fail`, `quark_turn_fail_unchanged`, `quark_turn_retry_later` or `quark_turn_free`,
+ * and must not use it afterwards. It may be passed to another thread, but only one thread may use it at a time.
+ * Everything obtained from it is valid until it has ended. Once it was abandoned after its timeout, whatever it reads
+ * from a log or a map, or changes besides its state, fails with `QUARK_HANDLER_FAILED`.
  */
 typedef struct quark_turn_t quark_turn_t;
 
@@ -416,6 +416,20 @@ quark_status_t quark_config_set_actor_give_up_after_ms(quark_config_t *config,
                                                        uint64_t time_ms);
 
 /**
+ * Sets how the messages, jobs and reminders of the type are repeated after a failure. One is given up when its method
+ * has failed `attempts` times, or fails `give_up_after_ms` after its first failure. The pauses double from the first
+ * to the longest, and are by chance up to a fifth shorter. Each 0 stands for the default: any number of attempts, the
+ * time of `quark_config_set_actor_give_up_after_ms`, 1 s and 1 min. The first pause must not be above the longest.
+ * See also `quark_turn_retry_later` and `quark_turn_give_up_on_failure`.
+ */
+quark_status_t quark_config_set_actor_retry_policy(quark_config_t *config,
+                                                   const char *actor_type,
+                                                   uint32_t attempts,
+                                                   uint64_t give_up_after_ms,
+                                                   uint64_t first_pause_ms,
+                                                   uint64_t longest_pause_ms);
+
+/**
  * Describes the next parameter of a method whose arguments are JSON. A repeated call with a key may then spell the
  * same arguments in another way: by `name`, without those that equal their `default_value` (JSON), and with all lists
  * within it in another order if the parameter `has_sets`; see `quark_config_set_actor_unordered` for a parameter that
@@ -682,6 +696,25 @@ quark_status_t quark_turn_fail(quark_turn_t *turn,
 quark_status_t quark_turn_fail_unchanged(quark_turn_t *turn, const char *message);
 
 /**
+ * Ends a message, a job or a reminder, and asks for its next attempt after this many milliseconds. Nothing that the
+ * turn set is stored, and it must have left the actor's data unchanged. This is no failure, and counts only towards
+ * `give_up_after`. In a turn from `quark_turn_ask`, it makes the error of that function, which the job can pass on.
+ * In a call, it is the same as `quark_turn_fail_unchanged`. Any thread; never blocks.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT` for NULL.
+ */
+quark_status_t quark_turn_retry_later(quark_turn_t *turn, uint64_t after_ms);
+
+/**
+ * Says that no later attempt would help: if the turn now ends with an error, for example by `quark_turn_fail` or
+ * `quark_turn_pass_on`, its message, job or reminder is given up at once. In a turn from `quark_turn_ask`, this holds
+ * if the job passes the error on. It has no effect on a call, or on `quark_turn_retry_later`.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT` for NULL.
+ */
+quark_status_t quark_turn_give_up_on_failure(quark_turn_t *turn);
+
+/**
  * Frees a turn without ending it, which counts as a failure. NULL is allowed.
  */
 void quark_turn_free(quark_turn_t *turn);
@@ -788,7 +821,8 @@ quark_status_t quark_client_enqueue_async(const quark_client_t *client,
 const char *quark_turn_operation_id(const quark_turn_t *turn);
 
 /**
- * Returns 1, plus the earlier failures and counted crashes of a message or a job; 0 for NULL.
+ * Returns 1, plus the earlier runs of a message, a job or a reminder that have failed, have asked for a later attempt or
+ * were counted as crashes; 0 for NULL.
  */
 uint32_t quark_turn_attempt(const quark_turn_t *turn);
 
@@ -802,6 +836,11 @@ quark_error_t *quark_turn_cause(const quark_turn_t *turn);
  * is set aside. So use `quark_turn_refuse` only if another attempt would not help. False for NULL.
  */
 bool quark_turn_needs_explicit_refusal(const quark_turn_t *turn);
+
+/**
+ * Returns true in a message, a job and a reminder. Nobody gets their reply, so it need not be encoded. False for NULL.
+ */
+bool quark_turn_drops_result(const quark_turn_t *turn);
 
 /**
  * Returns whether this run of a job was cancelled, by `quark_turn_cancel_jobs`, a move or a stop. It gets no more

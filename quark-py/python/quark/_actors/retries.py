@@ -78,7 +78,7 @@ def sole_member(error: BaseException) -> BaseException:
     """Returns the only exception of a group, as a ``TaskGroup`` raises it; any other exception stands for itself."""
     # By name, because before Python 3.11 the class comes from a library.
     is_group = any(base.__name__ == "BaseExceptionGroup" for base in type(error).__mro__)
-    members = getattr(error, "exceptions", ()) if is_group else ()
+    members: Sequence[BaseException] = getattr(error, "exceptions", ()) if is_group else ()
     return sole_member(members[0]) if len(members) == 1 else error
 
 
