@@ -8,6 +8,7 @@ import re
 import subprocess
 import sys
 from datetime import timedelta
+from pathlib import Path
 from typing import Any, AsyncIterator, Callable, Dict, List, Tuple, Type
 
 import pytest
@@ -17,6 +18,9 @@ from boxes import Closed, request
 from quark.testing import Cluster
 from support import LIMIT
 
+#: The unit of the tests. Their clock also follows real time, which would shift seconds.
+MINUTE = 60
+
 each_kind = pytest.mark.parametrize("kind", ["message", "job", "reminder"])
 
 
@@ -25,17 +29,17 @@ class Work:
 
     def __init__(self, cluster: Cluster, act: Callable[[int], Any]) -> None:
         self.cluster, self.act, self.now = cluster, act, 0
-        #: The second at which each attempt has run.
+        #: The minute in which each attempt has run.
         self.times: List[int] = []
         self.actor: Any = None
 
-    async def wait(self, seconds: int) -> List[int]:
-        """Moves the clock by single seconds, because it does not wait for jobs."""
+    async def wait(self, minutes: int) -> List[int]:
+        """Moves the clock by single minutes, because it does not wait for jobs."""
         await self.cluster.advance(0)
         await self.cluster.settle()
-        for _ in range(seconds):
+        for _ in range(minutes):
             self.now += 1
-            await self.cluster.advance(1)
+            await self.cluster.advance(MINUTE)
             await self.cluster.settle()
         return self.times
 
@@ -83,6 +87,14 @@ async def begun(cluster: Cluster, kind: str, act: Callable[[int], Any], **settin
         yield work
 
 
+def retry(**given: Any) -> quark.Retry:
+    return quark.Retry(pauses=(MINUTE, MINUTE), **given)
+
+
+def later(minutes: int) -> quark.RetryLater:
+    return quark.RetryLater(after=minutes * MINUTE)
+
+
 def raising(*errors: BaseException, then_succeeds: bool = False) -> Callable[[int], None]:
     """Returns a function that raises one error in each attempt, and then the last one again."""
 
@@ -110,7 +122,7 @@ def group(*errors: Exception) -> Exception:
 
 @each_kind
 async def test_pauses_double_up_to_the_longest_until_the_attempts_are_used_up(quark_cluster: Cluster, kind: str) -> None:
-    policy = quark.Retry(attempts=5, pauses=(2, timedelta(seconds=7)))
+    policy = quark.Retry(attempts=5, pauses=(2 * MINUTE, timedelta(minutes=7)))
     async with begun(quark_cluster, kind, raising(ValueError("broken")), retry_policy=policy) as work:
         assert await work.wait(30) == [0, 2, 6, 13, 20]
         await assert_given_up(work, kind, "ValueError: broken")
@@ -118,7 +130,7 @@ async def test_pauses_double_up_to_the_longest_until_the_attempts_are_used_up(qu
 
 @each_kind
 async def test_the_time_limit_of_the_policy_replaces_that_of_the_class(quark_cluster: Cluster, kind: str) -> None:
-    policy = quark.Retry(give_up_after=timedelta(seconds=10), pauses=(4, 4))
+    policy = quark.Retry(give_up_after=timedelta(minutes=10), pauses=(4 * MINUTE, 4 * MINUTE))
     async with begun(quark_cluster, kind, raising(ValueError("broken")), retry_policy=policy, give_up_after=1) as work:
         assert await work.wait(20) == [0, 4, 8, 12]
         await assert_given_up(work, kind, "ValueError: broken")
@@ -132,7 +144,7 @@ async def test_the_time_limit_of_the_policy_replaces_that_of_the_class(quark_clu
 )
 async def test_an_exception_that_is_never_repeated_ends_the_work_at_once(quark_cluster: Cluster, kind: str, never: Any) -> None:
     act = raising(ValueError("passing"), KeyError("final"))
-    async with begun(quark_cluster, kind, act, retry_policy=quark.Retry(never=never)) as work:
+    async with begun(quark_cluster, kind, act, retry_policy=retry(never=never)) as work:
         assert await work.wait(5) == [0, 1]
         await assert_given_up(work, kind, "KeyError")
 
@@ -144,7 +156,7 @@ async def test_never_also_ends_a_reminder_that_refuses(quark_cluster: Cluster) -
 
 
 async def test_a_never_that_raises_is_logged_and_counts_as_false(quark_cluster: Cluster, caplog: pytest.LogCaptureFixture) -> None:
-    policy = quark.Retry(never=lambda error: error.status < 500)
+    policy = retry(never=lambda error: error.status < 500)
     async with begun(quark_cluster, "message", raising(ValueError(), then_succeeds=True), retry_policy=policy) as work:
         assert (await work.wait(3), await work.actor.notes()) == ([0, 1], ["done"])
     [record] = [record for record in caplog.records if "`never` of Worker.retry_policy" in record.getMessage()]
@@ -153,7 +165,7 @@ async def test_a_never_that_raises_is_logged_and_counts_as_false(quark_cluster: 
 
 @each_kind
 async def test_retry_later_sets_the_pause_and_is_no_failure(quark_cluster: Cluster, kind: str, caplog: pytest.LogCaptureFixture) -> None:
-    act = raising(quark.RetryLater(after=3), quark.RetryLater(after=timedelta(seconds=5)), then_succeeds=True)
+    act = raising(later(3), quark.RetryLater(after=timedelta(minutes=5)), then_succeeds=True)
     async with begun(quark_cluster, kind, act, retry_policy=quark.Retry(attempts=1, never=Exception)) as work:
         assert (await work.wait(10), await work.actor.notes()) == ([0, 3, 8], ["done"])
     assert [record.getMessage() for record in caplog.records if record.levelname in ("WARNING", "ERROR")] == []
@@ -161,14 +173,14 @@ async def test_retry_later_sets_the_pause_and_is_no_failure(quark_cluster: Clust
 
 @each_kind
 async def test_retry_later_counts_towards_the_time_limit(quark_cluster: Cluster, kind: str) -> None:
-    async with begun(quark_cluster, kind, raising(quark.RetryLater(4)), retry_policy=quark.Retry(give_up_after=10)) as work:
+    async with begun(quark_cluster, kind, raising(later(4)), retry_policy=quark.Retry(give_up_after=10 * MINUTE)) as work:
         assert await work.wait(20) == [0, 4, 8, 12]
-        await assert_given_up(work, kind, "RetryLater: after=4")
+        await assert_given_up(work, kind, "RetryLater: after=240")
 
 
 async def test_only_a_group_of_one_counts_as_its_member(quark_cluster: Cluster) -> None:
-    act = raising(group(quark.RetryLater(9), KeyError()), group(group(quark.RetryLater(5))), group(KeyError()))
-    async with begun(quark_cluster, "job", act, retry_policy=quark.Retry(pauses=(1, 1), never=KeyError)) as work:
+    act = raising(group(later(9), KeyError()), group(group(later(5))), group(KeyError()))
+    async with begun(quark_cluster, "job", act, retry_policy=retry(never=KeyError)) as work:
         assert await work.wait(10) == [0, 1, 6]
         await assert_given_up(work, "job", "ExceptionGroup")
 
@@ -200,6 +212,8 @@ EXITING = """
 import asyncio, sys, quark
 
 class Report(quark.Actor):
+    retry_policy = quark.Retry(pauses=(0.01, 0.01))
+
     async def begin(self) -> None:
         self.enqueue(self._make).on_error(self._given_up)
 
@@ -209,8 +223,6 @@ class Report(quark.Actor):
 
     async def _given_up(self) -> None:
         given_up.set()
-
-    retry_policy = quark.Retry(pauses=(0.01, 0.01))
 
 async def main():
     global given_up
@@ -224,7 +236,7 @@ asyncio.run(main())
 
 
 @pytest.mark.one_python
-def test_a_job_that_exits_ends_its_process_at_most_five_times(tmp_path: Any) -> None:
+def test_a_job_that_exits_ends_its_process_at_most_five_times(tmp_path: Path) -> None:
     codes: List[int] = []
     while len(codes) < 6 and 0 not in codes:
         command = [sys.executable, "-c", EXITING, f"sqlite:{tmp_path}/quark.db"]
@@ -239,9 +251,7 @@ async def test_a_class_may_use_the_name_for_something_else(quark_cluster: Cluste
     async with begun(quark_cluster, "nothing", raising(), retry_policy=retry_policy) as work:
         assert await work.actor.retry_policy() == "its own"
     async with begun(quark_cluster, "job", raising(ValueError(), then_succeeds=True), retry_policy={"tries": 1}) as work:
-        await quark_cluster.settle()
-        await quark_cluster.advance(60)
-        await quark_cluster.settle()
+        await work.wait(1)
         assert await work.actor.notes() == ["done"]
     assert [record.getMessage() for record in caplog.records if "retry_policy" in record.getMessage()] == [
         "Worker.retry_policy={'tries': 1}: must be a quark.Retry to be a setting; Quark uses its default"
