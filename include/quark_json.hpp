@@ -396,10 +396,26 @@ bool write(const T &from, Value &to, Problem &problem) {
     }
 }
 
-/// Collects the places of the sets within a type.
+/// Finds the places of the sets within a type.
 class SetSearch {
 public:
-    std::vector<std::string> found;
+    template <class T>
+    static std::vector<std::string> places(const std::string &place) {
+        SetSearch search;
+        search.enter<T>(place);
+        // Structs that contain each other have places without end, so only the outermost are searched.
+        for (std::size_t at = 0; at < search.structs_.size() && at < 2000; ++at) {
+            const Struct next = search.structs_[at];
+            (search.*next.enter_fields)(next.place);
+        }
+        return std::move(search.found_);
+    }
+
+private:
+    struct Struct {
+        std::string place;
+        void (SetSearch::*enter_fields)(const std::string &place);
+    };
 
     template <class T>
     void enter([[maybe_unused]] const std::string &place) {
@@ -410,12 +426,7 @@ public:
         } else if constexpr (IsOptional<T>::value) {
             enter<typename T::value_type>(place);
         } else if constexpr (HasFields<T>::value) {
-            // A struct that contains itself has places without end.
-            static int type = 0;
-            if (std::count(open_.begin(), open_.end(), &type) == 3) return;
-            open_.push_back(&type);
-            std::apply([&](const auto &...fields) { (enter_field(place, fields), ...); }, T::fields());
-            open_.pop_back();
+            structs_.push_back({place, &SetSearch::enter_fields<T>});
         } else if constexpr (IsMap<T>::value) {
             enter<typename T::mapped_type>(place + '/' + '*');
         } else if constexpr (IsArray<T>::value) {
@@ -423,12 +434,15 @@ public:
         } else if constexpr (IsTuple<T>::value) {
             enter_tuple<T>(place, std::make_index_sequence<std::tuple_size_v<T>>());
         } else if constexpr (IsList<T>::value) {
-            if (IsSet<T>::value) found.push_back(place);
+            if (IsSet<T>::value) found_.push_back(place);
             enter<typename T::value_type>(place + '/' + '*');
         }
     }
 
-private:
+    template <class T>
+    void enter_fields([[maybe_unused]] const std::string &place) {
+        std::apply([&](const auto &...fields) { (enter_field(place, fields), ...); }, T::fields());
+    }
     template <class S, class T>
     void enter_field(std::string place, const Field<S, T> &field) {
         place += '/';
@@ -440,8 +454,8 @@ private:
         (enter<std::tuple_element_t<Position, T>>(place + '/' + std::to_string(Position)), ...);
     }
 
-    /// The structs that are being searched.
-    std::vector<const int *> open_;
+    std::vector<Struct> structs_;
+    std::vector<std::string> found_;
 };
 
 }  // namespace detail::json
@@ -452,9 +466,7 @@ template <>
 struct SetPlaces<Json> {
     template <class Parameter>
     static std::vector<std::string> within(const std::string &place) {
-        json::SetSearch search;
-        search.enter<Parameter>(place);
-        return std::move(search.found);
+        return json::SetSearch::places<Parameter>(place);
     }
 };
 

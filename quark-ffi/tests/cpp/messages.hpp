@@ -1,5 +1,6 @@
 // Keys, messages and jobs in C++. A part of actors.cpp, because each program takes long to compile.
 #include <future>
+#include <set>
 
 /// Has the names of Quark's functions, as a class that was written before them may.
 struct Queue {
@@ -7,14 +8,30 @@ struct Queue {
     int cancel_jobs() const { return 0; }
 };
 
+/// Five structs that contain each other, as those of a syntax tree do.
+template <int Kind>
+struct Term {
+    std::vector<Term<(Kind + 1) % 5>> a;
+    std::vector<Term<(Kind + 2) % 5>> b;
+    std::vector<Term<(Kind + 3) % 5>> c;
+    std::vector<Term<(Kind + 4) % 5>> d;
+    std::set<int> marks;
+    static auto fields() {
+        return quark::fields(quark::field("a", &Term::a), quark::field("b", &Term::b), quark::field("c", &Term::c), quark::field("d", &Term::d),
+                             quark::field("marks", &Term::marks));
+    }
+};
+
 class Account : public quark::Actor<int, quark::Json>, Queue {
 public:
     static constexpr const char *type_name = "Account";
     static auto methods() {
         return quark::methods(quark::method("deposit", &Account::deposit, "amount", "note"), quark::method("pay", &Account::pay),
-                              quark::method("_refund", &Account::refund), quark::job("earn", &Account::earn));
+                              quark::method("_refund", &Account::refund), quark::job("earn", &Account::earn),
+                              quark::method("agree", &Account::agree));
     }
 
+    int agree(Term<0>) { return ++state(); }
     quark::Result<int> deposit(int amount, std::optional<std::string>) {
         if (id() == "closed") return quark::refusal(TooMany{amount});
         if (id() == "shaky" && quark::Operation(*this).attempt() == 1) return quark::Error(QUARK_HANDLER_FAILED, "not now");
@@ -54,6 +71,12 @@ static void work_between_actors_takes_effect_once() {
     CHECK(repeated.get_future().get() == 50);
     says(keyed.try_call(&Account::deposit, 1, std::nullopt), QUARK_INVALID_ARGUMENT, "other arguments");
     says(keyed.try_notify(&Account::pay, "bob", 1), QUARK_INVALID_ARGUMENT, "a one-way call cannot be repeated");
+
+    // A key ignores the order of a set, also within structs that contain each other.
+    for (const char *terms : {R"([{"d":[{"a":[{"marks":[1,2]}]}]}])", R"([{"d":[{"a":[{"marks":[2,1]}]}]}])"}) {
+        CHECK(quark::try_enqueue(silo, quark::Letter("Account", "tom", "agree", terms), "terms"));
+    }
+    CHECK(quark::try_settle(silo) && balance("tom") == 1);
 
     // A refusal sends on_error at once. Any other error is tried again.
     for (const char *payee : {"bob", "closed", "shaky"}) CHECK(at("ann").try_call(&Account::pay, payee, 10));
