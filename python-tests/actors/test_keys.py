@@ -3,7 +3,7 @@
 import asyncio
 import dataclasses
 from pathlib import Path
-from typing import Any, AsyncIterator, Dict, FrozenSet, List, Optional, Set, Tuple
+from typing import Any, AsyncIterator, Dict, FrozenSet, List, Optional, Set, Tuple, Union
 
 import pytest
 
@@ -130,6 +130,40 @@ async def test_a_key_ignores_the_order_of_sets_at_any_depth_and_of_no_other_list
         for stops, pairs in (([2, 1], [[1, 2], [3, 4]]), ([1, 2], [[2, 1], [3, 4]])):
             with pytest.raises(quark.InvalidArgumentError, match="other arguments"):
                 await plan(stops, pairs)
+
+
+@dataclasses.dataclass
+class Branch:
+    marks: Set[int]
+    left: "Optional[Branch]" = None
+    right: "Optional[Branch]" = None
+
+
+def branch(marks: Set[int], depth: int = 12) -> Branch:
+    return Branch(set(), right=branch(marks, depth - 1)) if depth else Branch(marks)
+
+
+@pytest.mark.parametrize(
+    "annotation, around",
+    [
+        (Dict[bool, Set[int]], lambda marks: {True: marks}),
+        (Dict[Optional[str], Set[int]], lambda marks: {None: marks}),
+        (Dict[Optional[str], Set[int]], lambda marks: {"a": marks}),
+        (Union[Tuple[Set[int], int], List[Tuple[int, Set[int]]]], lambda marks: [(1, marks)]),
+        (Branch, branch),
+    ],
+)
+async def test_a_key_ignores_the_order_of_a_set_whose_place_varies(quark_cluster: Cluster, annotation: Any, around: Any) -> None:
+    class Marker(quark.Actor[None]):
+        async def mark(self, value: annotation) -> None:
+            runs.append(quark.operation_id())
+
+    orders = [set(marks) for marks in ([0, 8], [8, 0])]
+    assert list(orders[0]) != list(orders[1])
+    async with quark_cluster.silo("a", actors=[Marker]) as silo:
+        for marks in orders:
+            await silo.actor(Marker, "1", idempotency_key="a").mark(around(marks))
+    assert len(runs) == 1
 
 
 @pytest.mark.parametrize("options", [{"retry": True}, {"idempotency_key": "a"}])

@@ -163,11 +163,18 @@ class Entries(Form):
 
     @property
     def is_unordered(self) -> bool:
-        """True if the keys have parts, so that the entries are an array of pairs."""
-        return self.codec.is_json and isinstance(unwrapped(self._key), (Items, Positions, Record))
+        """True if the entries can be an array of pairs."""
+        key = unwrapped(self._key)
+        is_text = isinstance(key, Converted) and key.stored.cls is str
+        return self.codec.is_json and not (self._has_simple_keys or is_text)
 
     def placed_parts(self) -> Iterable[Tuple[Place, Form]]:
-        return [(("*", "0"), self._key), (("*", "1"), self._item)] if self.is_unordered else [(("*",), self._item)]
+        members: List[Tuple[Place, Form]] = [(("*",), self._item)]
+        pairs: List[Tuple[Place, Form]] = [(("*", "0"), self._key), (("*", "1"), self._item)]
+        if not self.is_unordered:
+            return members
+        # Keys such as those of an Optional[str] decide by their values whether there are pairs.
+        return pairs if isinstance(unwrapped(self._key), (Items, Positions, Record)) else members + pairs
 
     def own_checks(self, value: str, code: Code) -> List[str]:
         # msgspec ignores the order of an OrderedDict.

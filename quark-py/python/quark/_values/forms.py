@@ -116,12 +116,19 @@ class Form:
         return any(isinstance(form.cls, type) and issubclass(form.cls, (set, frozenset)) for form in self.reachable())
 
     def set_places(self) -> List[Place]:
-        """Returns the places of the unordered arrays, the outermost first."""
+        """Returns the places of the unordered arrays, the outermost first. Returns none if they cannot all be named; the silo then
+        ignores the order of every array, so that it refuses no repetition.
+        """
         found: "List[Tuple[Place, Form]]" = [((), self)]
         for place, form in found:
-            if len(found) < _MAX_PLACES and len(place) < _MAX_DEPTH:
+            if len(found) > _MAX_PLACES:
+                return []
+            if len(place) < _MAX_DEPTH:
                 found += [(place + steps, part) for steps, part in form.placed_parts() if part.has_sets]
-        return [place for place, form in found if form.is_unordered]
+        places = [place for place, form in found if form.is_unordered]
+        # The members of a union share their places, and a named step hides a "*" beside it.
+        ways = {place[:length] for place in places for length in range(1, len(place) + 1)}
+        return [] if any(way[-1] != "*" and (*way[:-1], "*") in ways for way in ways) else places
 
     def reachable(self, enters_opaque: bool = True) -> "List[Form]":
         """Returns this form and those of all values within it."""
