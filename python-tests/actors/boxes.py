@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+import time
 from pathlib import Path
 from typing import Any, AsyncIterator, Callable, Dict, List, cast
 
@@ -9,7 +10,7 @@ import pytest
 
 import quark
 from quark.testing import Cluster
-from support import until
+from support import LIMIT, until
 
 
 def request() -> quark.Request:
@@ -104,6 +105,33 @@ class Box(quark.Actor[List[str]]):
         return self.silo.actor(type(self), name, **options)
 
 
+class Stubborn(Box):
+    """Has a job that does not notice its cancellation."""
+
+    type_name = "Box"
+
+    @quark.job
+    def upload(self, name: str) -> None:
+        runs.append(f"{name} begins on {self.silo.silo_id}")
+        if len(runs) == 1:
+            gate("open").wait(LIMIT)
+        runs.append(f"{name} ends")
+
+
+async def time_for_a_mistake() -> None:
+    """Lets something happen that must not, and for which there is therefore no event."""
+    await asyncio.sleep(0.2)
+
+
+async def advance_until(cluster: Cluster, what: str, holds: Callable[[], bool]) -> None:
+    """Moves the clock, a second at a time, until a condition holds."""
+    end = time.monotonic() + LIMIT
+    while not holds():
+        assert time.monotonic() < end, f"not within {LIMIT} s: {what}"
+        await cluster.advance(1)
+        await asyncio.sleep(0.002)
+
+
 async def act(box: Box, script: Callable[[Box], Any], method: str = "act") -> None:
     Box.script = script
     await getattr(box, method)()
@@ -117,6 +145,19 @@ async def silo(request: Any, quark_cluster: Cluster, tmp_path: Path) -> AsyncIte
 
 
 on_both_stores = pytest.mark.parametrize("silo", ["memory", "sqlite"], indirect=True)
+
+
+@pytest.fixture(params=["memory", "sqlite", "redis", "postgres"])
+def each_store(request: Any, quark_cluster: Cluster, tmp_path: Path, cluster_name: str) -> Dict[str, Any]:
+    """The options of a silo, for each kind of store."""
+    local = {"memory": quark_cluster.url, "sqlite": f"sqlite:{tmp_path}/quark.db"}
+    return {"storage": local.get(request.param) or request.getfixturevalue(f"{request.param}_url"), "cluster": cluster_name}
+
+
+class Bystander(quark.Actor[None]):
+    """Lets a silo store messages for a type that nobody runs."""
+
+    async def ping(self) -> None: ...
 
 
 def owned_by(silo: quark.Silo) -> str:

@@ -9,11 +9,12 @@ from typing import Any, Callable, List
 import pytest
 
 import quark
-from boxes import Box, Closed, act, gate, moving_to_b, on_both_stores, owned_by, request, runs
+from boxes import Box, Closed, Stubborn, act, advance_until, gate, moving_to_b, on_both_stores, owned_by, request, runs, time_for_a_mistake
 from boxes import fresh, silo  # noqa: F401
+from command_for_tests import printed
 from quark import blocking
 from quark.testing import Cluster
-from support import until
+from support import LIMIT, run_child, until
 
 
 @on_both_stores
@@ -124,6 +125,316 @@ def test_a_class_with_jobs_that_cannot_run_is_refused(quark_cluster: Cluster) ->
         quark_cluster.silo("a", actors=[type("Bad", (Box,), {"max_jobs": 0})])
     with pytest.raises(quark.InvalidArgumentError, match="method='_wait': is an `async def`"):
         blocking.Silo("a", membership=quark_cluster.url, actors=[type("Bad", (Mill,), {"_wait": quark.job(wait)})])
+
+
+async def test_a_job_that_only_reads_in_its_turn_stores_what_is_unsaved(quark_cluster: Cluster) -> None:
+    class Lazy(Box):
+        save_every = 3600
+
+        @quark.job
+        async def check(self) -> None:
+            gate("begun").set()
+            await until("the state has changed", gate("open").is_set)
+            async with self.turn():
+                seen = list(self.state)
+            runs.append(seen)
+            await asyncio.Event().wait()
+
+    async with quark_cluster.silo("a", actors=[Lazy]) as first:
+        await quark.enqueue(first.actor(Lazy, "a").check)
+        await until("it runs", gate("begun").is_set)
+        await act(first.actor(Lazy, "a"), lambda box: box.state.append("approved"))
+        gate("open").set()
+        await until("it has seen the change", lambda: runs == [["approved"]])
+        quark_cluster.kill(first)
+    async with quark_cluster.silo("b", actors=[Lazy]) as second:
+        assert await second.actor(Lazy, "a").texts() == ["approved"]
+
+
+# ---- Order and cancellation ----
+
+
+class Queued(Box):
+    async def hold(self, name: str) -> None:
+        """Holds up the later messages of its sender until a gate is open."""
+        if not gate(name).is_set():
+            raise ValueError("not yet")
+        self.state.append(name)
+
+    async def cancel(self) -> None:
+        self.cancel_jobs()
+
+
+async def send(silo: quark.Silo, sender: str, *messages: str) -> None:
+    """Has an actor send messages such as "work slow" to the actor "a", in one turn."""
+
+    def enqueue(box: Box) -> None:
+        for method, *arguments in map(str.split, messages):
+            box.enqueue(getattr(box if sender == "a" else box._box("a"), method), *arguments)
+
+    await act(silo.actor(Queued, sender), enqueue)
+
+
+by_itself_or_another = pytest.mark.parametrize("sender", ["a", "other"])
+
+
+@by_itself_or_another
+@pytest.mark.parametrize("turns", [[["hold first", "work job"]], [["hold first"], ["work job"]]], ids=["one turn", "two turns"])
+async def test_a_job_waits_for_the_earlier_messages_of_its_sender(quark_cluster: Cluster, sender: str, turns: List[List[str]]) -> None:
+    async with quark_cluster.silo("a", actors=[Queued]) as silo:
+        for messages in turns:
+            await send(silo, sender, *messages)
+        await quark_cluster.settle()
+        assert runs == []
+        gate("first").set()
+        await quark_cluster.advance(60)
+        await quark_cluster.settle()
+        assert await silo.actor(Queued, "a").texts() == ["first", "job begun", "job done"]
+
+
+@by_itself_or_another
+async def test_cancel_jobs_in_a_call_drops_a_job_that_waits_behind_a_message(quark_cluster: Cluster, sender: str) -> None:
+    async with quark_cluster.silo("a", actors=[Queued]) as silo:
+        await send(silo, sender, "hold first", "work dropped", "hold last")
+        await quark_cluster.settle()
+        await silo.actor(Queued, "a").cancel()
+        await send(silo, sender, "work later")
+        gate("first").set()
+        gate("last").set()
+        await quark_cluster.advance(60)
+        await quark_cluster.settle()
+        assert await silo.actor(Queued, "a").texts() == ["first", "last", "later begun", "later done"]
+
+
+@by_itself_or_another
+async def test_cancel_jobs_in_a_message_spares_the_job_that_follows_it(quark_cluster: Cluster, sender: str) -> None:
+    async with quark_cluster.silo("a", actors=[Queued]) as silo:
+        await send(silo, sender, "work slow-before", "hold first", "cancel", "work after")
+        await until("the first job runs", lambda: bool(runs))
+        gate("first").set()
+        await quark_cluster.advance(60)
+        await until("it is cancelled", gate("slow-before cancelled").is_set)
+        await quark_cluster.settle()
+        assert [run[0] for run in runs] == ["slow-before", "after"]
+
+
+async def test_cancel_jobs_in_a_message_drops_only_the_jobs_that_others_sent_before_it(quark_cluster: Cluster) -> None:
+    async with quark_cluster.silo("a", actors=[Queued]) as silo:
+        for sender, *messages in [("x", "hold jobs", "work before"), ("y", "hold cancel", "cancel"), ("x", "work after")]:
+            await send(silo, sender, *messages)
+            await quark_cluster.advance(1)
+        for name in ("cancel", "jobs"):
+            gate(name).set()
+            await quark_cluster.advance(60)
+            await quark_cluster.settle()
+        assert [run[0] for run in runs] == ["after"]
+
+
+async def test_cancel_jobs_in_a_message_spares_a_running_job_that_was_sent_after_it(quark_cluster: Cluster) -> None:
+    async with quark_cluster.silo("a", actors=[Queued]) as silo:
+        await send(silo, "x", "hold cancel", "cancel")
+        await quark_cluster.advance(1)
+        await send(silo, "y", "work slow")
+        await until("it runs", lambda: bool(runs))
+        gate("cancel").set()
+        await quark_cluster.advance(60)
+        gate("open").set()
+        await quark_cluster.settle()
+        assert "slow done" in await silo.actor(Queued, "a").texts() and len(runs) == 1
+
+
+async def replace_job(silo: quark.Silo, kind: Any) -> None:
+    await quark.enqueue(silo.actor(kind, "a").upload, "first")
+    await until("it runs", lambda: bool(runs))
+    await act(silo.actor(kind, "a"), lambda box: [box.cancel_jobs(), box.enqueue(box.upload, "next")])
+
+
+async def test_the_next_job_waits_until_a_cancelled_one_has_ended(quark_cluster: Cluster) -> None:
+    async with quark_cluster.silo("a", actors=[Stubborn]) as silo:
+        await replace_job(silo, Stubborn)
+        await time_for_a_mistake()
+        gate("open").set()
+        await quark_cluster.settle()
+        assert runs == ["first begins on a", "first ends", "next begins on a", "next ends"]
+
+
+async def test_the_next_job_waits_for_a_cancelled_one_only_for_turn_timeout(quark_cluster: Cluster, caplog: pytest.LogCaptureFixture) -> None:
+    kind: Any = type("Box", (Stubborn,), {"turn_timeout": 0.5})
+    async with quark_cluster.silo("a", actors=[kind]) as silo:
+        await replace_job(silo, kind)
+        await until("the next job ends", lambda: "next ends" in runs)
+        gate("open").set()
+        await until("the first one ends", lambda: "first ends" in runs)
+        assert runs == ["first begins on a", "next begins on a", "next ends", "first ends"]
+        await until("the log says so", lambda: "a cancelled job has not ended" in caplog.text)
+
+
+async def test_a_def_job_that_waits_for_a_turn_does_not_get_it_after_cancel_jobs(quark_cluster: Cluster) -> None:
+    class Asking(Box):
+        async def on_deactivate(self, reason: str) -> None:
+            runs.append(reason)
+
+        @quark.job
+        def ask(self) -> None:
+            gate("begun").set()
+            gate("turn taken").wait(LIMIT)
+            try:
+                with self.turn():
+                    runs.append("got its turn")
+            except quark.QuarkError as error:
+                runs.append(type(error).__name__)
+                raise
+
+    async def cancel(box: Box) -> None:
+        gate("turn taken").set()
+        await time_for_a_mistake()
+        box.cancel_jobs()
+
+    async with quark_cluster.silo("a", actors=[Asking]) as silo:
+        await quark.enqueue(silo.actor(Asking, "a").ask)
+        await until("it runs", gate("begun").is_set)
+        await act(silo.actor(Asking, "a"), cancel)
+        await until("it has an answer", lambda: bool(runs))
+        await quark_cluster.settle()
+    assert runs == ["CallCancelledError", "stopped"]
+
+
+# ---- Jobs that hang, fail or crash ----
+
+
+async def test_a_running_job_that_an_operator_drops_is_cancelled(quark_cluster: Cluster, tmp_path: Path) -> None:
+    storage = f"sqlite:{tmp_path}/quark.db"
+    async with quark_cluster.silo("a", actors=[Box], storage=storage) as silo:
+        await act(silo.actor(Box, "a"), lambda box: [box.enqueue(box.work, "slow"), box.enqueue(box.work, "next")])
+        await until("it runs", lambda: bool(runs))
+        await asyncio.to_thread(printed, "messages", "drop", "Box", "a", runs[0][2], "--storage", storage, "--cluster", "quark")
+        await quark_cluster.advance(10)
+        await until("it is cancelled", gate("slow cancelled").is_set)
+        await quark_cluster.settle()
+        assert await silo.actor(Box, "a").texts() == ["slow begun", "next begun", "next done"]
+
+
+async def test_a_silo_is_degraded_while_jobs_wait_and_none_has_ended_for_five_minutes(quark_cluster: Cluster) -> None:
+    kind: Any = type("Box", (Box,), {"max_jobs": 2})
+    async with quark_cluster.silo("a", actors=[kind]) as silo:
+        for name in "abcd":
+            await quark.enqueue(silo.actor(kind, name).work, "slow")
+            await until("it runs if there is room", lambda: len(runs) == (1 if name == "a" else 2))
+        await quark_cluster.advance(minutes=4)
+        await act(silo.actor(kind, "a"), kind.cancel_jobs)
+        await until("the third takes its place", lambda: len(runs) == 3)
+        await quark_cluster.advance(minutes=4)
+        assert silo.health.status == "healthy"
+        await quark_cluster.advance(minutes=2)
+        await until("the silo is degraded", lambda: silo.health.status == "degraded")
+        assert "max_jobs" in str(silo.health.reason)
+        gate("open").set()
+        await quark_cluster.settle()
+        await until("the silo is healthy", lambda: silo.health.status == "healthy")
+
+
+async def test_a_silo_whose_places_are_all_taken_is_healthy_while_no_job_waits(quark_cluster: Cluster) -> None:
+    kind: Any = type("Box", (Box,), {"max_jobs": 1})
+    async with quark_cluster.silo("a", actors=[kind]) as silo:
+        await quark.enqueue(silo.actor(kind, "a").work, "slow")
+        await until("it runs", lambda: bool(runs))
+        await quark_cluster.advance(minutes=10)
+        assert silo.health.status == "healthy"
+
+
+class Marathon(Box):
+    """Has jobs that never succeed. The gate with the number of a run lets that go on."""
+
+    give_up_after = 5
+
+    async def _given_up(self) -> None:
+        gate("given up").set()
+
+    async def _step(self, stores: bool) -> None:
+        if stores:
+            async with self.turn():
+                self.state.append("step")
+        runs.append("step")
+
+    @quark.job
+    async def fail(self, stores: bool) -> None:
+        await self._step(stores)
+        await until("it is to fail", gate(str(len(runs))).is_set)
+        raise ValueError("once more")
+
+    @quark.job
+    async def hang(self) -> None:
+        await self._step(True)
+        await until("time has passed", gate(str(len(runs))).is_set)
+        await self._step(True)
+        await asyncio.Event().wait()
+
+
+@pytest.mark.parametrize("stores, minutes, is_given_up", [(True, 11, False), (True, 5, True), (True, 0, True), (False, 11, True)])
+async def test_a_job_gets_new_time_to_fail_after_a_long_run_that_has_stored_a_turn(
+    quark_cluster: Cluster, stores: bool, minutes: int, is_given_up: bool
+) -> None:
+    async with quark_cluster.silo("a", actors=[Marathon]) as silo:
+        await act(silo.actor(Marathon, "a"), lambda box: box.enqueue(box.fail, stores).on_error(box._given_up))
+        await until("it runs", lambda: bool(runs))
+        for run in range(1, 6):
+            await quark_cluster.advance(minutes=minutes)
+            gate(str(run)).set()
+            await advance_until(quark_cluster, "it begins again or is given up", lambda: len(runs) > run or gate("given up").is_set())
+        assert gate("given up").is_set() == is_given_up
+
+
+async def test_the_crashes_of_a_job_count_anew_after_a_long_run_that_has_stored_a_turn(quark_cluster: Cluster) -> None:
+    for crashes in range(6):
+        async with quark_cluster.silo(f"web-{crashes}", actors=[Marathon]) as silo:
+            if crashes == 0:
+                await act(silo.actor(Marathon, "a"), lambda box: box.enqueue(box.hang).on_error(box._given_up))
+            await until("it begins or is given up", lambda: len(runs) > 2 * crashes or gate("given up").is_set())
+            if crashes < 5:
+                await quark_cluster.advance(minutes=11)
+                gate(str(len(runs))).set()
+                await until("it stores another turn", lambda: len(runs) == 2 * crashes + 2)
+                quark_cluster.kill(silo)
+    assert not gate("given up").is_set()
+
+
+@pytest.mark.parametrize("method", ["job", "message"])
+def test_a_job_or_message_that_keeps_raising_system_exit_is_set_aside(method: str) -> None:
+    program = """
+        import asyncio, sys, quark
+        from quark.testing import Cluster
+
+        class Deadly(quark.Actor[int]):
+            async def message(self) -> None:
+                print(quark.current_request().attempt)
+                sys.exit(2)
+
+            @quark.job
+            async def job(self) -> None:
+                async with self.turn():
+                    self.state += 1
+                await self.message()
+
+        async def serve(cluster, life):
+            async with cluster.silo("a", actors=[Deadly]) as silo:
+                if life == 0:
+                    await quark.enqueue(getattr(silo.actor(Deadly, "1"), sys.argv[1]))
+                await cluster.settle()
+
+        with Cluster() as cluster:
+            for life in range(8):
+                cluster.advance(60)
+                try:
+                    asyncio.run(serve(cluster, life))
+                except SystemExit:
+                    continue
+                except quark.HandlerFailedError as error:
+                    print(error)
+                    break
+        """
+    ended = run_child(program, args=[method])
+    lines = ended.stdout.splitlines()
+    assert lines[:-1] == ["1", "2", "3", "4", "5"] and "set aside" in lines[-1], ended
 
 
 # ---- Without an event loop ----

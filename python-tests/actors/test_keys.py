@@ -8,6 +8,7 @@ from typing import Any, AsyncIterator, Dict, FrozenSet, List, Optional, Set, Tup
 import pytest
 
 import quark
+from boxes import Bystander
 from quark import blocking
 from quark.testing import Cluster
 from support import until
@@ -181,6 +182,94 @@ async def test_a_reminder_keeps_its_id_when_it_is_repeated_and_hooks_and_handler
         await quark_cluster.advance(120)
         of_handler = (await silo.call("Echo", "1", "id")).decode()
     assert runs[0] == runs[1] and len({*runs, of_hook, of_handler}) == 4
+
+
+@pytest.mark.parametrize("reason", ["moved", "another"])
+async def test_a_repeated_key_does_not_start_an_actor_without_a_state(quark_cluster: Cluster, reason: str) -> None:
+    class Member(quark.Actor[str]):
+        async def on_activate(self) -> None:
+            runs.append("welcomed")
+            self.state = "new"
+
+        async def leave(self, reason: str) -> str:
+            self.delete()
+            return reason
+
+    async with quark_cluster.silo("a", actors=[Member]) as silo:
+        member = silo.actor(Member, "ann", idempotency_key="a")
+        await member.leave("moved")
+        if reason == "moved":
+            assert await member.leave(reason) == "moved"
+        else:
+            with pytest.raises(quark.InvalidArgumentError, match="other arguments"):
+                await member.leave(reason)
+        assert (runs, [pair async for pair in silo.states(Member)]) == (["welcomed"], [])
+
+
+@pytest.mark.parametrize("kinds", [(Bystander, Till), (Till, Bystander)], ids=["runs later", "ran before"])
+async def test_an_enqueue_can_be_repeated_whether_or_not_its_type_runs(quark_cluster: Cluster, kinds: Tuple[Any, Any]) -> None:
+    for kind in kinds:
+        async with quark_cluster.silo(kind.__name__, actors=[kind]) as silo:
+            till = silo.actor(Till, "1", idempotency_key="a")
+            await quark.enqueue(till.add, amount=5)
+            with pytest.raises(quark.InvalidArgumentError, match="other arguments"):
+                await quark.enqueue(till.add, amount=6)
+    async with quark_cluster.silo("last", actors=[Till]) as silo:
+        await quark_cluster.settle()
+        assert await silo.actor(Till, "1").total() == 5
+
+
+class Payer(quark.Actor[None]):
+    """Pays into a till with a key of the given kind, and then fails."""
+
+    keep_keys = Till.keep_keys
+
+    async def begin(self, how: str, key: str, amount: int) -> None:
+        if how == "reminder":
+            self.remind("message", after=1, args=(key, amount))
+        else:
+            self.enqueue(getattr(self, how), key, amount)
+
+    async def message(self, key: str, amount: int) -> None:
+        options: Any = {"given": {"idempotency_key": quark.operation_id()}, "retry": {"retry": True}, "none": {}}[key]
+        await self.silo.actor(Till, "1", **options).add(amount)
+        raise ValueError("the warehouse is away")
+
+    @quark.job
+    async def job(self, key: str, amount: int) -> None:
+        await self.message(key, amount)
+
+
+@pytest.mark.parametrize("how", ["message", "reminder"])
+async def test_failing_work_is_given_up_before_the_keys_of_its_calls_are_gone(quark_cluster: Cluster, how: str) -> None:
+    async with quark_cluster.silo("a", actors=[Payer, Till]) as silo:
+        await silo.actor(Payer, "1").begin(how, "given", 1)
+        await quark_cluster.advance(minutes=70)
+        assert await silo.actor(Till, "1").total() == 1
+        if how == "message":
+            with pytest.raises(quark.HandlerFailedError, match="set aside"):
+                await quark_cluster.settle()
+
+
+@pytest.mark.parametrize("how", ["message", "reminder"])
+@pytest.mark.parametrize("key", ["none", "retry"])
+async def test_failing_work_that_gives_its_calls_no_key_is_repeated_beyond_keep_keys(quark_cluster: Cluster, how: str, key: str) -> None:
+    async with quark_cluster.silo("a", actors=[Payer, Till]) as silo:
+        await silo.actor(Payer, "1").begin(how, key, 1)
+        await quark_cluster.advance(minutes=65)
+        runs.clear()
+        await quark_cluster.advance(minutes=5)
+        assert runs
+
+
+@pytest.mark.parametrize("how", ["message", "job"])
+@pytest.mark.parametrize("key", ["given", "none"])
+async def test_the_error_of_refused_work_says_if_its_calls_get_remembered_answers(quark_cluster: Cluster, how: str, key: str) -> None:
+    async with quark_cluster.silo("a", actors=[Payer, Till]) as silo:
+        await silo.actor(Payer, "1").begin(how, key, 500)
+        with pytest.raises(quark.HandlerFailedError, match="set aside.*TooMuch") as error:
+            await quark_cluster.settle()
+        assert ("remembered" in str(error.value)) == (key == "given")
 
 
 async def test_a_key_is_refused_where_it_cannot_hold(quark_cluster: Cluster, silo: quark.Silo) -> None:

@@ -13,7 +13,7 @@ import pytest
 import quark
 from quark import blocking
 from quark.testing import Cluster
-from support import ends_well
+from support import LIMIT, ends_well
 
 
 @dataclasses.dataclass
@@ -317,6 +317,47 @@ async def test_a_follower_that_does_not_read_delays_nobody_and_misses_nothing_in
     assert pickle.loads(pickle.dumps(gap.value)).begins == 2000
     with pytest.raises(quark.LogGapError, match="position 2701: is beyond the end"):
         await take(room.lines.follow(start=2701), 1)
+
+
+@pytest.mark.parametrize("where", [{}, {"last": 2}, {"last": 50}])
+async def test_a_follower_that_begins_on_an_empty_log_skips_nothing_in_silence(silo: quark.Silo, where: Dict[str, int]):
+    room = silo.actor(Room, "7")
+    async with room.lines.follow(**where) as whole, room.lines.follow(**where) as too_slow:
+        await room.say(lines=list("abcde"))
+        assert await take(whole, 1) == [(0, "a")]
+        await room.run(script(lambda room: room.lines.trim(before=3)))
+        with pytest.raises(quark.LogGapError, match="position 0: the entry was trimmed"):
+            await take(too_slow, 1)
+
+
+@pytest.mark.parametrize("error", [quark.ActorError, ValueError])
+async def test_a_job_sees_the_bounds_of_a_log_after_a_turn_was_undone(cluster: Cluster, error: Any):
+    begun, said, seen = asyncio.Event(), asyncio.Event(), []
+
+    class Watched(Room):
+        @quark.job
+        async def watch(self) -> None:
+            begun.set()
+            await said.wait()
+            seen.append((self.lines.start, self.lines.end))
+
+    def undone(room: Room) -> None:
+        room.state += 1
+        room.lines.append("lost")
+        raise error()
+
+    async with cluster.silo("a", actors=[Watched]) as silo:
+        room = silo.actor(Watched, "7")
+        await room.say(lines=["a"])
+        await quark.enqueue(room.watch)
+        await asyncio.wait_for(begun.wait(), LIMIT)
+        with pytest.raises((quark.ActorError, quark.HandlerFailedError)):
+            await room.run(script(undone))
+        await room.say(lines=["b", "c"])
+        await room.run(script(lambda room: room.lines.trim(before=1)))
+        said.set()
+        await cluster.settle()
+    assert seen == [(1, 3)]
 
 
 def reads(silo: quark.Silo) -> float:

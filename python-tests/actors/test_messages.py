@@ -7,8 +7,8 @@ from typing import Any, Callable, Dict, List, Tuple
 import pytest
 
 import quark
-from boxes import Box, Closed, act, gate, moving_to_b, on_both_stores, owned_by, runs
-from boxes import fresh, silo  # noqa: F401
+from boxes import Box, Bystander, Closed, act, gate, moving_to_b, on_both_stores, owned_by, runs
+from boxes import each_store, fresh, silo  # noqa: F401
 from quark.testing import Cluster
 from support import until
 
@@ -176,6 +176,37 @@ async def test_delete_drops_own_messages_and_keeps_those_of_others(quark_cluster
     await act(silo.actor(Box, "a"), leave)
     await quark_cluster.settle()
     assert (await silo.actor(Box, "a").texts(), await silo.actor(Box, "b").texts()) == ([], ["after"])
+
+
+async def test_delete_drops_only_own_messages_of_those_that_were_set_aside(quark_cluster: Cluster, each_store: Dict[str, Any]) -> None:
+    async with quark_cluster.silo("a", actors=[Box], **each_store) as silo:
+        a = silo.actor(Box, "a")
+        await act(a, lambda box: [box.enqueue(box.put, "refused"), box.enqueue(box.work, "refused")])
+        with pytest.raises(quark.HandlerFailedError, match="set aside"):
+            await quark_cluster.settle()
+        await act(a, Box.delete)
+        await quark_cluster.settle()
+        await act(silo.actor(Box, "b"), lambda box: box.enqueue(box._box("a").put, "refused"))
+        for _ in range(2):
+            with pytest.raises(quark.HandlerFailedError, match="set aside"):
+                await quark_cluster.settle()
+            await act(a, Box.delete)
+
+
+@pytest.mark.parametrize("new, first", [(1, 17), (20, 40)])
+async def test_retries_and_new_messages_share_their_actor(quark_cluster: Cluster, each_store: Dict[str, Any], new: int, first: int) -> None:
+    async with quark_cluster.silo("a", actors=[Box], **each_store) as silo:
+        await asyncio.gather(*(quark.enqueue(silo.actor(Box, "a").put, "fails") for _ in range(30)))
+        await until("all have failed", lambda: len({run[2] for run in runs}) == 30)
+    async with quark_cluster.silo("b", actors=[Bystander], **each_store) as silo:
+        await asyncio.gather(*(quark.enqueue(silo.actor(Box, "a").put, "new") for _ in range(new)))
+        await quark_cluster.advance(60)
+    gate("mended").set()
+    async with quark_cluster.silo("c", actors=[Box], **each_store) as silo:
+        await quark_cluster.settle()
+        texts = await silo.actor(Box, "a").texts()
+    assert len(texts) == 30 + new
+    assert texts[:first].count("new") >= min(new, 16) and texts[:first].count("fails") >= 16
 
 
 async def test_a_client_enqueues_once_for_each_key(quark_cluster: Cluster, silo: quark.Silo) -> None:
