@@ -231,7 +231,8 @@ async def test_a_deletion_whose_answer_is_lost_ends_the_turns_of_older_methods(q
             self.delete()
 
         async def on_deactivate(self, reason: str) -> None:
-            relay.loses_answers = False
+            if self.id == "ann":
+                relay.loses_answers = False
 
     async def old_method(box: Box) -> None:
         gate("begun").set()
