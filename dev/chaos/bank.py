@@ -1,11 +1,12 @@
 """The Python program of the bank. It is started as `bank.py STORAGE PADDING silo|client …`, like the program in `src/bank.rs`."""
 
 import asyncio
+import contextlib
 import functools
 import random
 import sys
 from dataclasses import dataclass, field
-from typing import List, Tuple, Type
+from typing import Iterator, List, Tuple, Type
 
 import quark
 from silo import Load, Record, follow_commands, log_to_stderr, now, start
@@ -16,6 +17,8 @@ TIMEOUT = 120
 WINDOW = 40
 WINDOW_STEP = 2000
 WAVE = 20
+CONFIRMED = 4
+CONFIRMATION = 0.5
 
 
 class InsufficientFunds(quark.ActorError):
@@ -34,31 +37,52 @@ class Account(quark.Actor[Statement]):
     journal = quark.Log[str]()
     received = quark.Map[str, int]()
 
-    def __init__(self, padding: int) -> None:
-        self._padding = padding
+    def __init__(self, padding: int, record: Record) -> None:
+        self._padding, self._record = padding, record
+
+    @contextlib.contextmanager
+    def _running(self, method: str, call: str) -> Iterator[None]:
+        began, ending = now(), "cut"
+        try:
+            yield
+            ending = "done"
+        except InsufficientFunds:
+            ending = "done"
+            raise
+        finally:
+            self._record.write(f"bank ran {method} {call} {began} {now()} {ending}")
 
     def _pad(self) -> None:
         self.state.padding = self.state.padding or self.id * (self._padding // len(self.id))
 
     async def transfer(self, call: str, payee: str, amount: int) -> int:
-        if amount > self.state.balance:
-            raise InsufficientFunds(self.state.balance)
-        self.state.balance -= amount
-        self._pad()
-        self.state.debits.append(f"{call} {payee} {amount}")
-        await self.journal.last(1)
-        self.journal.append(f"debit {self.state.debits[-1]}")
-        number = len(self.state.debits)
-        self.enqueue(self.silo.actor(type_of(payee), payee).deposit, call, number, amount)
-        return number
+        with self._running("transfer", call):
+            if amount > self.state.balance:
+                raise InsufficientFunds(self.state.balance)
+            self.state.balance -= amount
+            self._pad()
+            self.state.debits.append(f"{call} {payee} {amount}")
+            await self.journal.last(1)
+            self.journal.append(f"debit {self.state.debits[-1]}")
+            number = len(self.state.debits)
+            self.enqueue(self.silo.actor(type_of(payee), payee).deposit, call, number, amount)
+            return number
 
     async def deposit(self, call: str, number: int, amount: int) -> None:
-        self.state.balance += amount
-        self._pad()
-        self.state.credits.append(f"{call} {number} {amount}")
-        self.journal.append(f"credit {self.state.credits[-1]}")
-        payer = call.split(":")[-2]
-        self.received[payer] = await self.received.get(payer, 0) + amount
+        with self._running("deposit", call):
+            self.state.balance += amount
+            self._pad()
+            self.state.credits.append(f"{call} {number} {amount}")
+            self.journal.append(f"credit {self.state.credits[-1]}")
+            payer = call.split(":")[-2]
+            self.received[payer] = await self.received.get(payer, 0) + amount
+            if number % CONFIRMED == 0:
+                self.enqueue(self.confirm, call)
+
+    @quark.job
+    async def confirm(self, call: str) -> None:
+        with self._running("confirm", call):
+            await asyncio.sleep(CONFIRMATION)
 
     async def statement(self) -> Tuple[Statement, Tuple[List[str], List[Tuple[str, int]]]]:
         return self.state, (await self.journal.read(0, 10_000), await self.received.items())
@@ -99,10 +123,11 @@ class Waves(Transfers):
 
 
 async def main(storage: str, padding: str, role: str, silo_id: str, life: str, url: str, cluster: str, host: str, ledger: str, rate: str) -> None:
-    actors = [functools.partial(kind, int(padding)) for kind in TYPES]
+    record = Record(ledger)
+    actors = [functools.partial(kind, int(padding), record) for kind in TYPES]
     node = await start(role, silo_id, url, cluster, host, actors=actors, storage=storage)
     load = Waves if int(padding) else Transfers
-    await follow_commands(node, load(node, Record(ledger), f"{silo_id}:{life}"), rate)
+    await follow_commands(node, load(node, record, f"{silo_id}:{life}"), rate)
 
 
 log_to_stderr()

@@ -6,18 +6,21 @@
 
 pub(crate) mod books;
 mod journal;
+mod runs;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quark_actors::host::Options;
 use quark_actors::messages::{Enqueue as _, Letter};
 use quark_actors::storage::open;
-use quark_actors::{ActorRef, Refusal, Turn, WithActors as _, actor};
+use quark_actors::{ActorRef, Beside, Refusal, Turn, WithActors as _, actor};
 use quark_core::Caller;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
 use self::journal::{Collections, Followers};
+use self::runs::Running;
 use crate::Result;
 use crate::load::{CallMode, Targets, actor_and_number, by_id};
 use crate::node::Node;
@@ -32,6 +35,9 @@ pub(crate) const OPENING_BALANCE: i64 = 100;
 pub(crate) const REFUSED: &str = "refused";
 /// Longer than faults keep a silo from the store or from another one.
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// One in this many deposits starts a job, which takes this long.
+const CONFIRMED: usize = 4;
+const CONFIRMATION: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Refusal, Serialize, Deserialize)]
 struct InsufficientFunds {
@@ -59,6 +65,7 @@ impl Default for Statement {
 #[derive(Clone, Copy)]
 struct Account {
     padding: usize,
+    record: &'static Record,
 }
 
 impl Account {
@@ -82,7 +89,9 @@ impl Account {
         payee: String,
         amount: i64,
     ) -> quark_core::Result<usize> {
+        let running = Running::begin(self.record, "transfer", &call);
         if amount > own.balance {
+            running.done();
             return Err(InsufficientFunds { balance: own.balance }.into());
         }
         own.balance -= amount;
@@ -90,6 +99,7 @@ impl Account {
         journal::debit(own, format!("{call} {payee} {amount}")).await?;
         let number = own.debits.len();
         own.enqueue(Letter::new((Self::type_of(&payee), payee), "deposit", (call, number, amount)))?;
+        running.done();
         Ok(number)
     }
 
@@ -100,9 +110,22 @@ impl Account {
         number: usize,
         amount: i64,
     ) -> quark_core::Result<()> {
+        let running = Running::begin(self.record, "deposit", &call);
         own.balance += amount;
         self.pad(own);
-        journal::credit(own, &call, number, amount).await
+        journal::credit(own, &call, number, amount).await?;
+        if number.is_multiple_of(CONFIRMED) {
+            let id = own.id().to_owned();
+            own.enqueue(Letter::new((Self::type_of(&id), id), "confirm", (call,)))?;
+        }
+        running.done();
+        Ok(())
+    }
+
+    async fn confirm(&self, call: &str) {
+        let running = Running::begin(self.record, "confirm", call);
+        tokio::time::sleep(CONFIRMATION).await;
+        running.done();
     }
 
     fn pad(self, own: &mut Turn<Statement>) {
@@ -137,6 +160,11 @@ macro_rules! account_type {
                 amount: i64,
             ) -> quark_core::Result<()> {
                 self.0.deposit(own, call, number, amount).await
+            }
+
+            #[job]
+            async fn confirm(&self, _: Beside<Statement>, call: String) {
+                self.0.confirm(&call).await;
             }
 
             async fn statement(
@@ -177,8 +205,9 @@ pub(crate) async fn run(words: &[&str]) -> Result<()> {
     let [storage, padding, words @ ..] = words else {
         return Err("usage: quark-chaos bank STORAGE PADDING silo|client …".into());
     };
-    let account = Account { padding: padding.parse()? };
     let given = Arguments::new(words)?;
+    let record: &'static Arc<Record> = Box::leak(Box::new(given.record.clone()));
+    let account = Account { padding: padding.parse()?, record };
     let (storage, cluster) = (storage.parse()?, given.node_config.cluster);
     let node = if given.is_silo {
         let options = Options { store: Some(open(&storage, cluster)?), ..Options::default() };
@@ -191,11 +220,10 @@ pub(crate) async fn run(words: &[&str]) -> Result<()> {
     } else {
         Node::client(&given.node_config).await?
     };
-    let (record, followers) =
-        (given.record.clone(), (!given.is_silo).then(|| Followers::begin(node.caller())));
+    let followers = (!given.is_silo).then(|| Followers::begin(node.caller()));
     let read = async |caller: &Caller| {
-        queues::drain(&open(&storage, cluster)?, &record).await?;
-        read_accounts(caller, account, &record, followers.as_ref().ok_or("only a client reads")?).await
+        queues::drain(&open(&storage, cluster)?, record).await?;
+        read_accounts(caller, account, record, followers.as_ref().ok_or("only a client reads")?).await
     };
     let targets = if account.padding > 0 { Targets::Waves(ACCOUNTS) } else { Targets::Sliding(ACCOUNTS) };
     given.serve(node, targets, by_id(CallMode::Transfer, TIMEOUT), read).await

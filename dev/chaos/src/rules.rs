@@ -56,6 +56,7 @@ pub(crate) struct Broken {
 pub(crate) enum Rule {
     NobodyMadeIt,
     RanTwice,
+    RanBesideItself,
     RanThoughNotDelivered,
     DidNotRunThoughDelivered,
     RanForAnotherActor,
@@ -88,6 +89,7 @@ impl fmt::Display for Rule {
         f.write_str(match self {
             Self::NobodyMadeIt => "ran but was never made",
             Self::RanTwice => "ran more than once",
+            Self::RanBesideItself => "ran beside itself",
             Self::RanThoughNotDelivered => "ran but was reported as not delivered",
             Self::DidNotRunThoughDelivered => "did not run but was reported as delivered",
             Self::RanForAnotherActor => "ran for another actor",

@@ -121,9 +121,9 @@ impl Workload {
     /// Without a store, other faults would lose states.
     fn leaves(self, faults: usize) -> usize {
         match self {
-            Self::Handlers | Self::Bank(_) => 0,
+            Self::Handlers => 0,
             Self::Actors(Storage::None) => faults,
-            Self::Actors(_) => faults / 4,
+            Self::Actors(_) | Self::Bank(_) => faults / 4,
         }
     }
 

@@ -1,19 +1,24 @@
 //! The simulated actor, which carries out random steps and reports what it sees and does.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use quark_actors::messages::{Addressee as _, Enqueue as _, InOperation as _, OperationOptions};
-use quark_actors::{Actor, Beside, EndReason, MethodError, Payload, Refusal, Result, Schedule, Turn, actor};
+use quark_actors::messages::{
+    Addressee as _, Enqueue as _, InOperation as _, OperationOptions, Retry, RetryLater,
+};
+use quark_actors::{
+    Actor, Beside, EndReason, ErrorKind, MethodError, Payload, Refusal, Result, Schedule, Turn, actor,
+};
 use tokio::time::{sleep, timeout};
 
 use crate::calls::{self, PendingCall, Reply};
 use crate::event::{CallId, Cause, Effect, Event, ObjectId, OfferKind, SiloId, TurnId};
 use crate::ledger::{Author, KeyId, label};
-use crate::plan::{Feature, Plan, Situation, millis, one_in, up_to};
+use crate::plan::{Feature, Plan, Situation, millis, one_in, pick, up_to};
 use crate::program::{self, Action, Saving, Step};
 use crate::run::Run;
+use crate::runs::{Ending, RunId, Work};
 use crate::shelves::{self, LOG, MAP};
 use crate::state::{ChangeId, QUIET, State};
 use crate::tally::Counted;
@@ -21,10 +26,13 @@ use crate::tally::Counted;
 /// The time limit of turns and hooks.
 pub(crate) const TURN_TIMEOUT: Duration = millis(700);
 const REMINDER_INTERVAL: Duration = Duration::from_secs(2);
+/// So often does each message of a flood fail.
+const FAILURES_IN_FLOOD: usize = 5;
 
 thread_local! {
-    /// The setting for the silos on this thread.
+    /// The settings for the silos on this thread.
     pub(crate) static OVERLAPS_SAVES: Cell<bool> = const { Cell::new(false) };
+    pub(crate) static RETRY_POLICY: RefCell<Retry> = RefCell::default();
 }
 
 #[derive(Refusal, serde::Serialize, serde::Deserialize)]
@@ -41,7 +49,7 @@ pub(crate) struct Journal {
     object: OnceLock<ObjectId>,
 }
 
-#[actor(state = State, max_jobs = 2, overlap_saves = OVERLAPS_SAVES.get())]
+#[actor(state = State, max_jobs = 2, overlap_saves = OVERLAPS_SAVES.get(), retry_policy = RETRY_POLICY.with_borrow(Retry::clone))]
 impl Journal {
     pub(crate) fn new(run: Arc<Run>, id: &str, silo: SiloId, schema: u32) -> Self {
         Self { run, actor: id.parse().expect("ids are numbers"), silo, schema, object: OnceLock::new() }
@@ -121,8 +129,9 @@ impl Journal {
         Ok(reply)
     }
 
-    async fn keyed(&self, state: &mut Turn<State>, key: KeyId) -> Result<TurnId> {
-        self.begin(state, Cause::Keyed).operate(Effect::Keyed { key }).await
+    async fn keyed(&self, state: &mut Turn<State>, key: KeyId, steps: Option<Vec<Step>>) -> Result<TurnId> {
+        let running = self.start(Work::Keyed(key), state);
+        self.begin(state, Cause::Keyed).operate(running, Effect::Keyed { key }, steps).await
     }
 
     async fn receive(&self, state: &mut Turn<State>, label: String) -> Result<TurnId> {
@@ -138,17 +147,33 @@ impl Journal {
         {
             self.run.fail("only an on_error has a cause", label);
         }
-        self.begin(state, Cause::Message(letter)).operate(Effect::Handles { letter }).await
+        let running = self.start(Work::Message(letter), state);
+        self.begin(state, Cause::Message(letter)).operate(running, Effect::Handles { letter }, None).await
+    }
+
+    /// Fails at once, then slowly, and succeeds in the end.
+    async fn keep_failing(&self, state: &mut Turn<State>, label: String) -> Result<TurnId> {
+        let letter = label::find(label.as_bytes());
+        let steps = match self.run.ask(|model| model.ledger().letters[&letter].turns.len()) {
+            0 => vec![Step::Refuse],
+            1..FAILURES_IN_FLOOD => vec![Step::Sleep { millis: 600 }, Step::Refuse],
+            _ => vec![Step::Now(Action::Add)],
+        };
+        let running = self.start(Work::Message(letter), state);
+        self.begin(state, Cause::Message(letter))
+            .operate(running, Effect::Handles { letter }, Some(steps))
+            .await
     }
 
     #[job]
     async fn work(&self, beside: Beside<State>, label: String) -> Result<()> {
         let (letter, attempt) =
             (label::find(label.as_bytes()), beside.operation().expect("a job is one").attempt);
-        if self.run.ask(|model| model.ledger().letters[&letter].runs > 0) {
+        if self.run.ask(|model| model.runs().of(Work::Job(letter)).next().is_some()) {
             self.run.count(Situation::RepeatedJob);
         }
-        let run = self.run.report(Event::JobBegan { letter });
+        let mut running = self.start(Work::Job(letter), &beside);
+        let run = running.id;
         let turns =
             if self.run.is_winding_down() { vec![Vec::new()] } else { program::interleaved(self.run.plan()) };
         for (left, actions) in turns.into_iter().enumerate().rev() {
@@ -165,13 +190,16 @@ impl Journal {
                 }
                 turn.succeed()
             });
-            pending.end(result.await)?;
+            pending.end(result.await).inspect_err(|_| running.ending = Ending::Interrupted)?;
             if is_last {
+                running.ending = Ending::Returned;
                 return Ok(());
             }
         }
-        self.run.report(Event::JobEnded { letter });
-        if one_in(8) { Err(Declined { turn: run }.into()) } else { Ok(()) }
+        running.maybe_fail()?;
+        let refuses = one_in(8);
+        running.ending = if refuses { Ending::Refused } else { Ending::Returned };
+        if refuses { Err(Declined { turn: run }.into()) } else { Ok(()) }
     }
 
     async fn _tick(&self, state: &mut Turn<State>) -> Result<()> {
@@ -186,12 +214,15 @@ impl Journal {
 
     async fn _ring(&self, state: &mut Turn<State>, set_by: ChangeId) -> Result<()> {
         let call = state.reminder().expect("only reminders call it").clone();
+        let mut running = self.start(Work::Reminder { set_by, due: call.due }, state);
         let mut turn = self.begin(state, Cause::Reminder { set_by });
         if !call.reminder.starts_with(QUIET) {
             turn.follow(self.improvise(program::turn, Situation::ReminderCall)).await?;
+            running.maybe_fail()?;
             // Last, because what a `save()` stores may be done again.
             turn.add(Effect::Rang { name: call.reminder.to_string(), set_by, due: call.due });
         }
+        running.ending = Ending::Returned;
         turn.succeed();
         Ok(())
     }
@@ -203,6 +234,15 @@ impl Journal {
             self.run.count(counted);
         }
         steps
+    }
+
+    fn start(&self, work: Work, state: &State) -> Running<'_> {
+        let is_ahead = self.run.ask(|model| {
+            state.entries.iter().any(|change| !model.actor(self.actor).ever_stored.contains(change))
+        });
+        let id = self.run.report(Event::RunBegan { work, actor: self.actor, silo: self.silo, is_ahead });
+        let ending = if matches!(work, Work::Job(_)) { Ending::Cancelled } else { Ending::Failed };
+        Running { run: &self.run, id, work, ending }
     }
 
     fn reply(&self, state: &State) -> Reply {
@@ -282,6 +322,42 @@ impl Actor for WithoutJobs {
     }
 }
 
+/// Reports the end of a run when dropped, so also after a panic, a timeout or a cancellation.
+struct Running<'a> {
+    run: &'a Run,
+    id: RunId,
+    work: Work,
+    /// How it has ended if it is dropped now.
+    ending: Ending,
+}
+
+impl Running<'_> {
+    /// Sometimes asks for a later attempt, or fails so that the attempts are used up.
+    fn maybe_fail(&mut self) -> Result<()> {
+        if self.run.is_winding_down() || matches!(self.work, Work::Keyed(_)) {
+            return Ok(());
+        }
+        if self.run.plan().has(Feature::RetryLater) && one_in(8) {
+            self.run.count(Feature::RetryLater);
+            let pause = millis(pick(&[100, 1_500]));
+            self.ending = Ending::RetryLater(pause);
+            return Err(RetryLater::after(pause).into());
+        }
+        if self.run.plan().has(Feature::RetryPolicy) && one_in(4) {
+            self.run.count(Feature::RetryPolicy);
+            self.ending = Ending::Failed;
+            return Err("planned".into());
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        self.run.report(Event::RunEnded { run: self.id, ending: self.ending });
+    }
+}
+
 /// Reports the end of its turn when dropped, so also after a panic or a timeout.
 struct RunningTurn<'a> {
     journal: &'a Journal,
@@ -324,13 +400,29 @@ impl RunningTurn<'_> {
         Ok(())
     }
 
-    /// Runs the turn of a message, or of a call with a key.
-    async fn operate(mut self, effect: Effect) -> Result<TurnId> {
+    /// Runs the turn of a message, or of a call with a key. Its steps are random unless they are given.
+    async fn operate(
+        mut self,
+        mut running: Running<'_>,
+        effect: Effect,
+        given: Option<Vec<Step>>,
+    ) -> Result<TurnId> {
         let (id, is_calm) = (self.id, self.run.is_winding_down());
-        let steps = if is_calm { vec![Step::Now(Action::Add)] } else { program::turn(self.run.plan()) };
+        let steps = given.unwrap_or_else(|| {
+            if is_calm { vec![Step::Now(Action::Add)] } else { program::turn(self.run.plan()) }
+        });
         let is_read = steps.is_empty();
-        self.follow(steps).await?;
+        self.follow(steps).await.inspect_err(|error| {
+            if !matches!(
+                error.kind(),
+                ErrorKind::HandlerFailed | ErrorKind::Timeout | ErrorKind::InvalidArgument
+            ) {
+                running.ending = Ending::Interrupted;
+            }
+        })?;
+        running.maybe_fail()?;
         if !is_calm && one_in(8) {
+            running.ending = Ending::Refused;
             self.run.count(Situation::RefusedOperation);
             self.run.report(Event::Refused { turn: id });
             return Err(Declined { turn: id }.into());
@@ -338,6 +430,7 @@ impl RunningTurn<'_> {
         if !is_read {
             self.add(effect);
         }
+        running.ending = Ending::Returned;
         self.succeed();
         Ok(id)
     }
@@ -378,13 +471,15 @@ impl RunningTurn<'_> {
             }
             Action::Send { to, is_job, has_on_error } => {
                 self.run.count(if is_job { Feature::Job } else { Feature::Message });
-                let id = self.run.report(Event::Posted { author: Author::Turn(self.id), to });
+                let id = self.run.report(Event::Posted { author: Author::Turn(self.id), to, is_job });
                 let mut letter = calls::letter(id, to, is_job);
                 if has_on_error {
                     self.run.count(Feature::OnError);
-                    let instead = self
-                        .run
-                        .report(Event::Posted { author: Author::InsteadOf(id), to: self.journal.actor });
+                    let instead = self.run.report(Event::Posted {
+                        author: Author::InsteadOf(id),
+                        to: self.journal.actor,
+                        is_job: false,
+                    });
                     letter = letter.on_error(Journal::to(self.state.id()).receive(label::of(instead)));
                 }
                 self.state.enqueue(letter).expect("the store keeps messages");

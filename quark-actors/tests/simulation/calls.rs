@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use quark_actors::messages::{self, Addressee as _, Letter};
 use quark_actors::{ActorRef, Caller, Delivered, Error, ErrorKind, Refusal as _, Result};
 use serde::{Deserialize, Serialize};
@@ -11,12 +12,15 @@ use crate::actor::{Declined, Journal};
 use crate::event::{CallId, Event, ObjectId, SiloId};
 use crate::ledger::{Author, LetterId, label};
 use crate::plan::{Feature, Situation, millis, one_in, pick};
-use crate::program::{self, Step};
+use crate::program::{self, Action, Step};
 use crate::run::Run;
 use crate::state::State;
+use crate::threads::Threads;
 
 /// The timeout of a call that outlasts all faults, and the pauses after them.
 const PATIENCE: Duration = Duration::from_secs(120);
+/// The number of messages in a flood. One repetition of all takes longer than their first pauses.
+const FLOOD: usize = 16;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Reply {
@@ -29,6 +33,9 @@ pub(crate) struct Reply {
 pub(crate) async fn random(run: Arc<Run>, caller: Caller, from: Option<SiloId>) {
     let plan = run.plan();
     let (actor, limit) = (fastrand::usize(..plan.actors), millis(pick(&[20, 500, 5_000, 5_000, 5_000])));
+    if plan.has(Feature::Thread) && one_in(5) {
+        Threads::start_job(&run, &caller, actor).await;
+    }
     match pick(&[Feature::GivenKey, Feature::MadeKey, Feature::MessageFromOutside]) {
         feature if !plan.has(feature) || !one_in(2) => {}
         Feature::MessageFromOutside => return enqueue(&run, &caller, from, actor, limit).await,
@@ -63,15 +70,54 @@ pub(crate) fn letter(id: LetterId, to: usize, is_job: bool) -> Letter {
 
 async fn enqueue(run: &Arc<Run>, caller: &Caller, from: Option<SiloId>, to: usize, limit: Duration) {
     run.count(Feature::MessageFromOutside);
-    let (pending, id) =
-        (PendingCall::new(run, to, from), run.report(Event::Posted { author: Author::Outside, to }));
-    let sending =
-        messages::enqueue(caller, letter(id, to, run.plan().has(Feature::Job) && one_in(4))).timeout(limit);
+    let (pending, is_job) = (PendingCall::new(run, to, from), run.plan().has(Feature::Job) && one_in(4));
+    let id = run.report(Event::Posted { author: Author::Outside, to, is_job });
+    let sending = messages::enqueue(caller, letter(id, to, is_job)).timeout(limit);
     let has_own_key = !run.plan().has(Feature::MadeKey) || fastrand::bool();
     let result = if has_own_key { sending.idempotency_key(id.to_string()) } else { sending }.await;
     if pending.is_heard() {
         run.report(Event::Enqueued { letter: id, result });
     }
+}
+
+/// Sends one actor many messages that keep failing, and a good one when their repetitions have begun.
+pub(crate) async fn flood(run: Arc<Run>, client: Caller) {
+    run.count(Feature::Flood);
+    let to = fastrand::usize(..run.plan().actors);
+    let send = async |_| {
+        let letter = run.report(Event::Posted { author: Author::Outside, to, is_job: false });
+        let sending = messages::enqueue(&client, Journal::to(to.to_string()).keep_failing(label::of(letter)));
+        let result = sending.timeout(millis(5_000)).idempotency_key(letter.to_string()).await;
+        run.report(Event::Enqueued { letter, result });
+    };
+    join_all((0..FLOOD).map(send)).await;
+    tokio::time::sleep(millis(2_000)).await;
+    enqueue(&run, &client, None, to, millis(5_000)).await;
+}
+
+/// Deletes an actor by a turn during which its reminder becomes due, and repeats that call if it can have a key.
+pub(crate) async fn close(run: &Arc<Run>, client: &Caller, actor: usize) {
+    let remind = Action::Remind { name: "last".to_owned(), millis: 200, repeats: false };
+    let first = if run.plan().has(Feature::Reminder) { remind } else { Action::Add };
+    let prepared = turn(run, client, None, actor, vec![Step::Now(first)], PATIENCE).await;
+    if prepared.is_err() || run.ask(|model| model.actor(actor).stored.state.is_none()) {
+        return;
+    }
+    run.count(Situation::Closing);
+    run.report(Event::Closing { actor });
+    let steps = vec![Step::Sleep { millis: 500 }, Step::Now(Action::Delete)];
+    if run.plan().has(Feature::GivenKey) {
+        let key = run.report(Event::NewKey { is_made: false });
+        let journal =
+            Journal::at(client, actor.to_string()).timeout(PATIENCE).idempotency_key(key.to_string());
+        for _ in 0..2 {
+            let result = journal.keyed(key, Some(steps.clone())).await;
+            run.report(Event::Answered { key, result, is_patient: true });
+        }
+    } else {
+        drop(turn(run, client, None, actor, steps, PATIENCE).await);
+    }
+    tokio::time::sleep(millis(3_000)).await;
 }
 
 /// Makes a call with a key that Quark makes, or two with a given one.
@@ -90,8 +136,10 @@ async fn with_key(
     let journal = if is_made { journal.retry() } else { journal.idempotency_key(key.to_string()) };
     let call = async |delay| {
         tokio::time::sleep(delay).await;
-        let result =
-            journal.keyed(key).await.or_else(|error| Declined::of(&error).map(|it| it.turn).ok_or(error));
+        let result = journal
+            .keyed(key, None)
+            .await
+            .or_else(|error| Declined::of(&error).map(|it| it.turn).ok_or(error));
         if result.is_ok() && run.ask(|model| model.ledger().keys[&key].answer.is_some()) {
             run.count(Situation::RememberedAnswer);
         }

@@ -16,6 +16,7 @@ use crate::event::{Event, SiloId};
 use crate::gate::Gate;
 use crate::plan::{Fault, Feature, Storage, millis, one_in, pick, up_to};
 use crate::run::Run;
+use crate::threads::Threads;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 const STRANGER: &str = "stranger";
@@ -96,8 +97,13 @@ impl Cluster {
                 true
             }
             // The store counts its faults when they hit something.
-            Fault::SlowStore | Fault::StoreAway | Fault::LostAnswer | Fault::LateWrite => {
-                let (time, hits_all) = (up_to(pick(&[millis(200), millis(1_500)])), fastrand::bool());
+            Fault::SlowStore
+            | Fault::StoreAway
+            | Fault::ReadOnlyStore
+            | Fault::LostAnswer
+            | Fault::LateWrite => {
+                let longest = if fault == Fault::ReadOnlyStore { 4_000 } else { pick(&[200, 1_500]) };
+                let (time, hits_all) = (up_to(millis(longest)), fastrand::bool());
                 self.gates()
                     .filter(|_| hits_all || fastrand::bool())
                     .for_each(|gate| gate.suffer(fault, time));
@@ -169,6 +175,8 @@ impl Cluster {
         let membership = membership(if name == STRANGER { STRANGER } else { "run" });
         let silo = Silo::builder(name).membership(membership).network(&self.network);
         let silo = silo.configure(|config| config.virtual_nodes = 4);
+        let silo =
+            if plan.has(Feature::Thread) { Threads::join(run.clone(), id, &options, silo) } else { silo };
         let new = move |actor: &str| Journal::new(run.clone(), actor, id, schema);
         let silo = match has_queues {
             true => silo.actor_with(options, new),

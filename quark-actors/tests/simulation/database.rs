@@ -19,7 +19,8 @@ use crate::plan::{Fault, Situation};
 use crate::run::Run;
 use crate::shelves::Shelves;
 use crate::state::{Contents, State, StoredReminder};
-use quark_actors::storage::queues::{QueueStore as _, QueueSummary};
+use crate::threads;
+use quark_actors::storage::queues::{Progress, QueueStore as _, QueueSummary};
 
 /// Who has sent a write, and when.
 #[derive(Clone, Copy)]
@@ -74,6 +75,7 @@ impl Database {
 
     /// Lets the lifetime of marks pass on the store's clock.
     pub(crate) fn jump_ahead(&self) {
+        self.run.report(Event::ClockJumped);
         self.clock.jumps.fetch_add(1, Ordering::Relaxed);
         for actor in 0..self.run.plan().actors {
             if matches!(at_once(self.memory.read(key(actor))), Found::Mark { .. }) {
@@ -97,7 +99,11 @@ impl Database {
             // A silo sends such a commit once more. If the clock has jumped again, the store has failed it.
             let mut expired = self.expired.lock().unwrap();
             if expired.contains(&tag) {
-                self.run.report(Event::Troubled { silo: origin.silo });
+                self.run.report(Event::Troubled {
+                    silo: origin.silo,
+                    written: vec![number(&key)],
+                    delay: Duration::ZERO,
+                });
             }
             expired.push(tag);
         }
@@ -115,7 +121,14 @@ impl Database {
     /// Reports the result of a write that the store has just decided about.
     pub(crate) fn decided(&self, key: &ActorKey, origin: Origin, is_stored: bool) {
         let Origin { silo, sent, is_late } = origin;
-        let actor = key.actor_id.parse().expect("ids are numbers");
+        let actor = number(key);
+        if key.actor_type == threads::TYPE {
+            // The model follows only the runs of this type.
+            if !is_stored {
+                self.run.report(Event::TurnedDown { actor });
+            }
+            return;
+        }
         if is_late && self.run.ask(|model| model.deletions(actor).any(|deletion| deletion.id > sent)) {
             self.run.count(Situation::LateWriteAfterDeletion);
         }
@@ -142,6 +155,8 @@ impl Database {
             }));
         } else if is_late {
             self.run.count(Situation::RefusedLateWrite);
+        } else {
+            self.run.report(Event::TurnedDown { actor });
         }
     }
 
@@ -162,15 +177,19 @@ impl Database {
 
     fn mail(&self) -> Mail {
         let queues = at_once(self.memory.list_queues(self.partitions(), None, 10_000));
-        let messages = queues.into_iter().flat_map(|QueueSummary { actor, queue, .. }| {
-            let messages = at_once(self.memory.read_queue(actor.clone(), queue.clone(), None, 10_000));
-            let actor = actor.actor_id.parse().expect("ids are numbers");
-            messages.into_iter().map(move |(_, message)| Queued {
-                actor,
-                queue: queue.clone(),
-                letter: label::find(&message.body),
-            })
-        });
+        let messages = queues.into_iter().filter(|queue| queue.actor.actor_type != threads::TYPE).flat_map(
+            |QueueSummary { actor, queue, .. }| {
+                let messages = at_once(self.memory.read_queue(actor.clone(), queue.clone(), None, 10_000));
+                let actor = number(&actor);
+                messages.into_iter().map(move |(_, message)| Queued {
+                    actor,
+                    queue: queue.clone(),
+                    letter: label::find(&message.body),
+                    id: message.id,
+                    is_untried: message.progress == Progress::default(),
+                })
+            },
+        );
         messages.collect()
     }
 
@@ -189,6 +208,10 @@ impl Database {
 
 pub(crate) fn key(actor: usize) -> ActorKey {
     ActorKey::new("Journal", actor.to_string())
+}
+
+pub(crate) fn number(key: &ActorKey) -> usize {
+    key.actor_id.parse().expect("ids are numbers")
 }
 
 /// Returns the result of an operation of the `MemoryStore`, with no other task running in between.

@@ -1,10 +1,11 @@
 //! What actors, their callers, the store and the faults report during a run.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use quark_actors::{EndReason, Error};
 
-use crate::ledger::{Author, KeyId, LetterId, Mail, RunId};
+use crate::ledger::{Author, KeyId, LetterId, Mail};
+use crate::runs::{Ending, RunId, Work};
 use crate::shelves::Shelves;
 use crate::state::{ChangeId, Contents, State};
 
@@ -43,13 +44,29 @@ pub(crate) enum Event {
     /// The store fails or delays an operation of this silo.
     Troubled {
         silo: SiloId,
+        /// The actors of a write; none for a read.
+        written: Vec<usize>,
+        delay: Duration,
     },
+    /// The store fails the commit that would take this letter from its queue.
+    SaveFailed {
+        letter: LetterId,
+    },
+    /// A condition of a write does not hold, or it has expired.
+    TurnedDown {
+        actor: usize,
+    },
+    ClockJumped,
     SetBack {
         actor: usize,
         to: Contents,
     },
     /// The faults have ended some time ago.
     Calm,
+    /// The actor has a state. From now on it gets only a call that deletes it, and repetitions of that.
+    Closing {
+        actor: usize,
+    },
     /// All silos have stopped.
     Finished,
 
@@ -120,18 +137,25 @@ pub(crate) enum Event {
     Posted {
         author: Author,
         to: usize,
+        is_job: bool,
     },
+    /// A job of the type in `threads` is written.
+    ThreadPosted,
     /// Its sender outside of actors has got the result.
     Enqueued {
         letter: LetterId,
         result: Result<(), Error>,
     },
-    JobBegan {
-        letter: LetterId,
+    /// The method of a message, a job, a reminder or a call with a key begins. `is_ahead` if it sees unstored changes.
+    RunBegan {
+        work: Work,
+        actor: usize,
+        silo: SiloId,
+        is_ahead: bool,
     },
-    /// A run of a job returns, or refuses.
-    JobEnded {
-        letter: LetterId,
+    RunEnded {
+        run: RunId,
+        ending: Ending,
     },
     NewKey {
         is_made: bool,

@@ -3,10 +3,10 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use quark_actors::storage::commit::{Commit, CommitStore, Found, Outcome};
+use quark_actors::storage::commit::{Commit, CommitStore, Found, Outcome, RowChange};
 use quark_actors::storage::items::{ItemPage, ItemStore, Span};
 use quark_actors::storage::queues::{
-    DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
+    DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
 };
 use quark_actors::storage::{
     ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Store, Tag,
@@ -15,15 +15,23 @@ use quark_actors::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
-use crate::database::{Database, Origin, at_once};
+use crate::database::{Database, Origin, at_once, number};
 use crate::event::{Event, SiloId};
-use crate::plan::{Fault, Situation, Storage, millis, one_in, pick, up_to};
+use crate::plan::{Fault, Feature, Situation, Storage, millis, one_in, pick, up_to};
 use crate::run::Run;
 
 /// No operation takes longer to arrive.
 pub(crate) const LONGEST_DELAY: Duration = Duration::from_secs(4);
 
 type Answer<T> = BoxFuture<'static, Result<T>>;
+
+/// What an operation writes.
+#[derive(Default)]
+struct Writes {
+    actors: Vec<usize>,
+    /// The messages that it takes from their queues.
+    removed: Vec<MessageId>,
+}
 
 #[derive(Clone)]
 pub(crate) struct Gate {
@@ -52,6 +60,7 @@ impl Gate {
         let (fault, _) = self.trouble.lock().unwrap().filter(|(_, end)| Instant::now() < *end)?;
         let hits = match fault {
             Fault::StoreAway => true,
+            Fault::ReadOnlyStore => writes,
             Fault::LateWrite => writes && !one_in(3),
             _ => fastrand::bool(),
         };
@@ -61,7 +70,7 @@ impl Gate {
     /// Sends an operation when the future is first polled.
     fn send<T: Send + 'static>(
         &self,
-        writes: bool,
+        writes: Writes,
         operation: impl FnOnce(&Database, Origin) -> T + Send + 'static,
     ) -> Answer<T> {
         let this = self.clone();
@@ -70,7 +79,8 @@ impl Gate {
                 return std::future::pending().await;
             }
             let (answer, answered) = oneshot::channel();
-            tokio::spawn(this.clone().carry(this.run.now(), this.next_fault(writes), operation, answer));
+            let fault = this.next_fault(!writes.actors.is_empty());
+            tokio::spawn(this.clone().carry(this.run.now(), writes, fault, operation, answer));
             match answered.await {
                 Ok(result) if !this.is_closed() => result,
                 _ => std::future::pending().await,
@@ -81,23 +91,40 @@ impl Gate {
     async fn carry<T>(
         self,
         sent: usize,
+        writes: Writes,
         fault: Option<Fault>,
         operation: impl FnOnce(&Database, Origin) -> T,
         answer: oneshot::Sender<Result<T>>,
     ) {
         let travel = || sleep(up_to(self.run.plan().latency));
-        let delay = || sleep(up_to(pick(&[millis(100), millis(1_000), LONGEST_DELAY])));
+        let troubled = |delay| {
+            self.run.report(Event::Troubled { silo: self.silo, written: writes.actors.clone(), delay });
+        };
+        let delay = || {
+            let delay = up_to(pick(&[millis(100), millis(1_000), LONGEST_DELAY]));
+            troubled(delay);
+            sleep(delay)
+        };
         let failure =
             |delivered| Error::new(ErrorKind::StorageUnavailable, "simulated").with_delivered(delivered);
         let apply = |is_late| operation(&self.database, Origin { silo: self.silo, sent, is_late });
         if let Some(fault) = fault {
             self.run.count(fault);
-            self.run.report(Event::Troubled { silo: self.silo });
+            troubled(Duration::ZERO);
         }
         travel().await;
         match fault {
-            Some(Fault::StoreAway) => {
-                return drop(answer.send(Err(failure(pick(&[Delivered::No, Delivered::Unknown])))));
+            Some(Fault::StoreAway | Fault::ReadOnlyStore) => {
+                let mail = self.run.ask(|model| model.ledger().mail.clone());
+                for queued in mail.iter().filter(|queued| writes.removed.contains(&queued.id)) {
+                    self.run.report(Event::SaveFailed { letter: queued.letter });
+                }
+                let is_certain = fault == Some(Fault::ReadOnlyStore) || fastrand::bool();
+                return drop(answer.send(Err(failure(if is_certain {
+                    Delivered::No
+                } else {
+                    Delivered::Unknown
+                }))));
             }
             Some(Fault::LateWrite) => {
                 drop(answer.send(Err(failure(Delivered::Unknown))));
@@ -113,7 +140,7 @@ impl Gate {
             _ => travel().await,
         }
         if fault.is_some() {
-            self.run.report(Event::Troubled { silo: self.silo });
+            troubled(Duration::ZERO);
         }
         drop(answer.send(if fault == Some(Fault::LostAnswer) {
             Err(failure(Delivered::Unknown))
@@ -126,7 +153,7 @@ impl Gate {
         &self,
         read: impl FnOnce(&Database) -> Answer<T> + Send + 'static,
     ) -> Answer<T> {
-        self.send(false, |database, _| at_once(read(database)))
+        self.send(Writes::default(), |database, _| at_once(read(database)))
     }
 
     fn write(
@@ -134,7 +161,7 @@ impl Gate {
         actor: ActorKey,
         write: impl FnOnce(&Database) -> Answer<bool> + Send + 'static,
     ) -> Answer<bool> {
-        self.send(true, move |database, origin| {
+        self.send(Writes { actors: vec![number(&actor)], removed: Vec::new() }, move |database, origin| {
             let is_stored = at_once(write(database));
             database.decided(&actor, origin, is_stored);
             is_stored
@@ -187,7 +214,12 @@ impl CommitStore for Gate {
         if size > 1 {
             self.run.count(Situation::Batch);
         }
-        let results = self.send(true, move |database, origin| {
+        let removed = batch.iter().flat_map(|commit| &commit.rows).filter_map(|row| match row {
+            RowChange::Remove { id, .. } => Some(*id),
+            _ => None,
+        });
+        let actors = batch.iter().map(|commit| number(&commit.actor)).collect();
+        let results = self.send(Writes { actors, removed: removed.collect() }, move |database, origin| {
             batch.into_iter().map(|commit| database.commit(commit, expires, origin)).collect()
         });
         Box::pin(async move { results.await.unwrap_or_else(|error| vec![Err(error); size]) })
@@ -239,7 +271,8 @@ impl QueueStore for Gate {
 
     fn due_messages(&self, actor: ActorKey, now: SystemTime, size: PageSize) -> Answer<DueMessages> {
         // Small pages, so that they end within the few messages of a run.
-        let size = pick(&[size, PageSize { queues: 2, each: 2, ..size }]);
+        let small = PageSize { queues: 2, each: 2, ..size };
+        let size = if self.run.plan().has(Feature::Flood) { small } else { pick(&[size, small]) };
         self.ask(move |database| database.memory().due_messages(actor, now, size))
     }
 

@@ -1,18 +1,17 @@
 //! The part of the reference model that follows messages, jobs and keys.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use quark_actors::storage::queues::Queue;
+use quark_actors::storage::queues::{MessageId, Queue};
 use quark_actors::{Delivered, Error};
 
-use crate::event::{Cause, Event, Moment, TurnId};
+use crate::event::{Cause, Event, Moment, SiloId, TurnId, Write};
 
 /// The moment of [`Event::Posted`].
 pub(crate) type LetterId = Moment;
 /// The moment of [`Event::NewKey`].
 pub(crate) type KeyId = Moment;
-/// The moment of [`Event::JobBegan`].
-pub(crate) type RunId = Moment;
 
 /// All stored messages, each queue in its order.
 pub(crate) type Mail = Vec<Queued>;
@@ -22,6 +21,24 @@ pub(crate) struct Queued {
     pub(crate) actor: usize,
     pub(crate) queue: Queue,
     pub(crate) letter: LetterId,
+    pub(crate) id: MessageId,
+    /// The store has no attempt and no pause for it.
+    pub(crate) is_untried: bool,
+}
+
+impl Queued {
+    pub(crate) fn shares_queue_with(&self, other: &Self) -> bool {
+        (self.actor, &self.queue) == (other.actor, &other.queue)
+    }
+}
+
+/// The write after which a letter waits no more.
+#[derive(Debug)]
+pub(crate) struct Departure {
+    pub(crate) moment: Moment,
+    pub(crate) time: Duration,
+    pub(crate) silo: SiloId,
+    pub(crate) is_late: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,13 +52,20 @@ pub(crate) enum Author {
 pub(crate) struct Letter {
     pub(crate) author: Author,
     pub(crate) to: usize,
-    pub(crate) was_queued: bool,
+    pub(crate) is_job: bool,
+    pub(crate) queued: Option<Moment>,
+    /// The write that has made it the first of a queue.
+    pub(crate) first_since: Option<Moment>,
+    pub(crate) departure: Option<Departure>,
     /// Its sender outside was told that it is not stored.
     pub(crate) is_denied: bool,
     pub(crate) turns: Vec<TurnId>,
-    pub(crate) runs: usize,
-    /// A run of this job has returned, or refused it.
-    pub(crate) has_ended: bool,
+}
+
+impl Letter {
+    pub(crate) fn was_queued(&self) -> bool {
+        self.queued.is_some()
+    }
 }
 
 pub(crate) struct Key {
@@ -76,17 +100,36 @@ impl Ledger {
         self.letters.get_mut(&id).expect("it was posted")
     }
 
-    pub(crate) fn apply(&mut self, now: Moment, event: &Event) {
+    fn write(&mut self, now: Moment, time: Duration, write: &Write) {
+        let waited: Vec<_> = self.waiting().map(|queued| queued.letter).collect();
+        self.mail.clone_from(&write.mail);
+        for (index, queued) in write.mail.iter().enumerate() {
+            let letter = self.letter(queued.letter);
+            letter.queued.get_or_insert(now);
+            if index == 0 || !write.mail[index - 1].shares_queue_with(queued) {
+                letter.first_since.get_or_insert(now);
+            }
+        }
+        for letter in waited {
+            if self.waiting().all(|queued| queued.letter != letter) {
+                let departure = Departure { moment: now, time, silo: write.silo, is_late: write.is_late };
+                self.letter(letter).departure = Some(departure);
+            }
+        }
+    }
+
+    pub(crate) fn apply(&mut self, now: Moment, time: Duration, event: &Event) {
         match *event {
-            Event::Posted { author, to } => {
+            Event::Posted { author, to, is_job } => {
                 let letter = Letter {
                     author,
                     to,
-                    was_queued: false,
+                    is_job,
+                    queued: None,
+                    first_since: None,
+                    departure: None,
                     is_denied: false,
                     turns: Vec::new(),
-                    runs: 0,
-                    has_ended: false,
                 };
                 self.letters.insert(now, letter);
             }
@@ -94,8 +137,6 @@ impl Ledger {
                 self.letter(letter).is_denied = is_certain(error);
             }
             Event::Began { cause: Cause::Message(letter), .. } => self.letter(letter).turns.push(now),
-            Event::JobBegan { letter } => self.letter(letter).runs += 1,
-            Event::JobEnded { letter } => self.letter(letter).has_ended = true,
             Event::Refused { turn } => drop(self.refusals.insert(turn)),
             Event::NewKey { is_made } => {
                 self.keys.insert(now, Key { is_made, answer: None, is_denied: false });
@@ -107,10 +148,7 @@ impl Ledger {
                     Err(error) => key.is_denied |= key.is_made && is_certain(error),
                 }
             }
-            Event::Written(ref write) => {
-                self.mail.clone_from(&write.mail);
-                write.mail.iter().for_each(|queued| self.letter(queued.letter).was_queued = true);
-            }
+            Event::Written(ref write) => self.write(now, time, write),
             _ => {}
         }
     }

@@ -19,9 +19,11 @@ mod process;
 mod program;
 mod rules;
 mod run;
+mod runs;
 mod shelves;
 mod state;
 mod tally;
+mod threads;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -59,6 +61,9 @@ async fn live(plan: Plan, is_traced: bool) -> Outcome {
     let mut cluster = Cluster::start(run.clone()).await;
     let (mut next_fault, end) = (Instant::now(), Instant::now() + FAULTS);
     let mut followers = Vec::new();
+    if run.plan().has(Feature::Flood) {
+        tokio::spawn(calls::flood(run.clone(), cluster.client().clone()));
+    }
     while Instant::now() < end {
         if run.plan().has(Feature::Follower) && followers.len() < 6 && one_in(4) {
             followers.push(Follower::begin(&run, cluster.client()));
@@ -86,6 +91,7 @@ async fn live(plan: Plan, is_traced: bool) -> Outcome {
     for follower in followers {
         follower.check_that_it_has_all().await;
     }
+    calls::close(&run, cluster.client(), 0).await;
     cluster.stop_all().await;
     run.report(Event::Finished);
     run.outcome()
@@ -125,6 +131,7 @@ fn one_seed(seed: u64) {
         println!("seed {seed}: {plan:?}");
     }
     actor::OVERLAPS_SAVES.set(plan.has(Feature::OverlapSaves));
+    actor::RETRY_POLICY.set(plan.retry_policy());
     state::draw_tokens(plan.has(Feature::Token));
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();

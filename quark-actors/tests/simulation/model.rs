@@ -1,6 +1,7 @@
 //! The reference model: what the events so far say about silos, turns and the store. It judges nothing; the rules do.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use quark_actors::{Delivered, EndReason, Error, OnFailure};
 
@@ -9,6 +10,7 @@ use crate::event::{
 };
 use crate::ledger::Ledger;
 use crate::plan::{Feature, Plan, Storage};
+use crate::runs::{Runs, Upset};
 use crate::shelves::Shelves;
 use crate::state::{ChangeId, Contents, State};
 
@@ -17,7 +19,10 @@ pub(crate) struct Model {
     defers: bool,
     overlaps: bool,
     on_failure: OnFailure,
-    /// An actor can become idle in the pause after its failures, when no hook reports that.
+    attempts: Option<u32>,
+    first_pause: Duration,
+    /// An actor can become idle in the pause after its failures, when no hook reports that. ACTORS.md: "Timers do not keep an
+    /// actor from being idle".
     has_idle_ends: bool,
     silos: BTreeMap<SiloId, Silo>,
     actors: Vec<Actor>,
@@ -26,6 +31,9 @@ pub(crate) struct Model {
     changes: BTreeMap<ChangeId, Change>,
     offers: BTreeMap<OfferId, Offer>,
     ledger: Ledger,
+    runs: Runs,
+    /// The simulated time of the present event.
+    time: Duration,
     is_split: bool,
     has_unnoticed_split: bool,
     /// A fault has occurred, or for a moment no silo has served.
@@ -36,6 +44,8 @@ pub(crate) struct Model {
 #[derive(Default)]
 pub(crate) struct Silo {
     pub(crate) is_leaving: bool,
+    /// No other silo served when it began to leave.
+    pub(crate) was_last: bool,
     pub(crate) is_gone: bool,
     /// It ended without the time to store everything.
     pub(crate) has_crashed: bool,
@@ -63,9 +73,12 @@ pub(crate) struct Actor {
     /// The tokens that replies have shown.
     pub(crate) tokens: BTreeSet<u64>,
     /// Only the weaker promises hold: the store was set back, or took a write that only a mark could have kept out.
+    /// CONCEPTS.md has the condition "a store that keeps what it has confirmed".
     pub(crate) is_weakened: bool,
     /// A write that its silo had settled as not stored has landed in a store that was set back.
     pub(crate) has_revived_write: bool,
+    /// It gets only the call that deletes it.
+    pub(crate) is_closing: bool,
     was_set_back: bool,
     /// A successful turn has set the timer, and only failures have ended the actor since.
     has_timer: bool,
@@ -91,6 +104,7 @@ pub(crate) struct Call {
     pub(crate) is_for_turn: bool,
     /// `None` for the client.
     from: Option<SiloId>,
+    pub(crate) made: Duration,
     pub(crate) has_run: bool,
     pub(crate) turn: Option<TurnId>,
     pub(crate) is_undelivered: bool,
@@ -131,6 +145,8 @@ pub(crate) struct Offer {
     /// It need not be stored before its confirmation.
     pub(crate) is_deferred: bool,
     pub(crate) verdict: Verdict,
+    /// When the program got the verdict; 0 before that.
+    pub(crate) told: Moment,
 }
 
 /// What the program was told about an offer.
@@ -158,6 +174,8 @@ impl Model {
             defers: plan.save_every.is_some(),
             overlaps: plan.has(Feature::OverlapSaves),
             on_failure: plan.on_failure,
+            attempts: plan.attempts,
+            first_pause: plan.first_pause(),
             has_idle_ends: plan.has(Feature::IdleEnd),
             silos: BTreeMap::new(),
             actors: (0..plan.actors).map(|_| Actor::default()).collect(),
@@ -166,6 +184,8 @@ impl Model {
             changes: BTreeMap::new(),
             offers: BTreeMap::new(),
             ledger: Ledger::default(),
+            runs: Runs::default(),
+            time: Duration::ZERO,
             is_split: false,
             has_unnoticed_split: false,
             is_disturbed: false,
@@ -223,7 +243,8 @@ impl Model {
         self.actors[actor].objects.iter().any(|id| self.turn(*id).has_ended && !has_succeeded(*id))
     }
 
-    /// Returns the actors whose timer must tick again.
+    /// Returns the actors whose timer must tick again. ACTORS.md: "After a failure, an actor with timers starts again by itself,
+    /// except with `on_failure="stop"`."
     pub(crate) fn awaited_timers(&self) -> impl Iterator<Item = usize> {
         let is_promised = self.is_undisturbed() && self.on_failure != OnFailure::Stop && !self.has_idle_ends;
         (0..self.actors.len()).filter(move |actor| is_promised && self.actors[*actor].has_timer)
@@ -260,8 +281,33 @@ impl Model {
         self.has_unnoticed_split
     }
 
-    pub(crate) fn gone_silos(&self) -> usize {
-        self.silos.values().filter(|silo| silo.is_gone).count()
+    pub(crate) fn crashed_silos(&self) -> usize {
+        self.silos.values().filter(|silo| silo.has_crashed).count()
+    }
+
+    pub(crate) fn has_leaving_silo(&self) -> bool {
+        self.silos.values().any(|silo| silo.is_leaving && !silo.is_gone)
+    }
+
+    /// Returns the number of failures after which a message or a job is given up.
+    pub(crate) fn attempts(&self) -> Option<usize> {
+        self.attempts.map(|attempts| attempts as usize)
+    }
+
+    pub(crate) fn first_pause(&self) -> Duration {
+        self.first_pause
+    }
+
+    pub(crate) fn time(&self) -> Duration {
+        self.time
+    }
+
+    pub(crate) fn set_time(&mut self, time: Duration) {
+        self.time = time;
+    }
+
+    pub(crate) fn runs(&self) -> &Runs {
+        &self.runs
     }
 
     pub(crate) fn ledger(&self) -> &Ledger {
@@ -341,9 +387,11 @@ impl Model {
 
     pub(crate) fn apply(&mut self, now: Moment, event: &Event) {
         if let Some((id, verdict)) = self.verdict(event).map(|(offer, verdict)| (offer.id, verdict)) {
-            known(&mut self.offers, id).verdict = verdict;
+            let offer = known(&mut self.offers, id);
+            (offer.verdict, offer.told) = (verdict, now);
         }
-        self.ledger.apply(now, event);
+        self.ledger.apply(now, self.time, event);
+        self.runs.apply(now, self.time, event, |silo| !self.silos[&silo].is_gone);
         self.is_disturbed |= matches!(
             event,
             Event::Gone { is_clean: false, .. }
@@ -357,8 +405,9 @@ impl Model {
                 self.silos.insert(now, Silo::default());
             }
             Event::Leaves { silo } => {
+                let is_last = self.silos.iter().all(|(id, it)| id == silo || it.is_leaving || it.is_gone);
                 let silo = known(&mut self.silos, *silo);
-                silo.is_leaving = true;
+                (silo.is_leaving, silo.was_last) = (true, is_last);
                 silo.may_have_lost_actors |= !self.is_calm;
                 self.is_disturbed |= self.silos.values().all(|silo| silo.is_leaving);
             }
@@ -370,7 +419,12 @@ impl Model {
                 self.is_split = true;
                 self.has_unnoticed_split |= is_unnoticed;
             }
-            Event::Troubled { silo } => known(&mut self.silos, *silo).troubled = now,
+            Event::Troubled { silo, .. } => known(&mut self.silos, *silo).troubled = now,
+            // Without a fault, a conflict is Quark's own doing, and excuses nothing.
+            Event::TurnedDown { actor } if self.is_disturbed || self.runs.has_unsure_clocks() => {
+                self.runs.upset(Upset::Conflict(*actor), self.time)
+            }
+            Event::Closing { actor } => self.actors[*actor].is_closing = true,
             Event::SetBack { actor, to } => {
                 let actor = &mut self.actors[*actor];
                 let lost = std::mem::replace(&mut actor.stored, to.clone()).state;
@@ -379,7 +433,7 @@ impl Model {
             }
             Event::Calm => self.is_calm = true,
             &Event::Called { actor, from, is_for_turn } => {
-                self.calls.insert(now, Call { actor, is_for_turn, from, ..Call::default() });
+                self.calls.insert(now, Call { actor, is_for_turn, from, made: self.time, ..Call::default() });
             }
             Event::Replied { call, result } => {
                 let call = known(&mut self.calls, *call);
@@ -469,9 +523,12 @@ impl Model {
         let has_timer = &mut self.actors[turn.actor].has_timer;
         *has_timer |= turn.sets_timer && kind == OfferKind::Success && !is_last_hook;
         *has_timer &= kind != OfferKind::Deletion;
+        if kind == OfferKind::Deletion {
+            self.runs.upset(Upset::Deletion(turn.actor), self.time);
+        }
         turn.offers.push(id);
         self.actors[turn.actor].offers.push(id);
-        self.offers.insert(id, Offer { id, turn: turn_id, state, kind, is_deferred, verdict });
+        self.offers.insert(id, Offer { id, turn: turn_id, state, kind, is_deferred, verdict, told: 0 });
     }
 
     fn write(&mut self, now: Moment, write: &Write) {

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quark_actors::OnFailure;
+use quark_actors::messages::Retry;
 
 macro_rules! listed {
     ($(#[$doc:meta])* $name:ident { $($(#[$about:meta])* $case:ident,)* }) => {
@@ -61,6 +62,13 @@ listed! {
         Trim,
         Map,
         Follower,
+        /// A policy with few attempts and short pauses.
+        RetryPolicy,
+        RetryLater,
+        /// More messages that fail slowly than one read of the store returns.
+        Flood,
+        /// A job that ignores its cancellation.
+        Thread,
     }
 }
 
@@ -79,6 +87,8 @@ listed! {
         Stranger,
         SlowStore,
         StoreAway,
+        /// The store answers reads, and refuses writes.
+        ReadOnlyStore,
         LostAnswer,
         /// A write that is applied after its error.
         LateWrite,
@@ -126,6 +136,9 @@ listed! {
         SharedCommitOfOneSender,
         /// A turn fails because the commit of an earlier one has.
         FailedDependent,
+        /// An actor is deleted while its reminder is due, and by a call that is repeated.
+        Closing,
+        CancelledThread,
     }
 }
 
@@ -146,6 +159,8 @@ pub(crate) struct Plan {
     pub(crate) save_every: Option<Duration>,
     pub(crate) idle: Duration,
     pub(crate) on_failure: OnFailure,
+    /// Those of the retry policy.
+    pub(crate) attempts: Option<u32>,
     pub(crate) actors: usize,
     /// The longest pause between two calls.
     pub(crate) pause: Duration,
@@ -163,12 +178,14 @@ impl Plan {
             _ => Storage::Commits { batches_at_once: pick(&[None, Some(1), Some(2)]) },
         };
         let mut features: BTreeSet<_> = Feature::ALL.iter().copied().filter(|_| fastrand::bool()).collect();
+        // CONCEPTS.md promises reminders if "the actor has a store".
         if storage == Storage::None {
             use Feature::{CancelledReminder, QuietReminder, Reminder, RepeatingReminder, SaveEvery};
             for needs_store in [SaveEvery, Reminder, RepeatingReminder, CancelledReminder, QuietReminder] {
                 features.remove(&needs_store);
             }
         }
+        // STATE.md: "A type cannot also have `save_every`."
         if storage == Storage::None || features.contains(&Feature::SaveEvery) {
             features.remove(&Feature::OverlapSaves);
         }
@@ -186,6 +203,8 @@ impl Plan {
                 Trim,
                 Map,
                 Follower,
+                Flood,
+                Thread,
             ]
         };
         let odds = |fault| match fault {
@@ -195,19 +214,27 @@ impl Plan {
             _ => 3,
         };
         let faults: Vec<_> = Fault::ALL.iter().copied().filter(|fault| one_in(odds(*fault))).collect();
-        // The simulated store is set back for one record, without its queues and items.
+        // MESSAGES.md: "Without a store, or with one of your own, `enqueue` and keys are `INVALID_ARGUMENT`", and "Messages and
+        // keys are as safe as their store." The simulated store is set back for one record, without its queues and items.
         if !matches!(storage, Storage::Commits { .. }) || faults.contains(&Fault::SetBack) {
             features.retain(|feature| !operations.contains(feature));
         }
-        // A key that Quark has made ends soon after its call's deadline, on the store's clock.
+        // MESSAGES.md: a key that Quark makes is kept "a little beyond the call's deadline. So a turn that ends more than 30 s
+        // after the deadline is not stored". That is measured on the store's clock.
         if faults.contains(&Fault::ClockJump) {
             features.remove(&Feature::MadeKey);
+        }
+        let on_failure = pick(&[OnFailure::Resume, OnFailure::Resume, OnFailure::Restart, OnFailure::Stop]);
+        // A flood leaves an actor little time for all else. With restarts, their pauses would outlast the run.
+        if on_failure != OnFailure::Resume || !one_in(3) {
+            features.remove(&Feature::Flood);
         }
         Self {
             storage,
             save_every: features.contains(&Feature::SaveEvery).then(|| millis(pick(&[5, 100, 1_000]))),
             idle: millis(if features.contains(&Feature::IdleEnd) { pick(&[30, 300]) } else { 600_000 }),
-            on_failure: pick(&[OnFailure::Resume, OnFailure::Resume, OnFailure::Restart, OnFailure::Stop]),
+            on_failure,
+            attempts: features.contains(&Feature::RetryPolicy).then(|| pick(&[1, 2, 3, 8])),
             actors: fastrand::usize(1..=4),
             pause: millis(pick(&[40, 100, 200])),
             latency: millis(pick(&[1, 5, 20])),
@@ -218,6 +245,22 @@ impl Plan {
 
     pub(crate) fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
+    }
+
+    /// Returns the first and the longest pause before a repetition.
+    fn pauses_of_policy(&self) -> Option<(Duration, Duration)> {
+        self.attempts.map(|_| (millis(200), millis(500)))
+    }
+
+    pub(crate) fn first_pause(&self) -> Duration {
+        self.pauses_of_policy().map_or(millis(1_000), |(first, _)| first)
+    }
+
+    pub(crate) fn retry_policy(&self) -> Retry {
+        let Some((attempts, (first, longest))) = self.attempts.zip(self.pauses_of_policy()) else {
+            return Retry::new();
+        };
+        Retry::new().attempts(attempts).pauses(first, longest)
     }
 
     pub(crate) fn next_fault(&self) -> Fault {

@@ -57,8 +57,9 @@ impl Run {
     pub(crate) fn report(&self, event: Event) -> Moment {
         let Inner { model, outcome, now: next, .. } = &mut *self.inner();
         let now = std::mem::replace(next, *next + 1);
+        model.set_time(self.began.elapsed());
         if self.is_traced {
-            println!("{now:>5} {:>8.3} {event:?}", self.began.elapsed().as_secs_f64());
+            println!("{now:>5} {:>8.3} {event:?}", model.time().as_secs_f64());
         }
         for (name, rule) in RULES {
             if let Some(problem) = rule(model, &event) {

@@ -186,7 +186,12 @@ impl Follower {
                         .into_iter()
                         .find(|(_, it)| it.entry(position) == Some(change))
                         .map(|(life, _)| life);
-                    let may_skip = life.is_none() && start == Start::Last(3) && Some(position) > next;
+                    // COLLECTIONS.md: with `last`, it begins "with up to 50 entries that exist". So its first ones may be gone.
+                    let is_gone = |(_, it): &(_, Shelves)| Some(it.start) > next || Some(it.end()) <= next;
+                    let may_skip = life.is_none()
+                        && start == Start::Last(3)
+                        && Some(position) > next
+                        && history().iter().any(is_gone);
                     if found.is_none()
                         || life.is_some() && life != found
                         || next != Some(position) && !may_skip

@@ -6,7 +6,10 @@
 //! bank credit CALL NUMBER AMOUNT      NUMBER is that of the debit in the payer's account, from 1
 //! bank differs ACTOR TEXT…            its log, its map or its follower does not have what its state has, or the state is damaged
 //! bank followed COUNT                 a follower has got all entries of its log
+//! bank ran METHOD CALL FROM TO END    a run of a method for this call; END is `done`, or `cut` by an error or a cancellation
 //! ```
+
+use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub(crate) struct Books {
@@ -14,6 +17,15 @@ pub(crate) struct Books {
     /// Actors and texts.
     pub(crate) differences: Vec<(String, String)>,
     pub(crate) followed: usize,
+    /// By `METHOD CALL`.
+    pub(crate) runs: BTreeMap<String, Vec<MethodRun>>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct MethodRun {
+    pub(crate) began: u64,
+    pub(crate) ended: u64,
+    pub(crate) is_done: bool,
 }
 
 pub(crate) struct Account {
@@ -53,6 +65,14 @@ impl Books {
             }
             ["differs", id, ref text @ ..] => self.differences.push((id.to_owned(), text.join(" "))),
             ["followed", count] => self.followed += count.parse::<usize>().ok()?,
+            ["ran", method, call, began, ended, ending @ ("done" | "cut")] => {
+                let run = MethodRun {
+                    began: began.parse().ok()?,
+                    ended: ended.parse().ok()?,
+                    is_done: ending == "done",
+                };
+                self.runs.entry(format!("{method} {call}")).or_default().push(run);
+            }
             _ => return None,
         }
         Some(())

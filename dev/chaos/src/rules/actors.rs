@@ -8,7 +8,7 @@ use super::{Broken, Interference, Rule};
 use crate::ledger::{Begin, CallId, Delivered, End, Ledger, Name, State};
 
 /// How long after an unplanned fault two silos may still run the same actor, in milliseconds.
-const RECOVERY: u64 = 20_000;
+pub(super) const RECOVERY: u64 = 20_000;
 /// How long an actor with `save_every` may take to store a change without a fault, on a loaded machine, in milliseconds.
 const SAVED_WITHIN: u64 = 3_000;
 

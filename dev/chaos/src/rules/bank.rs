@@ -2,9 +2,12 @@
 //!
 //! Every keyed call must be answered. There are two excuses: its caller was killed, or had been told to leave before the call ended.
 //! Such a transfer may have taken effect or not, but only as a whole, and only once.
+//!
+//! A method runs again only if it has failed or was cancelled, or around a fault other than a leave. Only then may it run beside itself.
 
 use std::collections::{HashMap, HashSet};
 
+use super::actors::RECOVERY;
 use super::{Broken, Interference, Rule};
 use crate::bank::books::{Books, Debit};
 use crate::bank::{OPENING_BALANCE, REFUSED};
@@ -19,6 +22,9 @@ pub(crate) struct Audit {
     killed: usize,
     leaving: usize,
     failed: usize,
+    runs: usize,
+    /// The runs that follow a complete or unfinished one, around a fault.
+    excused_runs: usize,
     /// The longest time to an answer, in milliseconds.
     longest: u64,
 }
@@ -32,6 +38,7 @@ pub(crate) fn check(ledger: &Ledger, interference: &Interference) -> Audit {
     let debits = audit.check_debits(ledger);
     audit.check_credits(&ledger.books, &debits);
     audit.check_calls(ledger, interference, &debits);
+    audit.check_runs(&ledger.books, interference);
     for (actor, difference) in &ledger.books.differences {
         audit.broke(Rule::CollectionsDiffer, actor, difference.clone());
     }
@@ -53,6 +60,7 @@ impl Audit {
             format!("excused: {killed} of killed callers, {leaving} of leaving callers"),
             format!("{debits} debits, {credits} credits, {} queues left", ledger.queues.len()),
             format!("the sum of {} accounts: {opening} before, {closing} after", books.accounts.len()),
+            format!("{} runs of methods, {} of them repeated around a fault", self.runs, self.excused_runs),
             format!("followers have got {} entries of logs", books.followed),
         ]
     }
@@ -157,6 +165,30 @@ impl Audit {
         }
     }
 
+    fn check_runs(&mut self, books: &Books, interference: &Interference) {
+        for (what, runs) in &books.runs {
+            let mut runs = runs.clone();
+            runs.sort_by_key(|run| (run.began, run.ended));
+            self.runs += runs.len();
+            for (first, second) in runs.iter().zip(&runs[1..]) {
+                let rule = match first.is_done {
+                    _ if second.began < first.ended => Rule::RanBesideItself,
+                    true => Rule::RanTwice,
+                    false => continue,
+                };
+                if interference.is_disturbed(second.began, second.began - first.began + RECOVERY) {
+                    self.excused_runs += 1;
+                } else {
+                    self.broke(
+                        rule,
+                        what,
+                        format!("from {} to {}, and from {}", first.began, first.ended, second.began),
+                    );
+                }
+            }
+        }
+    }
+
     fn check_answer(&mut self, call: &str, reply: &str, debited: Option<usize>) {
         let rule = match (reply, debited) {
             (REFUSED, None) => return,
@@ -230,6 +262,22 @@ mod tests {
     #[test]
     fn messages_that_are_left_in_the_store_are_found() {
         assert_eq!(broken(&format!("{SOUND}queue a1 aside 1")), [Rule::MessagesLeft]);
+    }
+
+    #[test]
+    fn a_method_runs_again_only_after_it_was_cut_or_around_a_fault() {
+        let two = |first| {
+            format!(
+                "{SOUND}bank ran confirm c:1:a0:1 30000 {first}\nbank ran confirm c:1:a0:1 31000 31500 done"
+            )
+        };
+        assert_eq!(broken(&two("30500 cut")), []);
+        assert_eq!(broken(&two("30500 done")), [Rule::RanTwice]);
+        assert_eq!(broken(&two("31200 cut")), [Rule::RanBesideItself]);
+        let fault = |from, until| Interference { unplanned: vec![(from, until)], ..Interference::default() };
+        assert_eq!(audit(&two("30500 done"), &fault(30_600, 30_700)).0, []);
+        assert_eq!(audit(&two("30500 done"), &fault(0, 100)).0, [Rule::RanTwice]);
+        assert_eq!(audit(&two("30500 done"), &fault(31_100, 32_000)).0, [Rule::RanTwice]);
     }
 
     #[test]

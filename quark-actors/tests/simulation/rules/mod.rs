@@ -5,6 +5,7 @@ mod progress;
 mod records;
 mod reminders;
 mod replies;
+mod runs;
 mod turns;
 
 use crate::event::Event;
@@ -39,9 +40,28 @@ pub(crate) const RULES: &[(&str, Rule)] = &[
     ("a message is stored with its turn, once", operations::sent_with_their_turn),
     ("a message or job leaves its queue when it takes effect, and only then", operations::take_effect_once),
     ("the messages of one sender keep their order", operations::keep_their_order),
+    ("a message runs after those ahead of it", operations::run_in_their_order),
     (
-        "a message runs after those ahead of it, and without faults not after its end",
-        operations::run_only_when_due,
+        "a message is given up only for a refusal, its attempts or five crashes",
+        operations::given_up_for_a_reason,
+    ),
+    ("cancel_jobs() in a call leaves no job in any queue", operations::cancelled_jobs_are_gone),
+    (
+        "delete() leaves no message that the actor has sent to itself",
+        operations::own_letters_end_with_the_actor,
+    ),
+    ("without a crash or a failure, nothing runs twice", runs::once_without_an_excuse),
+    ("nothing runs after it has left its queue", runs::not_after_its_queue),
+    ("a job that has ended does not begin again", runs::an_ended_job_stays_ended),
+    ("an actor runs one job at a time", runs::one_job_at_a_time),
+    ("no job begins after its cancellation was answered", runs::no_job_after_its_cancellation),
+    ("a job waits for what its sender has sent before", runs::jobs_wait_for_earlier_letters),
+    ("a repetition waits for its pause", runs::pauses_are_kept),
+    ("a message or job does not run beyond its attempts", runs::no_attempt_beyond_the_last),
+    ("repetitions let a new message have its turn", runs::retries_let_new_messages_pass),
+    (
+        "a repeated key or an old reminder does not start a deleted actor",
+        runs::nothing_old_starts_a_deleted_actor,
     ),
     ("only the run that holds a job stores its turns", operations::only_the_holder_of_a_job_stores),
     ("every message and job is handled in the end", operations::all_are_handled),

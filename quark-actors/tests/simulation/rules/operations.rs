@@ -6,8 +6,9 @@ use quark_actors::storage::queues::Queue;
 use crate::event::{Cause, Effect, Event, OfferKind, TurnId, Write};
 use crate::ledger::{Author, LetterId, Queued, is_certain};
 use crate::model::{Model, Verdict};
+use crate::runs::{Ending, Work};
 
-/// The number of crashes after which a message is set aside.
+/// MESSAGES.md: a message is given up if it "was running in five crashes of its silo in a row".
 const CRASHES: usize = 5;
 
 /// Returns the effects of the entries that a write adds to the state.
@@ -19,6 +20,21 @@ fn new_effects<'a>(model: &'a Model, write: &'a Write) -> impl Iterator<Item = &
 
 fn has(mail: &[Queued], letter: LetterId) -> bool {
     mail.iter().any(|queued| queued.letter == letter)
+}
+
+fn waits(mail: &[Queued], letter: LetterId) -> bool {
+    mail.iter().any(|queued| queued.letter == letter && queued.queue != Queue::ASIDE)
+}
+
+/// Returns true if the write sets a letter aside, or sends its `on_error`.
+fn gives_up(model: &Model, write: &Write, id: LetterId) -> bool {
+    let instead = model.ledger().letters.range(id..).find(|(_, other)| other.author == Author::InsteadOf(id));
+    !waits(&write.mail, id) && has(&write.mail, instead.map_or(id, |(instead, _)| *instead))
+}
+
+fn is_own(model: &Model, queued: &Queued) -> bool {
+    let author = model.ledger().letters[&queued.letter].author;
+    matches!(author, Author::Turn(turn) if model.turn(turn).actor == queued.actor)
 }
 
 fn has_offered(model: &Model, turn: TurnId, kind: OfferKind) -> bool {
@@ -49,7 +65,7 @@ fn cancels_jobs(model: &Model, write: &Write) -> bool {
 pub(super) fn sent_with_their_turn(model: &Model, event: &Event) -> Option<String> {
     let ledger = model.ledger();
     if let Event::Enqueued { letter, result } = event {
-        let is_queued = ledger.letters[letter].was_queued;
+        let is_queued = ledger.letters[letter].was_queued();
         return result
             .as_ref()
             .map_or_else(|error| is_queued && is_certain(error), |()| !is_queued)
@@ -62,7 +78,7 @@ pub(super) fn sent_with_their_turn(model: &Model, event: &Event) -> Option<Strin
             .range(offer.turn..offer.id)
             .filter(|(_, it)| it.author == Author::Turn(offer.turn));
         return own
-            .find(|(_, it)| it.to != turn.actor && !it.was_queued)
+            .find(|(_, it)| it.to != turn.actor && !it.was_queued())
             .map(|(id, _)| format!("letter {id} is missing"));
     }
     let Event::Written(write) = event else { return None };
@@ -76,7 +92,7 @@ pub(super) fn sent_with_their_turn(model: &Model, event: &Event) -> Option<Strin
             }
             Author::InsteadOf(first) => has(&ledger.mail, first) && !has(&write.mail, first),
         };
-        let is_right = has(&ledger.mail, *id) || !letter.was_queued && is_wanted();
+        let is_right = has(&ledger.mail, *id) || !letter.was_queued() && is_wanted();
         if !is_right || has(&write.mail[..index], *id) || *actor != letter.to {
             return Some(format!("letter {id} is there twice, again, or without its cause"));
         }
@@ -90,10 +106,7 @@ pub(super) fn sent_with_their_turn(model: &Model, event: &Event) -> Option<Strin
 
 pub(super) fn take_effect_once(model: &Model, event: &Event) -> Option<String> {
     let Event::Written(write) = event else { return None };
-    let (ledger, stored) = (model.ledger(), &model.actor(write.actor).stored);
-    let waits = |mail: &[Queued], letter| {
-        mail.iter().any(|queued| queued.letter == letter && queued.queue != Queue::ASIDE)
-    };
+    let ledger = model.ledger();
     let ended_by = |effect: &Effect| match *effect {
         Effect::Handles { letter } | Effect::JobTurn { letter, is_last: true, .. } => Some(letter),
         _ => None,
@@ -106,59 +119,111 @@ pub(super) fn take_effect_once(model: &Model, event: &Event) -> Option<String> {
     }
     let lost = ledger.waiting().filter(|queued| !waits(&write.mail, queued.letter)).find(|queued| {
         let (id, letter) = (queued.letter, &ledger.letters[&queued.letter]);
-        let has_seen_all = |turn: &TurnId| {
-            stored.state.as_ref().is_none_or(|state| model.turn(*turn).began_with.extends(state))
-        };
-        let instead = ledger.letters.iter().find(|(_, other)| other.author == Author::InsteadOf(id));
-        if has(&write.mail, instead.map_or(id, |(instead, _)| *instead)) {
-            let is_refused =
-                letter.turns.iter().any(|turn| ledger.refusals.contains(turn) && has_seen_all(turn));
-            let may_have_crashed = model.has_strangers() || model.gone_silos() >= CRASHES;
-            return !(is_refused || letter.has_ended || may_have_crashed);
+        if gives_up(model, write, id) {
+            return false;
         }
-        let is_own = matches!(letter.author, Author::Turn(turn) if model.turn(turn).actor == queued.actor);
         let leaves_no_entry = |turn: &TurnId| {
             let is_quiet =
                 model.turn(*turn).changes.is_empty() && has_offered(model, *turn, OfferKind::Success);
             is_quiet || write.after.state.is_none() && has_offered(model, *turn, OfferKind::Deletion)
         };
-        let is_job = queued.queue == Queue::JOBS;
-        let is_done = ended.contains(&id) || letter.turns.iter().any(leaves_no_entry) || letter.has_ended;
-        let is_dropped = may_delete(model, write) && (is_own || is_job && letter.runs > 0)
-            || is_job && cancels_jobs(model, write);
+        let mut runs = model.runs().of(Work::Job(id));
+        let has_returned = runs.clone().any(|run| run.ending == Some(Ending::Returned));
+        let is_done = ended.contains(&id) || letter.turns.iter().any(leaves_no_entry) || has_returned;
+        // MESSAGES.md, of jobs: "A turn that deletes the actor is the last one, too."
+        let is_dropped = may_delete(model, write) && (is_own(model, queued) || runs.next().is_some())
+            || letter.is_job && cancels_jobs(model, write);
         queued.actor != write.actor || !(is_done || is_dropped) || has(&write.mail, id)
     })?;
     Some(format!("{lost:?} is gone"))
 }
 
+pub(super) fn given_up_for_a_reason(model: &Model, event: &Event) -> Option<String> {
+    let Event::Written(write) = event else { return None };
+    let (ledger, stored) = (model.ledger(), &model.actor(write.actor).stored);
+    let has_seen_all =
+        |turn: &TurnId| stored.state.as_ref().is_none_or(|state| model.turn(*turn).began_with.extends(state));
+    // A silo cannot tell the runs of a stranger from those that a crash has ended.
+    let may_have_crashed = model.has_strangers() || model.crashed_silos() >= CRASHES;
+    let wronged = ledger.waiting().filter(|queued| gives_up(model, write, queued.letter)).find(|queued| {
+        let (id, letter) = (queued.letter, &ledger.letters[&queued.letter]);
+        let is_refused = letter.turns.iter().any(|turn| ledger.refusals.contains(turn) && has_seen_all(turn))
+            || model.runs().count(Work::Job(id), &[Ending::Refused]) > 0;
+        let work = if letter.is_job { Work::Job(id) } else { Work::Message(id) };
+        let failures = model.runs().count(work, &[Ending::Failed, Ending::Interrupted]);
+        !is_refused && model.attempts().is_none_or(|attempts| failures < attempts) && !may_have_crashed
+    })?;
+    Some(format!("{wronged:?} is given up"))
+}
+
+pub(super) fn cancelled_jobs_are_gone(model: &Model, event: &Event) -> Option<String> {
+    let Event::Written(write) = event else { return None };
+    let is_new = |change: &&usize| !model.actor(write.actor).ever_stored.contains(change);
+    let changes = write.after.entries().iter().filter(is_new).map(|change| model.change(*change));
+    // A job that is stored while the call is under way may count as sent after it.
+    let made = changes.filter(|change| change.effect == Effect::CancelsJobs).filter_map(|change| {
+        let turn = model.turn(change.turn);
+        match turn.cause {
+            Cause::Call(call) if !model.call(call).is_for_turn => Some(call),
+            Cause::Keyed => turn.changes.iter().find_map(|id| match model.change(*id).effect {
+                Effect::Keyed { key } => Some(key),
+                _ => None,
+            }),
+            _ => None,
+        }
+    });
+    let made = made.max()?;
+    let kept = model.ledger().waiting().find(|queued| {
+        let letter = &model.ledger().letters[&queued.letter];
+        queued.actor == write.actor
+            && letter.is_job
+            && letter.queued < Some(made)
+            && waits(&write.mail, queued.letter)
+    })?;
+    Some(format!("{kept:?} is still there"))
+}
+
+pub(super) fn own_letters_end_with_the_actor(model: &Model, event: &Event) -> Option<String> {
+    let Event::Written(write) = event else { return None };
+    if write.after.state.is_some() || model.actor(write.actor).stored.state.is_none() {
+        return None;
+    }
+    let mut own = model.ledger().mail.iter().filter(|it| it.actor == write.actor && is_own(model, it));
+    own.find(|queued| has(&write.mail, queued.letter)).map(|kept| format!("{kept:?} is still there"))
+}
+
 pub(super) fn keep_their_order(model: &Model, event: &Event) -> Option<String> {
     let Event::Written(write) = event else { return None };
     let is_ordered = |queued: &Queued| queued.queue.sender().is_some();
-    let is_same_queue = |one: &Queued, other: &Queued| (one.actor, &one.queue) == (other.actor, &other.queue);
     if let Some(pair) = write
         .mail
         .windows(2)
-        .find(|two| is_ordered(&two[0]) && is_same_queue(&two[0], &two[1]) && two[0].letter > two[1].letter)
+        .find(|two| is_ordered(&two[0]) && two[0].shares_queue_with(&two[1]) && two[0].letter > two[1].letter)
     {
         return Some(format!("{pair:?}"));
     }
-    let mut pairs =
-        model.ledger().mail.windows(2).filter(|two| is_ordered(&two[0]) && is_same_queue(&two[0], &two[1]));
-    let overtaken = pairs.find(|two| write.mail.contains(&two[0]) && !write.mail.contains(&two[1]))?;
+    // `cancel_jobs()` takes jobs from any place.
+    let is_cancelled = |queued: &Queued| {
+        model.ledger().letters[&queued.letter].is_job
+            && !has(&write.mail, queued.letter)
+            && cancels_jobs(model, write)
+    };
+    let stays =
+        |old: &Queued| write.mail.iter().any(|new| new.letter == old.letter && new.queue == old.queue);
+    let before: Vec<_> =
+        model.ledger().mail.iter().filter(|it| is_ordered(it) && !is_cancelled(it)).collect();
+    let overtaken =
+        before.windows(2).find(|two| two[0].shares_queue_with(two[1]) && stays(two[0]) && !stays(two[1]))?;
     Some(format!("{overtaken:?}"))
 }
 
-pub(super) fn run_only_when_due(model: &Model, event: &Event) -> Option<String> {
+pub(super) fn run_in_their_order(model: &Model, event: &Event) -> Option<String> {
     let Event::Began { cause: Cause::Message(letter), .. } = event else { return None };
     let ledger = model.ledger();
-    let Some(own) = ledger.waiting().find(|queued| queued.letter == *letter) else {
-        return (model.is_undisturbed() && model.gone_silos() == 0).then(|| "it has left its queue".into());
-    };
+    let own = ledger.waiting().find(|queued| queued.letter == *letter)?;
     let mut ahead = ledger.waiting().take_while(|queued| queued.letter != *letter);
-    let untried = ahead.find(|other| {
-        (other.actor, &other.queue) == (own.actor, &own.queue)
-            && ledger.letters[&other.letter].turns.is_empty()
-    })?;
+    let untried =
+        ahead.find(|other| other.shares_queue_with(own) && ledger.letters[&other.letter].turns.is_empty())?;
     Some(format!("{untried:?} is ahead of it"))
 }
 
@@ -217,6 +282,7 @@ pub(super) fn keys_take_effect_once(model: &Model, event: &Event) -> Option<Stri
 
 pub(super) fn keyed_calls_outlast_faults(model: &Model, event: &Event) -> Option<String> {
     let Event::Answered { result: Err(error), is_patient: true, .. } = event else { return None };
-    let is_own = error.kind() == ErrorKind::HandlerFailed || error.message().starts_with("save()");
-    (!is_own && !model.has_strangers()).then(|| "it has failed".into())
+    // MESSAGES.md: "Failures are not remembered", and "`save()` is an error in it".
+    let is_its_own = error.kind() == ErrorKind::HandlerFailed || error.message().starts_with("save()");
+    (!is_its_own && !model.has_strangers()).then(|| "it has failed".into())
 }
