@@ -217,6 +217,7 @@ impl Journal {
         let mut running = self.start(Work::Reminder { set_by, due: call.due }, state);
         let mut turn = self.begin(state, Cause::Reminder { set_by });
         if !call.reminder.starts_with(QUIET) {
+            running.maybe_dawdle().await;
             turn.follow(self.improvise(program::turn, Situation::ReminderCall)).await?;
             running.maybe_fail()?;
             // Last, because what a `save()` stores may be done again.
@@ -332,6 +333,13 @@ struct Running<'a> {
 }
 
 impl Running<'_> {
+    async fn maybe_dawdle(&self) {
+        if self.run.plan().has(Feature::SlowTurn) && !self.run.is_winding_down() && one_in(4) {
+            self.run.count(Feature::SlowTurn);
+            sleep(up_to(millis(400))).await;
+        }
+    }
+
     /// Sometimes asks for a later attempt, or fails so that the attempts are used up.
     fn maybe_fail(&mut self) -> Result<()> {
         if self.run.is_winding_down() || matches!(self.work, Work::Keyed(_)) {
@@ -412,6 +420,7 @@ impl RunningTurn<'_> {
             if is_calm { vec![Step::Now(Action::Add)] } else { program::turn(self.run.plan()) }
         });
         let is_read = steps.is_empty();
+        running.maybe_dawdle().await;
         self.follow(steps).await.inspect_err(|error| {
             if !matches!(
                 error.kind(),

@@ -45,6 +45,8 @@ listed! {
         Refusal,
         Panic,
         TurnTimeout,
+        /// A message, a reminder or a call with a key takes long enough to be under way at a move.
+        SlowTurn,
         NestedCall,
         Upgrade,
         /// A change that undoes an upgrade's effect on the bytes.
@@ -172,12 +174,18 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn choose() -> Self {
+        // Most faults excuse a second run. So some seeds have much stored work, and little but planned moves.
+        let counts_runs = one_in(4);
         let storage = match fastrand::u8(..10) {
-            0 => Storage::None,
-            1..4 => Storage::ReleasedTraits,
+            0 if !counts_runs => Storage::None,
+            1..4 if !counts_runs => Storage::ReleasedTraits,
             _ => Storage::Commits { batches_at_once: pick(&[None, Some(1), Some(2)]) },
         };
         let mut features: BTreeSet<_> = Feature::ALL.iter().copied().filter(|_| fastrand::bool()).collect();
+        if counts_runs {
+            use Feature::{GivenKey, Job, Message, MessageFromOutside, Reminder, SlowTurn};
+            features.extend([Message, MessageFromOutside, Job, GivenKey, Reminder, SlowTurn]);
+        }
         // CONCEPTS.md promises reminders if "the actor has a store".
         if storage == Storage::None {
             use Feature::{CancelledReminder, QuietReminder, Reminder, RepeatingReminder, SaveEvery};
@@ -213,7 +221,12 @@ impl Plan {
             Fault::HastyStop | Fault::ClockJump => 6,
             _ => 3,
         };
-        let faults: Vec<_> = Fault::ALL.iter().copied().filter(|fault| one_in(odds(*fault))).collect();
+        let occurs = |fault: &Fault| match fault {
+            Fault::Join | Fault::Stop if counts_runs => true,
+            Fault::Crash | Fault::ReadOnlyStore => one_in(odds(*fault)),
+            _ => !counts_runs && one_in(odds(*fault)),
+        };
+        let faults: Vec<_> = Fault::ALL.iter().copied().filter(occurs).collect();
         // MESSAGES.md: "Without a store, or with one of your own, `enqueue` and keys are `INVALID_ARGUMENT`", and "Messages and
         // keys are as safe as their store." The simulated store is set back for one record, without its queues and items.
         if !matches!(storage, Storage::Commits { .. }) || faults.contains(&Fault::SetBack) {
@@ -226,7 +239,7 @@ impl Plan {
         }
         let on_failure = pick(&[OnFailure::Resume, OnFailure::Resume, OnFailure::Restart, OnFailure::Stop]);
         // A flood leaves an actor little time for all else. With restarts, their pauses would outlast the run.
-        if on_failure != OnFailure::Resume || !one_in(3) {
+        if on_failure != OnFailure::Resume || fastrand::bool() {
             features.remove(&Feature::Flood);
         }
         Self {

@@ -141,7 +141,7 @@ fn change(plan: &Plan) -> Action {
         6 if plan.has(Feature::Timer) => Action::CancelTimer,
         7..12 if plan.has(Feature::Message) => send(false),
         12 | 13 if plan.has(Feature::Job) => send(true),
-        14 if plan.has(Feature::CancelledJobs) && one_in(3) => Action::CancelJobs,
+        14 if plan.has(Feature::CancelledJobs) => Action::CancelJobs,
         15..21 if plan.has(Feature::Log) => Action::Append { entries: pick(&[1, 1, 1, 2, 20]) },
         21 if plan.has(Feature::Trim) => Action::Trim { keep: fastrand::u64(..4) },
         22..26 if plan.has(Feature::Map) => Action::Put { key: fastrand::u8(..6) },
