@@ -1,5 +1,6 @@
 //! Module boundaries: which modules may use which dependency, and in which direction modules import each other.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 /// Finds the source files below a folder.
@@ -72,22 +73,26 @@ const LAYERS: &[&[&str]] = &[
 const ACTOR_LAYERS: &[&[&str]] = &[
     &["messages", "collections"],
     &["rust_actors"],
+    &["actor_type"],
     &["host"],
+    &["schedule", "interleave", "inspect", "key_reader"],
     &["directory", "simulated_network"],
-    &["handover", "delivery", "following"],
+    &["handover", "following"],
     &["actor"],
+    &["operation"],
+    &["type_context"],
     &["persist", "turn_changes", "settings"],
     &["options"],
     &["rows"],
-    &["schedule", "letter", "operation", "sets", "shelves"],
+    &["reminder", "letter", "sets", "shelves"],
     &["storage", "typed_calls", "refusal", "retry"],
     &["clock", "codec"],
 ];
 
-/// Returns the modules that this code imports from.
-fn modules_used(code: &str) -> Vec<&str> {
+/// Returns the modules that this code imports from below a path such as `crate::`.
+fn modules_used<'a>(code: &'a str, below: &str) -> Vec<&'a str> {
     let mut used = Vec::new();
-    for path in code.match_indices("crate::").map(|(at, found)| &code[at + found.len()..]) {
+    for path in code.match_indices(below).map(|(at, found)| &code[at + found.len()..]) {
         let is_name = |c: char| c.is_ascii_lowercase() || c == '_';
         match path.strip_prefix('{') {
             // `use crate::{a, b::{c, d}};`
@@ -125,22 +130,67 @@ fn check_imports(root: &Path, layers: &[&[&str]]) -> usize {
     for file in files {
         let name = file.strip_prefix(root).unwrap().to_string_lossy().into_owned();
         let module = name.split(['/', '.']).next().unwrap();
-        // `lib.rs` re-exports everything; tests, the simulation and fuzz targets may combine any modules.
-        let is_test = ["fuzzing", "simulation", "tests", "suite"].iter().any(|part| name.contains(part));
-        if name == "lib.rs" || is_test {
-            continue;
-        }
+        let Some(code) = product_code(&file, &name) else { continue };
         let own = layer(module).unwrap_or_else(|| panic!("{name} is in no layer"));
-        let text = std::fs::read_to_string(&file).unwrap();
-        let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
-        let code: Vec<_> = text.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
-        for used in modules_used(&code.join("\n")).into_iter().filter(|used| *used != module) {
+        for used in modules_used(&code, "crate::").into_iter().filter(|used| *used != module) {
             let below = layer(used).unwrap_or_else(|| panic!("{name} uses {used}, which is in no layer"));
             assert!(own < below, "{name} uses {used}, which is not in a lower layer");
             checked += 1;
         }
     }
     checked
+}
+
+/// Returns a file without comments and tests; `None` for one that may combine any modules.
+fn product_code(file: &Path, name: &str) -> Option<String> {
+    let is_test = ["fuzzing", "simulation", "tests", "suite"].iter().any(|part| name.contains(part));
+    if name == "lib.rs" || is_test {
+        return None;
+    }
+    let text = std::fs::read_to_string(file).unwrap();
+    let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+    Some(text.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n"))
+}
+
+/// The files of one module in `quark-actors` that import each other, because their types hold each other.
+const CIRCLES: &[(&str, &[&str])] = &[
+    ("host", &["lending", "preludes", "runner", "task"]),
+    ("rust_actors", &["actor_trait", "async_turns", "commit_and_rollback", "interleaved_methods"]),
+    ("storage/redis", &["items", "script"]),
+];
+
+#[test]
+fn the_files_of_a_module_import_each_other_only_where_that_is_listed() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../quark-actors/src");
+    let mut files = Vec::new();
+    sources(&root, &mut files);
+    // The folder, the importing file, and the imported one.
+    let mut imports = BTreeSet::new();
+    for file in files {
+        let name = file.strip_prefix(&root).unwrap().to_string_lossy().into_owned();
+        let Some(code) = product_code(&file, &name) else { continue };
+        let Some((folder, own)) = name.trim_end_matches(".rs").trim_end_matches("/mod").rsplit_once('/')
+        else {
+            continue;
+        };
+        let absolute = format!("crate::{}::", folder.replace('/', "::"));
+        let used = [modules_used(&code, "super::"), modules_used(&code, &absolute)].concat();
+        imports.extend(used.into_iter().map(|used| [folder, own, used].map(str::to_owned)));
+    }
+    assert!(imports.len() > 200);
+    let mut unseen: Vec<_> = imports.iter().cloned().collect();
+    while let Some([folder, from, via]) = unseen.pop() {
+        let onward = imports.iter().filter(|[other, next, _]| *other == folder && *next == via);
+        let found: Vec<_> = onward.map(|[.., to]| [folder.clone(), from.clone(), to.clone()]).collect();
+        unseen.extend(found.into_iter().filter(|import| imports.insert(import.clone())));
+    }
+    let in_circles: BTreeSet<_> = imports
+        .iter()
+        .filter(|[_, from, to]| from == to)
+        .map(|[folder, file, _]| (&**folder, &**file))
+        .collect();
+    let listed = CIRCLES.iter().flat_map(|(folder, files)| files.iter().map(|file| (*folder, *file)));
+    assert_eq!(in_circles, listed.collect());
 }
 
 /// Returns the concatenated text of all Rust and Python files below a folder.

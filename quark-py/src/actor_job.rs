@@ -335,6 +335,12 @@ impl Job {
         self.fail_with(py, Failure { error, changed, is_refusal: refusal })
     }
 
+    /// The time by which actors go, in seconds since 1970; `None` once the step has ended.
+    #[getter]
+    fn store_time(&self) -> Option<f64> {
+        self.with(|job| job.now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_secs_f64())
+    }
+
     /// Says what follows when the step now fails: `never`, `crash`, or the seconds until the next attempt.
     fn advise(&self, advice: &Bound<'_, PyAny>) -> PyResult<()> {
         let advice = match advice.extract::<String>().as_deref() {

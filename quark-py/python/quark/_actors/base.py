@@ -9,9 +9,10 @@ from typing import List, Optional, Sequence, Tuple, Type, Union, overload
 
 from .. import _quark
 from .._runtime.errors import InvalidArgumentError
+from .._runtime.owner import running
 from .._runtime.process import Done
 from .._runtime.types import Seconds
-from .interleaving import Turn, running, view_of
+from .interleaving import Turn, view_of
 
 if TYPE_CHECKING:
     from typing import Literal

@@ -7,12 +7,13 @@ from typing import TYPE_CHECKING, Any, Awaitable, Callable, Coroutine, Dict, Gen
 from typing import Optional, Tuple, TypeVar, Union, overload
 
 from .._runtime.errors import ConflictError, InvalidArgumentError, StorageUnavailableError
+from .._runtime.owner import running
 from .._runtime.process import has_running_loop
 from .._values.annotations import resolved, substituted, type_arguments
 from .._values.messages import name_of, shortened
 from .encoding import Values, cached
 from .following import Entries, count
-from .interleaving import View, running, view_of
+from .interleaving import View, view_of
 from .refusals import own
 
 if TYPE_CHECKING:

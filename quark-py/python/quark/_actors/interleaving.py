@@ -1,10 +1,10 @@
 """Interleaved methods and jobs: their copy of the state, and the turns that they take to change it."""
 
-import contextvars
 from typing import TYPE_CHECKING, Any, Callable, Dict, Optional, Tuple, TypeVar
 
 from .._runtime import requests
 from .._runtime.errors import ActivationFailedError, InvalidArgumentError, NotRunningError, QuarkError
+from .._runtime.owner import running
 from .._runtime.process import has_running_loop
 from .refusals import own
 
@@ -17,8 +17,6 @@ if TYPE_CHECKING:
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
-#: The owner of the running code: the job of a turn, or the `View` of an interleaved method.
-running: "contextvars.ContextVar[Any]" = contextvars.ContextVar("quark_actor_run", default=None)
 #: The value of `_quark_turn` while the actor has no turn.
 NO_TURN: Any = object()
 #: The number of values of maps in which an interleaved method's changes are noticed. It may read any number.
@@ -62,6 +60,10 @@ class View:
         self._encoded: Optional[bytes] = None
         #: The latest values of maps that were read, by identity: map, converter, value and its bytes.
         self._values: "Optional[Dict[int, Tuple[str, Values, Any, Optional[bytes]]]]" = None
+
+    @property
+    def store_time(self) -> Optional[float]:
+        return self.job.store_time
 
     def state(self) -> Any:
         stored = self.job.state

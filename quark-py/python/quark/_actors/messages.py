@@ -5,12 +5,13 @@ import inspect
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, ContextManager, Mapping, NamedTuple, Optional, Sequence
 
 from .._runtime.errors import InvalidArgumentError
+from .._runtime.owner import running
 from .._runtime.process import Done, is_async
 from .._runtime.requests import current
 from .._values.messages import shortened
 from .encoding import Method, own_method
 from .functions import functions_of
-from .interleaving import View, running
+from .interleaving import View
 from .proxies import Target, target_of
 from .refusals import ArgumentsError
 

@@ -9,12 +9,13 @@ from typing import TYPE_CHECKING, Any, Awaitable, Callable, Iterator, Mapping, O
 
 from .. import _quark
 from .._actors.encoding import Method, State, own_method, shortened, turn_method
-from .._actors.interleaving import NO_TURN, Turn, View, running
+from .._actors.interleaving import NO_TURN, Turn, View
 from .._actors.messages import enqueue_in_turn
 from .._actors.refusals import ArgumentsError, failure, is_own, own
 from .._actors.retries import Retry, RetryLater, is_final, sole_member
 from .._runtime import logging, requests
 from .._runtime.errors import InvalidArgumentError, QuarkError, StorageUnavailableError
+from .._runtime.owner import running
 from .._runtime.parts import send_all, send_all_blocking
 from .._runtime.process import Done, has_running_loop
 from .._runtime.requests import current
@@ -69,6 +70,8 @@ class Job(Protocol):
         refusal: bool = False,
         code: Optional[int] = None,
     ) -> "Optional[Job]": ...
+    @property
+    def store_time(self) -> Optional[float]: ...
     def advise(self, advice: Union[str, float]) -> None:
         """Says what follows when the step now fails: ``never``, ``crash``, or the seconds until the next attempt."""
     def reject(self, message: str) -> "Optional[Job]": ...

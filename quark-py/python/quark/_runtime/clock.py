@@ -5,11 +5,17 @@ from datetime import datetime, timezone
 from typing import Optional
 
 from .. import _quark
+from .owner import running
 
 #: The name of the :class:`quark.testing.Cluster` to which the running code belongs. Each has a clock of its own.
 cluster: "contextvars.ContextVar[Optional[str]]" = contextvars.ContextVar("quark_cluster", default=None)
 
 
 def now() -> datetime:
-    """Returns the current time, in UTC. In a :class:`quark.testing.Cluster`, :meth:`~quark.testing.Cluster.advance` moves it."""
-    return datetime.fromtimestamp(_quark.now(cluster.get()), timezone.utc)
+    """Returns the current time, in UTC. In a :class:`quark.testing.Cluster`, :meth:`~quark.testing.Cluster.advance` moves it.
+
+    In the methods of an actor it is the time of the store, by which reminders and messages become due.
+    """
+    owner = running.get()
+    stored = None if owner is None else owner.store_time
+    return datetime.fromtimestamp(_quark.now(cluster.get()) if stored is None else stored, timezone.utc)
