@@ -101,7 +101,8 @@ impl Ledger {
     }
 
     fn write(&mut self, now: Moment, time: Duration, write: &Write) {
-        let waited: Vec<_> = self.waiting().map(|queued| queued.letter).collect();
+        let waiting = |this: &Self| this.waiting().map(|queued| queued.letter).collect::<BTreeSet<_>>();
+        let waited = waiting(self);
         self.mail.clone_from(&write.mail);
         for (index, queued) in write.mail.iter().enumerate() {
             let letter = self.letter(queued.letter);
@@ -110,11 +111,9 @@ impl Ledger {
                 letter.first_since.get_or_insert(now);
             }
         }
-        for letter in waited {
-            if self.waiting().all(|queued| queued.letter != letter) {
-                let departure = Departure { moment: now, time, silo: write.silo, is_late: write.is_late };
-                self.letter(letter).departure = Some(departure);
-            }
+        for letter in waited.difference(&waiting(self)) {
+            let departure = Departure { moment: now, time, silo: write.silo, is_late: write.is_late };
+            self.letter(*letter).departure = Some(departure);
         }
     }
 

@@ -28,8 +28,9 @@ fn waits(mail: &[Queued], letter: LetterId) -> bool {
 
 /// Returns true if the write sets a letter aside, or sends its `on_error`.
 fn gives_up(model: &Model, write: &Write, id: LetterId) -> bool {
-    let instead = model.ledger().letters.range(id..).find(|(_, other)| other.author == Author::InsteadOf(id));
-    !waits(&write.mail, id) && has(&write.mail, instead.map_or(id, |(instead, _)| *instead))
+    let mut later = model.ledger().letters.range(id..);
+    let mut instead = || later.find(|(_, other)| other.author == Author::InsteadOf(id)).map(|(id, _)| *id);
+    !waits(&write.mail, id) && has(&write.mail, instead().unwrap_or(id))
 }
 
 fn is_own(model: &Model, queued: &Queued) -> bool {
