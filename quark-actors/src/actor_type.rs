@@ -101,7 +101,7 @@ impl<H: Host> ActorType<H> {
             following::STATES => {
                 return match context.options().store.clone() {
                     Some(store) => {
-                        context.spawn(following::list_states(request, store, context.max_payload()))
+                        context.spawn(following::list_states(request, store, context.max_payload()));
                     }
                     None => request.refuse(needs_store("lists of states")),
                 };
@@ -161,7 +161,7 @@ impl<H: Host> Handler for ActorType<H> {
         let (id, is_interleaved) = (request.envelope().actor_id.clone(), context.runs_beside(method));
         let claim = matches!(purpose, Purpose::RemoteTurn).then(|| wire::claim_of(&request));
         self.0.tell(&id, |actor, cx| {
-            match claim.map_or(Ok(()), |claim| actor.check_life(cx, claim.origin)) {
+            match claim.map_or(Ok(()), |claim| actor.check_generation(cx, claim.origin)) {
                 _ if !context.is_serving() => cx.give_back(vec![Entry::Request(request, purpose)]),
                 Err(error) => cx.refuse(vec![Entry::Request(request, purpose)], |_| error),
                 Ok(()) => actor.accept(cx, host::queued(request), purpose, is_interleaved),

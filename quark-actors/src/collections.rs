@@ -46,11 +46,11 @@ pub use self::log::{Entries, Log};
 pub use self::map::{KeyRange, Map};
 pub use self::states::{States, states};
 pub use self::values::Upgrade;
+pub use crate::collection_rows::log_begins;
 pub use crate::following::Start;
 use crate::host::Door;
 use crate::rust_actors::interleaved_methods::Beside;
 use crate::rust_actors::turn::Turn;
-pub use crate::shelves::log_begins;
 
 /// What can read the collections of its actor: a [`Turn`] or a [`Beside`].
 pub trait Reader {

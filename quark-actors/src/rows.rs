@@ -6,8 +6,8 @@ use std::time::SystemTime;
 use prost::Message as _;
 use quark_core::{Error, ErrorKind, Result, Text};
 
+use crate::collection_rows::ItemChanges;
 use crate::letter::{Body, OutgoingMessage};
-use crate::shelves::ItemChanges;
 use crate::storage::ActorKey;
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::queues::{MessageId, Queue, StoredMessage};

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use quark_core::{Error, MAX_TIMEOUT, Result, Text};
 
+use crate::collection_rows::{Edits, Index};
 use crate::reminder::{ReminderOp, Schedule};
 use crate::rows::Rows;
-use crate::shelves::{Edits, Index};
 
 /// The settings of a timer. A [`Duration`] converts to a timer with that interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -84,7 +84,7 @@ const ACTOR_LAYERS: &[&[&str]] = &[
     &["persist", "turn_changes", "settings"],
     &["options"],
     &["rows"],
-    &["reminder", "letter", "sets", "shelves"],
+    &["reminder", "letter", "sets", "collection_rows"],
     &["storage", "typed_calls", "refusal", "retry"],
     &["clock", "codec"],
 ];

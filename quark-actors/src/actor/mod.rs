@@ -44,12 +44,12 @@ use self::survivors::Survivors;
 use self::task::{RunningTask, Verdict};
 use self::timers::Timers;
 pub(crate) use self::view::{Agenda, Description};
+use crate::collection_rows::{Index, ItemChanges};
 use crate::operation::{OperationKind, Purpose};
 use crate::options::OnFailure;
 use crate::persist::{self, Change, Finding, NewState, Pipeline, RecordWriter, StoredState, WriterTask};
 use crate::reminder::RunningReminder;
 use crate::rows::Rows;
-use crate::shelves::{Index, ItemChanges};
 use crate::storage::Reminder;
 use crate::storage::commit::{Found, Outcome};
 use crate::turn_changes::{Then, Timer, TurnChanges};
@@ -202,7 +202,7 @@ impl<O: Clone, T> Actor<O, T> {
 
     /// Adds an interleaved method's request for a turn to the mailbox, or refuses it.
     pub(crate) fn ask_turn(&mut self, cx: &mut Context<'_, O, T>, ticket: Box<Ticket<T>>) {
-        match self.check_life(cx, ticket.claim.origin).and_then(|()| self.admit(cx, &ticket.chain)) {
+        match self.check_generation(cx, ticket.claim.origin).and_then(|()| self.admit(cx, &ticket.chain)) {
             Err(error) => cx.refuse(vec![Entry::Ticket(ticket)], |_| error),
             Ok(()) if self.lifecycle.leaves() => cx.give_back(vec![Entry::Ticket(ticket)]),
             Ok(()) => self.lifecycle.push(Entry::Ticket(ticket)),
@@ -237,7 +237,7 @@ impl<O: Clone, T> Actor<O, T> {
 
     /// # Errors
     /// `ACTIVATION_FAILED` if the actor is known to have deleted itself since the object with this number began.
-    pub(crate) fn check_life(&self, cx: &Context<'_, O, T>, origin: u64) -> Result<()> {
+    pub(crate) fn check_generation(&self, cx: &Context<'_, O, T>, origin: u64) -> Result<()> {
         let is_deleted = self.survivors().is_some_and(|survivors| survivors.is_deleted(origin))
             || origin == self.origin && (self.lifecycle.is_deleted() || self.may_be_deleted);
         if is_deleted { Err(deleted_error(cx)) } else { Ok(()) }
@@ -378,7 +378,7 @@ impl<O: Clone, T> Actor<O, T> {
     /// # Errors
     /// `ACTIVATION_FAILED` if the borrower belongs to an earlier life of the actor.
     pub(crate) fn lend(&mut self, cx: &Context<'_, O, T>, number: u64, claim: Claim) -> Result<()> {
-        self.check_life(cx, claim.origin)?;
+        self.check_generation(cx, claim.origin)?;
         // An owner that has taken over after a crash knows nothing of earlier objects.
         if claim.has_state && self.writer.state().is_none() {
             return Err(deleted_error(cx));

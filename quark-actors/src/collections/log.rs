@@ -8,10 +8,10 @@ use serde::de::DeserializeOwned;
 
 use super::Reader;
 use super::values::{Upgrade, Values};
+use crate::collection_rows::Item;
 use crate::following::{Follower, Start};
 use crate::host::Command;
 use crate::rust_actors::turn::Turn;
-use crate::shelves::Item;
 use crate::storage::ActorKey;
 use crate::typed_calls::ActorRef;
 

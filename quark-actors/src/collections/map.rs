@@ -9,9 +9,9 @@ use serde::de::DeserializeOwned;
 
 use super::Reader;
 use super::values::{Upgrade, Values};
+use crate::collection_rows::{Item, MapKey, MapRange};
 use crate::host::Command;
 use crate::rust_actors::turn::Turn;
-use crate::shelves::{Item, MapKey, MapRange};
 
 /// Names a map that each actor of a type has. Keys are strings, integers within `i64`, and tuples of them, of up to 1,024 bytes. The
 /// [module](super) lists the errors.

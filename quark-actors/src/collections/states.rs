@@ -4,9 +4,9 @@ use quark_core::{Caller, Error, Result, Text};
 
 use super::values::{Upgrade, Values};
 use crate::codec::decode_state;
+use crate::collection_rows::Item;
 use crate::following::StateListing;
 use crate::rust_actors::actor_trait::Actor;
-use crate::shelves::Item;
 
 /// Lists the stored states of a type, from any silo or client, without starting the actors. It is no snapshot.
 #[must_use]

@@ -13,7 +13,7 @@ use quark_core::Result;
 
 pub use self::import::{Import, Imported};
 pub use self::line::{Content, Line, Verdict};
-use crate::shelves::{Index, Item, Kind, MapKey, MapRange, Query, Shelf, Wanted};
+use crate::collection_rows::{Collection, Index, Item, Kind, MapKey, MapRange, Query, Wanted};
 use crate::storage::commit::Found;
 use crate::storage::items::PAGE_BYTES;
 use crate::storage::{ActorKey, Committer, Store};
@@ -74,13 +74,13 @@ impl StoredCollections {
     pub async fn list(&self, actor: ActorKey) -> Result<Vec<Listed>> {
         let Found::Record(_, life) = self.0.read(actor.clone()).await? else { return Ok(Vec::new()) };
         let index = Arc::new(Index::of(life)?);
-        let listed = |shelf: &Shelf| Listed {
-            name: shelf.name().to_owned(),
-            positions: (shelf.kind() == Kind::Log).then(|| shelf.positions()),
+        let listed = |collection: &Collection| Listed {
+            name: collection.name().to_owned(),
+            positions: (collection.kind() == Kind::Log).then(|| collection.positions()),
             actor: actor.clone(),
             index: index.clone(),
         };
-        Ok(index.shelves().iter().map(listed).collect())
+        Ok(index.collections().iter().map(listed).collect())
     }
 
     /// Lists those of several actors.
@@ -122,7 +122,8 @@ impl StoredCollections {
     async fn entries_from(&self, actor: &ActorKey, log: &str, start: u64, guess: Index) -> Result<Page<u64>> {
         let query = Query::page(log, Wanted::Entries { start: Some(start), limit: PAGE }, PAGE_BYTES);
         let (index, found) = query.stored(&self.0, actor, guess).await?;
-        let mut next = index.find(log, Kind::Log)?.map_or(start, |shelf| start.max(shelf.positions().start));
+        let mut next =
+            index.find(log, Kind::Log)?.map_or(start, |collection| start.max(collection.positions().start));
         Page::new(found, |_| {
             next += 1;
             Ok(next - 1)

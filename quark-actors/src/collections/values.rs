@@ -6,8 +6,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::codec::encode;
+use crate::collection_rows::Item;
 use crate::host::Pending;
-use crate::shelves::Item;
 use crate::typed_calls::JSON;
 
 /// Converts a value that was stored with another schema, lower or higher. `None` declines.

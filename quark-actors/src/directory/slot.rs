@@ -279,7 +279,7 @@ impl<R: Runner> Aftermath<R> {
                             Begun::Task(task) => next = Some(task),
                             Begun::Elsewhere => {}
                             Begun::Skipped if is_turn => {
-                                rest.push(slot.apply(|actor, cx| actor.skip(cx, number)).1)
+                                rest.push(slot.apply(|actor, cx| actor.skip(cx, number)).1);
                             }
                             Begun::Skipped => {
                                 rest.push(slot.apply(|actor, cx| actor.interleaved_ended(cx, number)).1)

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::window::{Batch, Head, MAX_ENTRIES, Poll, Window};
-use crate::shelves::{Index, ItemChanges, Kind, Query, Wanted, check_name};
+use crate::collection_rows::{Index, ItemChanges, Kind, Query, Wanted, check_name};
 use crate::storage::{ActorKey, Committer};
 
 /// The longest time for which a poll waits.
@@ -42,7 +42,7 @@ struct Tail {
     window: Window,
     trusted_until: Instant,
     next_check: Duration,
-    /// The window is that of a life which has ended.
+    /// The window is that of a generation which has ended.
     is_deleted: bool,
     /// The actor belongs to another silo now.
     is_closed: bool,
@@ -144,7 +144,7 @@ impl Feeds {
     /// Passes on the entries of a commit that is stored.
     pub(crate) fn push(&self, id: &str, changes: &ItemChanges) {
         for feed in self.of(id) {
-            let Ok((head, shelf)) = Head::of(changes.index(), &feed.log)
+            let Ok((head, collection)) = Head::of(changes.index(), &feed.log)
                 .and_then(|head| Ok((head, changes.index().find(&feed.log, Kind::Log)?)))
             else {
                 feed.outdate();
@@ -154,8 +154,10 @@ impl Feeds {
                 let is_new = *tail.window.head() != head;
                 if is_new {
                     tail.window.shrink(0, MAX_BYTES);
-                    tail.window
-                        .extend(head, shelf.into_iter().flat_map(|shelf| changes.appended(shelf)).collect());
+                    tail.window.extend(
+                        head,
+                        collection.into_iter().flat_map(|collection| changes.appended(collection)).collect(),
+                    );
                 }
                 (tail.trusted_until, tail.is_deleted) = (Instant::now() + LAST_CHECK, false);
                 is_new
@@ -261,17 +263,17 @@ impl Tail {
     fn answer(&self, poll: &Poll, bytes: usize, has_waited: bool) -> Option<Batch> {
         if self.is_closed {
             let first = poll.position?;
-            return Some(Batch { life: poll.life, first, stamp: poll.stamp, ..Batch::default() });
+            return Some(Batch { generation: poll.generation, first, stamp: poll.stamp, ..Batch::default() });
         }
-        // A follower that has not seen this life may have come after its end.
-        let is_of_this_life = has_waited || poll.life != 0;
-        if poll.position.is_none() || self.is_deleted && !is_of_this_life {
+        // A follower that has not seen this generation may have come after its end.
+        let is_of_this_generation = has_waited || poll.generation != 0;
+        if poll.position.is_none() || self.is_deleted && !is_of_this_generation {
             return None;
         }
         let batch = self.window.answer(poll, bytes).ok()?.filter(|batch| !batch.is_over)?;
         let is_trusted = Instant::now() < self.trusted_until;
         let is_over = self.is_deleted && batch.entries.is_empty();
-        (is_trusted || is_over && self.window.life() == 0).then_some(Batch { is_over, ..batch })
+        (is_trusted || is_over && self.window.generation() == 0).then_some(Batch { is_over, ..batch })
     }
 
     /// Takes what the store has shown. Returns true if that is news.

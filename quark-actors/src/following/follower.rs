@@ -7,7 +7,7 @@ use quark_core::{Caller, Error, ErrorKind, Result, Text};
 
 use super::window::{Batch, Poll};
 use super::{FOLLOW, ask, decode};
-use crate::shelves::Item;
+use crate::collection_rows::Item;
 use crate::storage::ActorKey;
 
 /// The time after which a follower that reaches no owner says so in the log, and tries on.
@@ -112,9 +112,9 @@ impl Follower {
         let request = self.poll.encode_to_vec().into();
         let batch: Batch = decode(ask(&self.caller, &self.actor, FOLLOW, request, timeout).await?)?;
         let entries = batch.entries.into_iter().map(Item::from_stored).collect::<Result<Vec<_>>>()?;
-        let Poll { life, position, last, stamp, waits, began_at, .. } = &mut self.poll;
+        let Poll { generation, position, last, stamp, waits, began_at, .. } = &mut self.poll;
         *began_at = began_at.or(batch.end);
-        (*life, *position, *waits) = (batch.life, Some(batch.first + entries.len() as u64), true);
+        (*generation, *position, *waits) = (batch.generation, Some(batch.first + entries.len() as u64), true);
         *stamp = entries.last().map(|(_, stamp)| *stamp).or(batch.stamp);
         if !entries.is_empty() {
             *last = 0;

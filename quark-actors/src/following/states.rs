@@ -8,7 +8,7 @@ use prost::Message;
 use quark_core::{Caller, Request, Result, Text};
 
 use super::{STATES, ask, decode};
-use crate::shelves::Item;
+use crate::collection_rows::Item;
 use crate::storage::{ActorKey, Store};
 
 const PAGE: usize = 500;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message;
 use quark_core::Result;
 
-use crate::shelves::{Index, Item, Kind, Shelf, gap};
+use crate::collection_rows::{Collection, Index, Item, Kind, gap};
 
 /// The maximum number of entries in an answer, and in a window.
 pub(super) const MAX_ENTRIES: usize = 1_000;
@@ -16,9 +16,9 @@ pub(super) const MAX_ENTRIES: usize = 1_000;
 pub(super) struct Poll {
     #[prost(string, tag = "1")]
     pub(super) log: String,
-    /// The life whose entries the follower has seen; 0 for none.
+    /// The generation whose entries the follower has seen; 0 for none.
     #[prost(fixed64, tag = "2")]
-    pub(super) life: u64,
+    pub(super) generation: u64,
     /// The next entry; without it, `last` entries before the end.
     #[prost(uint64, optional, tag = "3")]
     pub(super) position: Option<u64>,
@@ -39,7 +39,7 @@ pub(super) struct Poll {
 #[derive(Clone, Message)]
 pub(super) struct Batch {
     #[prost(fixed64, tag = "1")]
-    pub(super) life: u64,
+    pub(super) generation: u64,
     /// The position of the first entry, or of the next if there is none.
     #[prost(uint64, tag = "2")]
     pub(super) first: u64,
@@ -62,16 +62,16 @@ pub(super) struct Batch {
 /// What an index says about a log.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Head {
-    life: u64,
+    generation: u64,
     positions: Range<u64>,
     stamp: Option<u32>,
 }
 
 impl Head {
     pub(super) fn of(index: &Index, log: &str) -> Result<Self> {
-        let shelf = index.find(log, Kind::Log)?;
-        let positions = shelf.map(Shelf::positions).unwrap_or_default();
-        Ok(Self { life: index.life(), positions, stamp: shelf.map(Shelf::last_stamp) })
+        let collection = index.find(log, Kind::Log)?;
+        let positions = collection.map(Collection::positions).unwrap_or_default();
+        Ok(Self { generation: index.generation(), positions, stamp: collection.map(Collection::last_stamp) })
     }
 }
 
@@ -107,8 +107,8 @@ impl Window {
         &self.head
     }
 
-    pub(super) fn life(&self) -> u64 {
-        self.head.life
+    pub(super) fn generation(&self) -> u64 {
+        self.head.generation
     }
 
     pub(super) fn len(&self) -> usize {
@@ -131,7 +131,7 @@ impl Window {
     /// Adds the entries with which a commit has ended the log.
     pub(super) fn extend(&mut self, head: Head, entries: Vec<Bytes>) {
         let first = head.positions.end - entries.len() as u64;
-        if first != self.end() || head.life != self.head.life {
+        if first != self.end() || head.generation != self.head.generation {
             *self = Self { first, ..Self::default() };
         }
         self.head = head;
@@ -153,8 +153,8 @@ impl Window {
     /// # Errors
     /// `INVALID_ARGUMENT` if the log does not go on where the follower is.
     pub(super) fn answer(&self, poll: &Poll, bytes: usize) -> Result<Option<Batch>> {
-        let Head { life, positions, stamp: last_stamp } = &self.head;
-        let mut batch = Batch { life: *life, ..Batch::default() };
+        let Head { generation, positions, stamp: last_stamp } = &self.head;
+        let mut batch = Batch { generation: *generation, ..Batch::default() };
         let Some(mut position) = poll.position else {
             batch.end = Some(positions.end);
             batch.first = positions.end.saturating_sub(poll.last).max(positions.start);
@@ -170,10 +170,14 @@ impl Window {
         };
         let seen = poll.stamp.filter(|_| Some(position) == poll.position);
         let problem = match () {
-            () if poll.life != 0 && *life == 0 => return Ok(Some(Batch { is_over: true, ..batch })),
-            () if poll.life != 0 && poll.life != *life => "the actor was deleted, and has begun again",
+            () if poll.generation != 0 && *generation == 0 => {
+                return Ok(Some(Batch { is_over: true, ..batch }));
+            }
+            () if poll.generation != 0 && poll.generation != *generation => {
+                "the actor was deleted, and has begun again"
+            }
             () if position < positions.start => "the entry was trimmed",
-            () if position > positions.end && poll.life == 0 => "is beyond the end",
+            () if position > positions.end && poll.generation == 0 => "is beyond the end",
             () if position > positions.end || seen.zip(stamp).is_some_and(|(seen, own)| seen != own) => {
                 "the store was set back, and has lost entries before it"
             }

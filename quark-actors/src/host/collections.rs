@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result};
 
 use super::save_target::SaveTarget;
-use crate::shelves::{Edits, Index, Item, Kind, MapKey, MapRange, Query, Shelf, Wanted};
+use crate::collection_rows::{Collection, Edits, Index, Item, Kind, MapKey, MapRange, Query, Wanted};
 
 /// The collections of an actor, for one turn or one interleaved method. A turn reads its own writes, which are stored with it.
 /// An interleaved method reads what is stored.
@@ -61,7 +61,8 @@ impl Collections {
     /// Returns the position of a log's first entry, and that of the next.
     pub fn positions(&self, log: &str) -> Result<Range<u64>> {
         self.target.context().item_store()?;
-        let of = |index: &Index| Ok(index.find(log, Kind::Log)?.map(Shelf::positions).unwrap_or_default());
+        let of =
+            |index: &Index| Ok(index.find(log, Kind::Log)?.map(Collection::positions).unwrap_or_default());
         match &self.sight {
             Sight::Turn(edits) => of(lock(edits).index()),
             Sight::Stored(index) => of(&index()),

@@ -5,9 +5,9 @@ use std::ops::Range;
 use bytes::Bytes;
 use quark_core::{BoxFuture, Error, ErrorKind, Result, host};
 
+use crate::collection_rows::{Item, MapKey, MapRange};
 use crate::letter::Letter;
 use crate::reminder::Schedule;
-use crate::shelves::{Item, MapKey, MapRange};
 use crate::storage::queues::MessageId;
 use crate::turn_changes::{Then, Timer};
 

@@ -24,6 +24,7 @@ pub(crate) use self::lending::save_remote_turn;
 pub(crate) use self::runner::Hosted;
 pub use self::task::{Host, HostTask, HostTask as Job, Turns, Work};
 pub use crate::actor::Failure;
+pub use crate::collection_rows::{Item, KeyPart, MapKey, MapRange, check_name as check_collection_name};
 pub use crate::following::{Follower, Start, StateListing};
 #[doc(hidden)]
 pub use crate::inspect::{Blocker, Insight, Stack};
@@ -33,7 +34,6 @@ pub use crate::refusal::is_refusal;
 pub use crate::schedule::DueCall;
 pub use crate::sets::Sets;
 pub use crate::settings::{SILENCE_TIMEOUT, SettingKind, SettingValue, Settings};
-pub use crate::shelves::{Item, KeyPart, MapKey, MapRange, check_name as check_collection_name};
 pub use crate::simulated_network::SimulatedNetwork;
 use crate::storage::{self, StorageUrl, Store, StoreOptions};
 pub use crate::turn_changes::{Then, TurnChanges};

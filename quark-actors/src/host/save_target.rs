@@ -5,9 +5,9 @@ use std::sync::Arc;
 use quark_core::Result;
 
 use crate::actor::{Answer, Success};
+use crate::collection_rows::{Index, ItemChanges};
 use crate::directory::{ActorOf, Runner, Slot};
 use crate::interleave::{Interleaves, RemoteTurn};
-use crate::shelves::{Index, ItemChanges};
 use crate::storage::ActorKey;
 use crate::type_context::TypeContext;
 

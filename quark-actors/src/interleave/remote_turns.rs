@@ -15,9 +15,9 @@ use tokio::time::Instant;
 use super::run::{InterleavedRun, Interleaves, TurnRequest, gone_error};
 use super::wire::{LEND, SAVE, WireChanges, WireLent, WireWish};
 use crate::actor::{Answer, Cancel, Failure, Success, Ticket};
+use crate::collection_rows::Index;
 use crate::directory::Slot;
 use crate::persist::StoredState;
-use crate::shelves::Index;
 use crate::type_context::{Stage, silo_ended};
 
 /// How long a borrower asks again if no owner could be reached, and the pause between its attempts.

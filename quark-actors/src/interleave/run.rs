@@ -9,10 +9,10 @@ use quark_core::host::RequestScope;
 use quark_core::{Error, ErrorKind, PartSender, Request, Result, Text};
 
 use crate::actor::{Claim, Entry, Ticket};
+use crate::collection_rows::Index;
 use crate::directory::{ActorOf, Object, Runner, Slot};
 use crate::operation::{Delivery, Purpose};
 use crate::persist::StoredState;
-use crate::shelves::Index;
 use crate::turn_changes::TurnChanges;
 use crate::type_context::{Stage, silo_ended};
 

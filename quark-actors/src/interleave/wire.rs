@@ -7,9 +7,9 @@ use prost::Message;
 use quark_core::{Error, ErrorKind, Request, Result};
 
 use crate::actor::{Claim, Failure, Success};
+use crate::collection_rows::{Index, ItemChanges};
 use crate::persist::StoredState;
 use crate::reminder::Schedule;
-use crate::shelves::{Index, ItemChanges};
 use crate::storage::ActorKey;
 use crate::storage::commit::RowChange;
 use crate::storage::queues::{Queue, StoredMessage};

@@ -25,9 +25,9 @@ use quark_core::{Delivered, Error, ErrorKind, Result, Text};
 
 use super::Context;
 use super::tags::OwnTags;
+use crate::collection_rows::Index;
 use crate::reminder::ReminderOp;
 use crate::rows::Rows;
-use crate::shelves::Index;
 use crate::storage::commit::{Found, Head, Outcome, StateChange};
 use crate::storage::{Reminder, Tag};
 
@@ -242,7 +242,7 @@ pub(crate) struct RecordWriter<W> {
     stage: Stage,
     /// The tag that the next commit expects.
     tag: Option<Tag>,
-    /// `tag` is that of a record, not of a mark.
+    /// `tag` is that of a record, not of a tombstone.
     has_record: bool,
     own_tags: OwnTags,
     is_unsaved: bool,
@@ -621,7 +621,7 @@ impl<W> RecordWriter<W> {
         self.sent = None;
         let (tag, state, life) = match found {
             Ok(Found::Nothing) => (None, None, None),
-            Ok(Found::Mark { tag, .. }) => (Some(tag), None, None),
+            Ok(Found::Tombstone { tag, .. }) => (Some(tag), None, None),
             Ok(Found::Record(record, life)) if record.encoding == cx.policy.encoding => {
                 (Some(record.tag), Some(StoredState { data: record.data, schema: record.schema }), life)
             }
@@ -731,7 +731,7 @@ impl<W> RecordWriter<W> {
         }
         let position = |tag: Option<Tag>| self.own_tags.position(tag?);
         let (expected, found) = (position(self.tag), position(head.as_ref().map(|head| head.tag)));
-        // A mark is swept after a while, and some stores keep none.
+        // A tombstone is swept after a while, and some stores keep none.
         let may_be_absent = !self.has_record || self.doubt().is_some_and(|doubt| doubt.deletes);
         let is_set_back = found.is_some() && found < expected;
         let is_lost = is_set_back && self.has_written_rows;

@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn retry_later_keeps_its_advice_in_every_spelling_but_not_for_a_caller() {
         let (actor, pause) = (ActorKey::new("Mailer", "ann"), Duration::from_secs(30));
-        let reminder = Operation::reminder(&actor, "send", std::time::UNIX_EPOCH);
+        let reminder = Operation::reminder(&actor, "send", std::time::UNIX_EPOCH, 0);
         let keyed = Operation::keyed_call(&actor, "send", "17");
         let later = RetryLater::after(pause);
         for (operation, advice) in

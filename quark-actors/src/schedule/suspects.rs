@@ -30,7 +30,7 @@ impl Default for Suspects {
 }
 
 impl Suspects {
-    /// Waits until a reminder with this number of crashes may run. A suspect gets a permit, to keep until its turn has ended.
+    /// Waits until work with this number of crashes may run. A suspect gets a permit, to keep until its turn has ended.
     /// A job lets all other suspects go first: it may outlast its permit, and their crashes would then count against it.
     ///
     /// # Errors
@@ -40,9 +40,7 @@ impl Suspects {
         let further = if is_job { further + MAX_CRASHES } else { further };
         tokio::time::sleep(HEAD_START * further.min(10)).await;
         let permit = tokio::time::timeout(PATIENCE, self.0.clone().acquire_owned()).await;
-        let busy = |_| {
-            Error::new(ErrorKind::Overloaded, "the reminder waits for others that were running in crashes")
-        };
+        let busy = |_| Error::new(ErrorKind::Overloaded, "it waits for others that were running in crashes");
         permit.map(Result::ok).map_err(busy)
     }
 }
@@ -55,9 +53,9 @@ mod tests {
     async fn a_suspect_job_waits_for_a_message_that_was_in_more_crashes() {
         let suspects = Suspects::default();
         let (job, message) =
-            tokio::join!(suspects.admit(SUSPECT_FROM, true), suspects.admit(MAX_CRASHES - 1));
+            tokio::join!(suspects.admit(SUSPECT_FROM, true), suspects.admit(MAX_CRASHES - 1, false));
         assert!(message.is_ok_and(|permit| permit.is_some()));
         assert!(job.is_err_and(|error| error.kind() == ErrorKind::Overloaded));
-        assert!(suspects.admit_job(SUSPECT_FROM - 1).await.is_ok_and(|permit| permit.is_none()));
+        assert!(suspects.admit(SUSPECT_FROM - 1, true).await.is_ok_and(|permit| permit.is_none()));
     }
 }

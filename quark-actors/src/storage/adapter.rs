@@ -1,6 +1,6 @@
 //! Commits for a store that has only the methods of [`Store`] and [`ReminderStore`].
 //!
-//! Such a store keeps no marks and knows no expiry. So an actor without a state has no tag there, and nothing fences it.
+//! Such a store keeps no tombstones and knows no expiry. So an actor without a state has no tag there, and nothing fences it.
 
 use std::sync::Arc;
 use std::time::SystemTime;

@@ -5,7 +5,7 @@
 //! 1. An actor has at most one *tag*: that of its record or, without a record, that of its *mark*. A commit that changes the
 //!    record names the tag that it expects, and leaves a new one.
 //! 2. A commit that finds its own tag is stored already, and changes nothing. So it may be sent twice.
-//! 3. An actor without a state keeps its tag as a mark, for at least [`MARK_LIFETIME`]. A commit expires long before that, so a
+//! 3. An actor without a state keeps its tag as a tombstone, for at least [`TOMBSTONE_LIFETIME`]. A commit expires long before that, so a
 //!    late one cannot take a deleted actor for a new one.
 //! 4. [`Outcome::Stored`] is as durable as the store is set up to be, also under rule 2.
 //! 5. A commit may append messages to the [queues](super::queues) of other actors. In a store of several shards they may arrive
@@ -16,13 +16,13 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
 
-use super::items::{ItemStore, ItemWrite, Life};
+use super::items::{Generation, ItemStore, ItemWrite};
 use super::options::check_length;
 use super::queues::{MessageId, Progress, Queue, QueueStore, StoredKey, StoredMessage};
 use super::{ActorKey, Record, ReminderChange, Tag};
 
-/// The shortest time for which a store keeps a mark.
-pub const MARK_LIFETIME: Duration = Duration::from_secs(3600);
+/// The shortest time for which a store keeps a tombstone.
+pub const TOMBSTONE_LIFETIME: Duration = Duration::from_secs(3600);
 
 /// An atomic write to one actor.
 #[derive(Clone, Debug)]
@@ -95,7 +95,7 @@ pub struct RecordChange {
 }
 
 impl RecordChange {
-    /// Returns the record that this change leaves in place of `old`; `None` if it leaves a mark.
+    /// Returns the record that this change leaves in place of `old`; `None` if it leaves a tombstone.
     pub(super) fn applied_to(&self, old: Option<Record>) -> Option<Record> {
         let (tag, silo, written) = (self.tag, self.silo.clone(), self.written);
         match self.state.clone() {
@@ -122,7 +122,7 @@ pub enum StateChange {
         /// The state.
         data: Bytes,
     },
-    /// Deletes the state and the actor's reminders, and ends its [life](super::items).
+    /// Deletes the state and the actor's reminders, and ends its [generation](super::items).
     Delete,
 }
 
@@ -197,7 +197,7 @@ pub enum RowChange {
     },
     /// Sets a key, and replaces the one with the same name.
     Key(StoredKey),
-    /// Sets the life of the record, and changes its items. At most once in a commit.
+    /// Sets the generation of the record, and changes its items. At most once in a commit.
     Items(ItemWrite),
 }
 
@@ -220,25 +220,25 @@ pub struct Head {
     pub tag: Tag,
     /// The silo that wrote it.
     pub silo: Text,
-    /// False for a mark.
+    /// False for a tombstone.
     pub has_state: bool,
 }
 
 /// What a store has of an actor.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Found {
-    /// Neither a record nor a mark.
+    /// Neither a record nor a tombstone.
     #[default]
     Nothing,
     /// A tag without a state.
-    Mark {
+    Tombstone {
         /// The actor's tag.
         tag: Tag,
         /// The silo that wrote it.
         silo: Text,
     },
-    /// A state, with the life of its items.
-    Record(Record, Option<Life>),
+    /// A state, with the generation of its items.
+    Record(Record, Option<Generation>),
 }
 
 impl Found {
@@ -247,7 +247,7 @@ impl Found {
     pub fn head(&self) -> Option<Head> {
         match self {
             Self::Nothing => None,
-            Self::Mark { tag, silo } => Some(Head { tag: *tag, silo: silo.clone(), has_state: false }),
+            Self::Tombstone { tag, silo } => Some(Head { tag: *tag, silo: silo.clone(), has_state: false }),
             Self::Record(record, _) => {
                 Some(Head { tag: record.tag, silo: record.silo.clone(), has_state: true })
             }
@@ -259,7 +259,7 @@ impl Found {
     pub fn into_record(self) -> Option<Record> {
         match self {
             Self::Record(record, _) => Some(record),
-            Self::Nothing | Self::Mark { .. } => None,
+            Self::Nothing | Self::Tombstone { .. } => None,
         }
     }
 }
@@ -288,7 +288,7 @@ impl Outcome {
 
 /// A store that takes commits.
 pub trait CommitStore: Send + Sync + 'static {
-    /// Reads the record or the mark of an actor.
+    /// Reads the record or the tombstone of an actor.
     fn read(&self, actor: ActorKey) -> BoxFuture<'static, Result<Found>>;
 
     /// Decides about each commit by itself, in order, and returns a result for each. Sends nothing twice.

@@ -25,7 +25,7 @@ const SLOW: Duration = Duration::from_secs(3);
 /// The time after which the commits of a lane no longer wait for a batch that is under way, if the store takes another.
 const OVERDUE: Duration = Duration::from_millis(20);
 /// The time for which a store accepts a commit: far above [`DEADLINE`] and the differences between the clocks of shards, far
-/// below the lifetime of a mark.
+/// below the lifetime of a tombstone.
 const COMMIT_LIFETIME: Duration = Duration::from_secs(600);
 /// The age at which a reading of the store's clock is renewed.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(60);
@@ -70,7 +70,7 @@ impl Committer {
         self.0.store.max_state()
     }
 
-    /// Reads the record or the mark of an actor.
+    /// Reads the record or the tombstone of an actor.
     pub(crate) fn read(&self, actor: ActorKey) -> impl Future<Output = Result<Found>> + Send + use<> {
         let this = self.0.clone();
         async move { this.measured("load", Delivered::No, this.store.read(actor)).await }

@@ -1,11 +1,11 @@
 //! The rows of logs and maps, and the reads of them. They are written by [commits](super::commit).
 //!
-//! 1. A record may have a *life*, which is read with it. Writes of the state keep it. It ends when the record is deleted, also by
-//!    a silo that knows no lives, and when a commit brings a life with another id.
-//! 2. A life has one table of *items*, in the order of the bytes of their keys.
-//! 3. The end of a life, and *discarding* a range of keys, take the same time for any number of items. These are never written
+//! 1. A record may have a *generation*, which is read with it. Writes of the state keep it. It ends when the record is deleted, also by
+//!    a silo that knows no generations, and when a commit brings a generation with another id.
+//! 2. A generation has one table of *items*, in the order of the bytes of their keys.
+//! 3. The end of a generation, and *discarding* a range of keys, take the same time for any number of items. These are never written
 //!    again, and are removed some time later. Until then, reads may still return discarded ones.
-//! 4. A read returns items and their life as of one moment.
+//! 4. A read returns items and their generation as of one moment.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -22,7 +22,7 @@ pub const PAGE_BYTES: usize = 1 << 20;
 
 /// What a record knows of its items.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Life {
+pub struct Generation {
     /// Random, and at most 63 bits.
     pub id: u64,
     /// The list of the actor's collections. Opaque to the store.
@@ -32,8 +32,8 @@ pub struct Life {
 /// The changes of items in a commit. The commit must leave a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ItemWrite {
-    /// The life that the record has afterwards.
-    pub life: Life,
+    /// The generation that the record has afterwards.
+    pub generation: Generation,
     /// The new values by their keys; `None` removes an item.
     pub items: BTreeMap<Bytes, Option<Bytes>>,
     /// The keys to discard, which may be among `items`.
@@ -60,8 +60,8 @@ pub struct Span {
 /// The first items of a [`Span`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ItemPage {
-    /// `None` if the actor has no record, or its record no life.
-    pub life: Option<Life>,
+    /// `None` if the actor has no record, or its record no generation.
+    pub generation: Option<Generation>,
     /// Keys and values.
     pub items: Vec<(Bytes, Bytes)>,
     /// The page has ended at a limit, so the span may have further items. Then it is not empty, unless `most` is 0.
@@ -71,24 +71,24 @@ pub struct ItemPage {
 impl ItemPage {
     /// Fills a page from the items of its span.
     pub(super) fn fill<E>(
-        life: Life,
+        generation: Generation,
         most: usize,
         mut found: impl Iterator<Item = Result<(Bytes, Bytes), E>>,
     ) -> Result<Self, E> {
         let (mut items, mut bytes) = (Vec::new(), 0);
         while items.len() < most && bytes < PAGE_BYTES {
             let Some(item) = found.next().transpose()? else {
-                return Ok(Self { life: Some(life), items, has_more: false });
+                return Ok(Self { generation: Some(generation), items, has_more: false });
             };
             bytes += item.1.len();
             items.push(item);
         }
-        Ok(Self { life: Some(life), items, has_more: true })
+        Ok(Self { generation: Some(generation), items, has_more: true })
     }
 }
 
 /// The part of a store that keeps logs and maps.
 pub trait ItemStore: Send + Sync {
-    /// Reads items of the actor's present life.
+    /// Reads items of the actor's present generation.
     fn read_items(&self, actor: ActorKey, span: Span) -> BoxFuture<'static, Result<ItemPage>>;
 }

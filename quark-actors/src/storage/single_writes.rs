@@ -1,6 +1,6 @@
 //! The writes of [`Store`](super::Store) and [`ReminderStore`](super::ReminderStore), for stores that take commits.
 //!
-//! These interfaces know no marks: to them, an actor with a mark has no tag.
+//! These interfaces know no tombstones: to them, an actor with a tombstone has no tag.
 
 use std::time::{Duration, SystemTime};
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use futures_util::FutureExt as _;
-use quark_actors::storage::commit::{Commit, CommitStore, Found, MARK_LIFETIME, Outcome, RowChange};
+use quark_actors::storage::commit::{Commit, CommitStore, Found, Outcome, RowChange, TOMBSTONE_LIFETIME};
 use quark_actors::storage::{
     ActorKey, MemoryStore, Record, Reminder, ReminderChange, ReminderStore, Store, Tag,
 };
@@ -42,7 +42,7 @@ struct Clock {
 
 impl Clock {
     fn now(&self) -> SystemTime {
-        let ahead = (MARK_LIFETIME + Duration::from_secs(1)) * self.jumps.load(Ordering::Relaxed);
+        let ahead = (TOMBSTONE_LIFETIME + Duration::from_secs(1)) * self.jumps.load(Ordering::Relaxed);
         SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000) + self.began.elapsed() + ahead
     }
 }
@@ -73,12 +73,12 @@ impl Database {
         &self.memory
     }
 
-    /// Lets the lifetime of marks pass on the store's clock.
+    /// Lets the lifetime of tombstones pass on the store's clock.
     pub(crate) fn jump_ahead(&self) {
         self.run.report(Event::ClockJumped);
         self.clock.jumps.fetch_add(1, Ordering::Relaxed);
         for actor in 0..self.run.plan().actors {
-            if matches!(at_once(self.memory.read(key(actor))), Found::Mark { .. }) {
+            if matches!(at_once(self.memory.read(key(actor))), Found::Tombstone { .. }) {
                 self.run.count(Situation::SweptMark);
             }
         }

@@ -72,7 +72,7 @@ pub(crate) struct Actor {
     pub(crate) offers: Vec<OfferId>,
     /// The tokens that replies have shown.
     pub(crate) tokens: BTreeSet<u64>,
-    /// Only the weaker promises hold: the store was set back, or took a write that only a mark could have kept out.
+    /// Only the weaker promises hold: the store was set back, or took a write that only a tombstone could have kept out.
     /// CONCEPTS.md has the condition "a store that keeps what it has confirmed".
     pub(crate) is_weakened: bool,
     /// A write that its silo had settled as not stored has landed in a store that was set back.

@@ -95,7 +95,7 @@ listed! {
         /// A write that is applied after its error.
         LateWrite,
         SetBack,
-        /// The store's clock jumps ahead, so that commits on their way expire and marks are swept.
+        /// The store's clock jumps ahead, so that commits on their way expire and tombstones are swept.
         ClockJump,
     }
 }
@@ -148,7 +148,7 @@ listed! {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Storage {
     None,
-    /// Only `Store` and `ReminderStore`, which have no marks.
+    /// Only `Store` and `ReminderStore`, which have no tombstones.
     ReleasedTraits,
     Commits {
         batches_at_once: Option<usize>,

@@ -52,7 +52,7 @@ impl State {
     }
 
     /// Returns true if both certainly stem from one default state.
-    pub(crate) fn shares_life_with(&self, other: &Self) -> bool {
+    pub(crate) fn shares_generation_with(&self, other: &Self) -> bool {
         (self.token != 0 && self.token == other.token)
             || (!self.entries.is_empty() && self.entries.first() == other.entries.first())
     }

@@ -132,7 +132,7 @@ async fn sqlite_files_of_format_1_are_read() {
     has_records(&*store).await;
 }
 
-/// Quark 0.1.0 writes a record without removing the mark.
+/// Quark 0.1.0 writes a record without removing the tombstone.
 #[tokio::test]
 async fn marks_are_read_unless_there_is_a_record() {
     let folder = Folder::new();
@@ -147,7 +147,7 @@ async fn marks_are_read_unless_there_is_a_record() {
     let key = format!("{cluster}:{{27c}}:mark:Cart:ann");
     redis::cmd("SET").arg(key).arg(format!("{} a", MARK.0)).exec_async(&mut redis).await.unwrap();
     for store in [store(&sqlite_url(&folder)), open(&redis_url().parse().unwrap(), &cluster).unwrap()] {
-        assert_eq!(read(&*store, bob()).await, Found::Mark { tag: MARK, silo: "web 1".into() });
+        assert_eq!(read(&*store, bob()).await, Found::Tombstone { tag: MARK, silo: "web 1".into() });
         let head = read(&*store, ann()).await.head().filter(|head| head.has_state).unwrap();
         let outcome = commit(&*store, vec![fence(ann(), MARK)]).await.remove(0);
         assert_eq!(outcome.unwrap(), Outcome::OtherTag(Some(head)));

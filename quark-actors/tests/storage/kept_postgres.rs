@@ -159,7 +159,7 @@ async fn goes_on(dump: &str, is_newest: bool) {
     let records = store_of_records(&server);
     assert_eq!(
         formats::read(&*records, formats::bob()).await,
-        Found::Mark { tag: formats::MARK, silo: "web 1".into() }
+        Found::Tombstone { tag: formats::MARK, silo: "web 1".into() }
     );
     assert_eq!(definitions(&server.dump().unwrap()) == definitions(&new), is_newest);
     records.id().await.unwrap();

@@ -183,7 +183,7 @@ async fn a_connection_has_one_statement_under_way_and_work_that_waits_shares_sta
         let span = Span { keys: "".into().."z".into(), most: 9, is_reversed: false };
         assert_eq!(commit(&*store, vec![someone()]).await, [Ok(Outcome::Stored)]);
         assert_eq!(store.load(actor()).await, Ok(None));
-        assert_eq!(items.read_items(actor(), span).await.unwrap().life, None);
+        assert_eq!(items.read_items(actor(), span).await.unwrap().generation, None);
         assert_eq!(queues.read_queue(actor(), Queue::JOBS, None, 9).await, Ok(Vec::new()));
         assert_eq!(store.reminders().unwrap().load_reminder(actor(), "daily".into()).await, Ok(None));
     };

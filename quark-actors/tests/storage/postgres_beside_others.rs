@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use quark_actors::storage::commit::{Commit, Condition, RecordChange, RowChange, StateChange};
-use quark_actors::storage::items::{ItemWrite, Life, Span};
+use quark_actors::storage::items::{Generation, ItemWrite, Span};
 use quark_actors::storage::queues::{PageSize, Progress, Queue, StoredKey};
 use quark_actors::storage::{ActorKey, Store, Tag, postgres_schema};
 use quark_testbed::{PgBouncer, Postgres};
@@ -37,7 +37,8 @@ fn newcomer(id: &str) -> Commit {
     let state = StateChange::Set { encoding: "json".into(), schema: 1, data: "1".into() };
     commit.record = commit.record.map(|change| RecordChange { state, ..change });
     let items = BTreeMap::from([(Bytes::from(id.to_owned()), Some(Bytes::new()))]);
-    let write = ItemWrite { life: Life { id: 1, index: Bytes::new() }, items, discards: Vec::new() };
+    let write =
+        ItemWrite { generation: Generation { id: 1, index: Bytes::new() }, items, discards: Vec::new() };
     commit.rows = vec![RowChange::Items(write), letter(&commit.actor, &Queue::JOBS)];
     commit
 }

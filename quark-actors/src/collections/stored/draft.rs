@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use quark_core::{Error, ErrorKind, Result, Text};
 
 use super::line::{Content, Verdict};
-use crate::shelves::{Edits, Index, Item, Kind, MapKey, Shelf};
+use crate::collection_rows::{Collection, Edits, Index, Item, Kind, MapKey};
 use crate::storage::commit::{Commit, Found, RecordChange, RowChange, StateChange};
 use crate::storage::{ActorKey, Reminder, ReminderChange, Tag, whole_millis};
 
@@ -53,7 +53,7 @@ impl Draft {
             Found::Record(record, life) => {
                 (Some(Head { encoding: record.encoding, silo: record.silo, written: record.written }), life)
             }
-            Found::Nothing | Found::Mark { .. } => (None, None),
+            Found::Nothing | Found::Tombstone { .. } => (None, None),
         };
         let (state, edits) = (StateChange::Keep, Edits::new(Index::of(life)?));
         Ok(Self {
@@ -137,7 +137,7 @@ impl Draft {
         let verdict = match &self.record {
             None => Verdict::Written,
             Some(_) if self.replace => Verdict::Replaced(
-                self.index().shelves().iter().map(|shelf| shelf.name().to_owned()).collect(),
+                self.index().collections().iter().map(|collection| collection.name().to_owned()).collect(),
             ),
             Some(record) if record.silo != WRITER => return Verdict::Foreign,
             Some(_) => return Verdict::Kept,
@@ -168,7 +168,7 @@ impl Draft {
 
     fn append(&mut self, log: &str, position: u64, item: &Item) -> Result<bool> {
         self.check_state(log)?;
-        match self.index().find(log, Kind::Log)?.map(Shelf::positions).unwrap_or_default().end {
+        match self.index().find(log, Kind::Log)?.map(Collection::positions).unwrap_or_default().end {
             end if position < end => Ok(false),
             end if position == end => self.edits.append(log, item).map(|_| true),
             end => Err(Error::invalid("position", position, &format!("the log {log} goes on at {end}"))),

@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use super::StoredCollections;
 use super::draft::{Draft, Stored};
 use super::line::{Content, Line, Verdict};
-use crate::shelves::{Index, MapKey};
+use crate::collection_rows::{Index, MapKey};
 use crate::storage::commit::{Commit, Found};
 use crate::storage::{ActorKey, Store, no_items};
 

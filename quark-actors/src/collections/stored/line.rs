@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::shelves::{Item, MapKey};
+use crate::collection_rows::{Item, MapKey};
 use crate::storage::{ActorKey, Reminder};
 
 /// A part of what is stored with an actor's record.

@@ -115,7 +115,7 @@ impl Bench {
             } else {
                 let found = match self.record.clone() {
                     None => Found::Nothing,
-                    Some((tag, None)) => Found::Mark { tag, silo: "b".into() },
+                    Some((tag, None)) => Found::Tombstone { tag, silo: "b".into() },
                     Some((tag, Some(StoredState { data, schema }))) => {
                         let (encoding, silo, written) = ("json".into(), "b".into(), SystemTime::UNIX_EPOCH);
                         Found::Record(Record { tag, encoding, schema, written, silo, data }, None)
@@ -242,7 +242,7 @@ fn an_actor_that_arrives_in_doubt_is_fenced_even_without_a_record() {
     bench.task("open", WriterTask::Open { is_contested: false }).answer_all();
     assert!(matches!(bench.record, Some((_, None))));
     assert_eq!(bench.state(), None);
-    // The mark is swept.
+    // The tombstone is swept.
     bench.record = None;
     assert_eq!(bench.task("turn", WriterTask::EndTurn(set("1"))).answer_all().written, ["1"]);
 }

@@ -1,22 +1,24 @@
-//! The items of one life in memory.
+//! The items of one generation in memory.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
 use bytes::Bytes;
 
-use crate::storage::items::{ItemPage, ItemWrite, Life, Span};
+use crate::storage::items::{Generation, ItemPage, ItemWrite, Span};
 
 pub(super) struct Items {
-    life: Life,
+    generation: Generation,
     values: BTreeMap<Bytes, Bytes>,
 }
 
 impl Items {
     /// Returns the items after a write.
     pub(super) fn written(old: Option<Self>, write: ItemWrite) -> Self {
-        let mut values =
-            old.filter(|old| old.life.id == write.life.id).map(|old| old.values).unwrap_or_default();
+        let mut values = old
+            .filter(|old| old.generation.id == write.generation.id)
+            .map(|old| old.values)
+            .unwrap_or_default();
         for (key, value) in write.items {
             match value {
                 Some(value) => values.insert(key, value),
@@ -26,11 +28,11 @@ impl Items {
         for keys in write.discards {
             values.extract_if(keys, |_, _| true).for_each(drop);
         }
-        Self { life: write.life, values }
+        Self { generation: write.generation, values }
     }
 
-    pub(super) fn life(&self) -> Life {
-        self.life.clone()
+    pub(super) fn generation(&self) -> Generation {
+        self.generation.clone()
     }
 
     pub(super) fn read(&self, span: &Span) -> ItemPage {
@@ -38,7 +40,7 @@ impl Items {
         let mut found =
             self.values.range(keys).map(|(key, value)| Ok::<_, Infallible>((key.clone(), value.clone())));
         let next = || if span.is_reversed { found.next_back() } else { found.next() };
-        let Ok(page) = ItemPage::fill(self.life(), span.most, std::iter::from_fn(next));
+        let Ok(page) = ItemPage::fill(self.generation(), span.most, std::iter::from_fn(next));
         page
     }
 }

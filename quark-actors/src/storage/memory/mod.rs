@@ -13,7 +13,7 @@ use quark_core::{BoxFuture, Result, Text};
 use self::items::Items;
 use self::queues::Queues;
 use super::commit::{
-    Commit, CommitStore, Condition, Found, MARK_LIFETIME, Outcome, RecordChange, RowChange, StateChange,
+    Commit, CommitStore, Condition, Found, Outcome, RecordChange, RowChange, StateChange, TOMBSTONE_LIFETIME,
     expired,
 };
 use super::items::{ItemPage, ItemStore, Span};
@@ -41,7 +41,7 @@ struct Tables {
     records: BTreeMap<ActorKey, Record>,
     /// Tag, silo and end of each mark.
     marks: BTreeMap<ActorKey, (Tag, Text, SystemTime)>,
-    /// The marks by their ends.
+    /// The tombstones by their ends.
     mark_ends: BTreeSet<(SystemTime, ActorKey)>,
     reminders: BTreeMap<(ActorKey, Text), Reminder>,
     /// The reminders that were not set aside, by partition and time.
@@ -53,10 +53,10 @@ struct Tables {
 impl Tables {
     fn find(&self, actor: &ActorKey) -> Found {
         if let Some(record) = self.records.get(actor) {
-            return Found::Record(record.clone(), self.items.get(actor).map(Items::life));
+            return Found::Record(record.clone(), self.items.get(actor).map(Items::generation));
         }
         let mark = self.marks.get(actor);
-        mark.map_or(Found::Nothing, |(tag, silo, _)| Found::Mark { tag: *tag, silo: silo.clone() })
+        mark.map_or(Found::Nothing, |(tag, silo, _)| Found::Tombstone { tag: *tag, silo: silo.clone() })
     }
 
     fn commit(&mut self, commit: Commit, now: SystemTime) -> Outcome {
@@ -114,8 +114,8 @@ impl Tables {
         }
         self.records.remove(actor);
         self.items.remove(actor);
-        self.marks.insert(actor.clone(), (change.tag, change.silo.clone(), now + MARK_LIFETIME));
-        self.mark_ends.insert((now + MARK_LIFETIME, actor.clone()));
+        self.marks.insert(actor.clone(), (change.tag, change.silo.clone(), now + TOMBSTONE_LIFETIME));
+        self.mark_ends.insert((now + TOMBSTONE_LIFETIME, actor.clone()));
         if change.state == StateChange::Delete {
             let reminders = self.reminders.range((actor.clone(), Text::default())..);
             let own = reminders.map(|(key, _)| key).take_while(|(of, _)| of == actor);
@@ -415,10 +415,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mark_is_swept_after_the_lifetime_of_its_last_write() {
+    fn a_tombstone_is_swept_after_the_lifetime_of_its_last_write() {
         let (mut tables, actor, began) =
             (Tables::default(), ActorKey::new("Cart", "ann"), SystemTime::UNIX_EPOCH);
-        for written in [began, began + MARK_LIFETIME / 2] {
+        for written in [began, began + TOMBSTONE_LIFETIME / 2] {
             let change = RecordChange {
                 expects: None,
                 tag: Tag(1),
@@ -428,9 +428,9 @@ mod tests {
             };
             tables.replace(&actor, &change, Found::Nothing, written);
         }
-        tables.sweep_marks(began + MARK_LIFETIME * 3 / 2);
-        assert_eq!(tables.find(&actor), Found::Mark { tag: Tag(1), silo: "a".into() });
-        tables.sweep_marks(began + MARK_LIFETIME * 2);
+        tables.sweep_marks(began + TOMBSTONE_LIFETIME * 3 / 2);
+        assert_eq!(tables.find(&actor), Found::Tombstone { tag: Tag(1), silo: "a".into() });
+        tables.sweep_marks(began + TOMBSTONE_LIFETIME * 2);
         assert!(tables.marks.is_empty() && tables.mark_ends.is_empty());
     }
 }

@@ -8,7 +8,7 @@ use quark_core::postgres::{Parameter, PostgresError, Records, Row};
 
 use super::rows::{field, reminder_body, text};
 use crate::storage::commit::{Commit, Condition, Head, Outcome, RowChange, StateChange, expired};
-use crate::storage::items::{ItemWrite, Life};
+use crate::storage::items::{Generation, ItemWrite};
 use crate::storage::queues::{Queue, StoredKey};
 use crate::storage::{ActorKey, ReminderChange, Tag, to_millis};
 
@@ -67,12 +67,12 @@ fn only_sends(commit: &Commit) -> bool {
         && commit.rows.iter().all(|row| matches!(row, RowChange::Append { .. }))
 }
 
-/// An actor that a batch locks. Of commits that are [`decidable`] together, one at most changes its record or its life.
+/// An actor that a batch locks. Of commits that are [`decidable`] together, one at most changes its record or its generation.
 #[derive(Default)]
 struct Locked<'a> {
     /// The place of the commit that changes its record.
     commit: Option<usize>,
-    life: Option<&'a Life>,
+    generation: Option<&'a Generation>,
 }
 
 /// Commits for one call.
@@ -118,7 +118,7 @@ impl<'a> Batch<'a> {
                     RowChange::Key(key) => drop(keys.insert((actor, &key.name), key)),
                     RowChange::Reminder(change) => batch.add_reminder(actor, change),
                     RowChange::Items(write) => {
-                        actors.entry(actor).or_default().life = Some(&write.life);
+                        actors.entry(actor).or_default().generation = Some(&write.generation);
                         batch.add_items(actor, write);
                     }
                     _ => {}
@@ -167,8 +167,8 @@ impl<'a> Batch<'a> {
             &state.map(|(encoding, ..)| encoding.as_str()),
             &state.map(|(_, schema, _)| i64::from(*schema)),
             &state.map(|(.., data)| &data[..]),
-            &locked.life.map(|life| life.id.cast_signed()),
-            &locked.life.map(|life| &life.index[..]),
+            &locked.generation.map(|generation| generation.id.cast_signed()),
+            &locked.generation.map(|generation| &generation.index[..]),
         ]);
     }
 

@@ -8,7 +8,7 @@ use quark_core::postgres::{FromSql, PostgresError, Row};
 use quark_core::{Result, Text};
 
 use crate::storage::commit::Found;
-use crate::storage::items::{ItemPage, Life};
+use crate::storage::items::{Generation, ItemPage};
 use crate::storage::queues::{DueMessages, MessageId, Progress, Queue, QueueSummary, StoredMessage};
 use crate::storage::{ActorKey, Record, Reminder, Tag, from_millis, to_millis};
 
@@ -58,24 +58,24 @@ pub(super) fn actor(row: &Row) -> Result<ActorKey> {
 /// Reads the columns `type, id, tag, silo, data, encoding, schema, written, life, collections`.
 pub(super) fn found(row: &Row) -> Result<Found> {
     let (tag, silo) = (Tag(field::<i64>(row, 2)?.cast_unsigned()), text(row, 3)?);
-    let Some(data) = field::<Option<Vec<u8>>>(row, 4)? else { return Ok(Found::Mark { tag, silo }) };
+    let Some(data) = field::<Option<Vec<u8>>>(row, 4)? else { return Ok(Found::Tombstone { tag, silo }) };
     let schema = field::<i64>(row, 6)?.try_into().map_err(|_| PostgresError::unreadable("schema"))?;
     let record =
         Record { tag, silo, data: data.into(), encoding: text(row, 5)?, schema, written: time(row, 7)? };
-    Ok(Found::Record(record, life(row, 8, 9)?))
+    Ok(Found::Record(record, generation(row, 8, 9)?))
 }
 
-fn life(row: &Row, id: usize, index: usize) -> Result<Option<Life>> {
-    let life = |id: i64| Ok(Life { id: id.cast_unsigned(), index: bytes(row, index)? });
-    field::<Option<i64>>(row, id)?.map(life).transpose()
+fn generation(row: &Row, id: usize, index: usize) -> Result<Option<Generation>> {
+    let generation = |id: i64| Ok(Generation { id: id.cast_unsigned(), index: bytes(row, index)? });
+    field::<Option<i64>>(row, id)?.map(generation).transpose()
 }
 
 /// Reads the result of `quark.read_items_1`.
 pub(super) fn items(rows: &[Row], most: usize) -> Result<ItemPage> {
-    let Some(life) = rows.first().map(|row| life(row, 0, 2)).transpose()?.flatten() else {
+    let Some(generation) = rows.first().map(|row| generation(row, 0, 2)).transpose()?.flatten() else {
         return Ok(ItemPage::default());
     };
-    ItemPage::fill(life, most, rows[1..].iter().map(|row| Ok((bytes(row, 1)?, bytes(row, 2)?))))
+    ItemPage::fill(generation, most, rows[1..].iter().map(|row| Ok((bytes(row, 1)?, bytes(row, 2)?))))
 }
 
 pub(super) fn reminder_body(reminder: &Reminder) -> Vec<u8> {

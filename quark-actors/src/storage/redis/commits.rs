@@ -10,7 +10,7 @@ use quark_core::{RedisCommand, RedisValue, Result};
 use super::script::{Part, Script, Table, flag, text};
 use super::{format, items, mail_format};
 use crate::storage::commit::{
-    Commit, Condition, Head, MARK_LIFETIME, Outcome, RecordChange, RowChange, StateChange, expired,
+    Commit, Condition, Head, Outcome, RecordChange, RowChange, StateChange, TOMBSTONE_LIFETIME, expired,
 };
 use crate::storage::items::ItemWrite;
 use crate::storage::queues::{Queue, StoredMessage};
@@ -120,13 +120,13 @@ impl Steps<'_> {
             self.script.step(Part::Set, "set", arguments);
         } else if change.state == StateChange::Delete {
             let arguments = [self.table(Table::Actors), name, mark(), lifetime()];
-            self.script.step(Part::Mark, "delete", arguments);
+            self.script.step(Part::Tombstone, "delete", arguments);
             self.on_entry(Table::Reminders, Part::Reminders, "cancel_all", "", &[]);
             let actor = [self.table(Table::Items), format::index_entry(self.actor).into()];
-            self.script.step(Part::Life, "begin_life", actor);
+            self.script.step(Part::Generation, "begin_life", actor);
         } else {
             let rest = format!("{} {}", to_millis(change.written), change.silo);
-            self.script.step(Part::Mark, "keep", [text(change.tag.0), rest.into(), mark(), lifetime()]);
+            self.script.step(Part::Tombstone, "keep", [text(change.tag.0), rest.into(), mark(), lifetime()]);
         }
     }
 
@@ -173,19 +173,23 @@ impl Steps<'_> {
     }
 
     fn items(&mut self, write: &ItemWrite) {
-        let (table, life) = (self.table(Table::Items), items::life_id(&write.life));
-        self.script.step(Part::Items, "life", [items::life(&write.life)]);
+        let (table, generation) = (self.table(Table::Items), items::generation_id(&write.generation));
+        self.script.step(Part::Items, "life", [items::generation(&write.generation)]);
         self.script.step(
-            Part::Life,
+            Part::Generation,
             "begin_life",
-            [table.clone(), format::index_entry(self.actor).into(), life.clone()],
+            [table.clone(), format::index_entry(self.actor).into(), generation.clone()],
         );
         for (key, value) in &write.items {
-            let item = [table.clone(), items::item_entry(&life, key)];
+            let item = [table.clone(), items::item_entry(&generation, key)];
             self.script.step(Part::Items, "item", [&item, value.as_slice()].concat());
         }
         for keys in &write.discards {
-            self.script.step(Part::Items, "discard", [table.clone(), items::discard_entry(&life, keys)]);
+            self.script.step(
+                Part::Items,
+                "discard",
+                [table.clone(), items::discard_entry(&generation, keys)],
+            );
         }
     }
 }
@@ -212,7 +216,7 @@ fn millis(time: SystemTime) -> Bytes {
 }
 
 fn lifetime() -> Bytes {
-    text(MARK_LIFETIME.as_millis())
+    text(TOMBSTONE_LIFETIME.as_millis())
 }
 
 /// Why the result of a script tells no outcome.

@@ -343,14 +343,14 @@ impl Inner {
         batch.iter().zip(results).map(outcome).collect()
     }
 
-    /// A first write between the two commands shows as `Nothing`. That is as outdated as the mark, and a commit notices it.
+    /// A first write between the two commands shows as `Nothing`. That is as outdated as the tombstone, and a commit notices it.
     async fn find(&self, actor: &ActorKey) -> Result<Found> {
         let key = format::mark_key(&self.cluster, actor);
         let values =
             self.reads.read(vec![self.record_command(actor), RedisCommand::new("GET").arg(&key)]).await?;
         match (self.record(actor, &values[0])?, self.checks.answers().string(&values[1])?) {
             (Found::Nothing, Some(mark)) => format::parse_mark(mark)
-                .map(|(tag, silo)| Found::Mark { tag, silo })
+                .map(|(tag, silo)| Found::Tombstone { tag, silo })
                 .ok_or_else(|| self.checks.problem(&format!("has an unreadable text in the key {key}"))),
             (found, _) => Ok(found),
         }
@@ -364,18 +364,19 @@ impl Inner {
             .arg("life")
     }
 
-    /// Reads the result of [`record_command`](Self::record_command), which knows no marks.
+    /// Reads the result of [`record_command`](Self::record_command), which knows no tombstones.
     fn record(&self, actor: &ActorKey, value: &RedisValue) -> Result<Found> {
         let answers = self.checks.answers();
-        let Some([meta, data, life]) = listing::items(value) else { return Err(answers.unexpected()) };
+        let Some([meta, data, generation]) = listing::items(value) else { return Err(answers.unexpected()) };
         let record = match (answers.string(meta)?, answers.string(data)?) {
             (None, None) => return Ok(Found::Nothing),
             (Some(meta), Some(data)) => format::parse_record(meta, data.clone()),
             _ => None,
         };
-        let life =
-            answers.string(life)?.map(|life| items::parse_life(life).ok_or_else(|| self.unreadable(actor)));
-        Ok(Found::Record(record.ok_or_else(|| self.unreadable(actor))?, life.transpose()?))
+        let generation = answers
+            .string(generation)?
+            .map(|generation| items::parse_generation(generation).ok_or_else(|| self.unreadable(actor)));
+        Ok(Found::Record(record.ok_or_else(|| self.unreadable(actor))?, generation.transpose()?))
     }
 
     fn unreadable(&self, actor: &ActorKey) -> Error {

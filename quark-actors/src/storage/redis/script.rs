@@ -34,10 +34,10 @@ macro_rules! parts {
 parts! {
     Steps: "steps";
     Set: "set";
-    Mark: "mark";
+    Tombstone: "mark";
     Reminders: "reminders";
     Keys: "keys";
-    Life: "life";
+    Generation: "life";
     Items: "items";
     Queue: "queue";
     Append: "append" needs Queue;

@@ -1,10 +1,10 @@
-//! The SQL statements that read, write and sweep lives and their items.
+//! The SQL statements that read, write and sweep generations and their items.
 
 use bytes::Bytes;
 use rusqlite::{Connection, OptionalExtension as _, Result, Row, params};
 
 use crate::storage::ActorKey;
-use crate::storage::items::{ItemPage, ItemWrite, Life, Span};
+use crate::storage::items::{Generation, ItemPage, ItemWrite, Span};
 
 const LOAD_LIFE: &str = "SELECT life, collections FROM life WHERE cluster = ?1 AND type = ?2 AND id = ?3";
 const END_OTHER_LIFE: &str = "DELETE FROM life WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND life <> ?4";
@@ -27,9 +27,14 @@ fn blob(row: &Row<'_>, column: usize) -> Result<Bytes> {
     row.get::<_, Vec<u8>>(column).map(Bytes::from)
 }
 
-pub(super) fn life(connection: &Connection, cluster: &str, actor: &ActorKey) -> Result<Option<Life>> {
+pub(super) fn generation(
+    connection: &Connection,
+    cluster: &str,
+    actor: &ActorKey,
+) -> Result<Option<Generation>> {
     let key = params![cluster, actor.actor_type.as_str(), actor.actor_id.as_str()];
-    let read = |row: &Row<'_>| Ok(Life { id: row.get::<_, i64>(0)?.cast_unsigned(), index: blob(row, 1)? });
+    let read =
+        |row: &Row<'_>| Ok(Generation { id: row.get::<_, i64>(0)?.cast_unsigned(), index: blob(row, 1)? });
     connection.prepare_cached(LOAD_LIFE)?.query_row(key, read).optional()
 }
 
@@ -41,19 +46,20 @@ pub(super) fn write(
 ) -> Result<()> {
     let run =
         |statement, values: &[&dyn rusqlite::ToSql]| connection.prepare_cached(statement)?.execute(values);
-    let (of, id, life) = (actor.actor_type.as_str(), actor.actor_id.as_str(), write.life.id.cast_signed());
-    run(END_OTHER_LIFE, params![cluster, of, id, life])?;
-    run(SET_LIFE, params![cluster, of, id, life, &write.life.index[..]])?;
+    let (of, id, generation) =
+        (actor.actor_type.as_str(), actor.actor_id.as_str(), write.generation.id.cast_signed());
+    run(END_OTHER_LIFE, params![cluster, of, id, generation])?;
+    run(SET_LIFE, params![cluster, of, id, generation, &write.generation.index[..]])?;
     for (key, value) in &write.items {
         match value {
-            Some(value) => run(PUT, params![life, &key[..], &value[..]])?,
-            None => run(REMOVE, params![life, &key[..]])?,
+            Some(value) => run(PUT, params![generation, &key[..], &value[..]])?,
+            None => run(REMOVE, params![generation, &key[..]])?,
         };
     }
     write
         .discards
         .iter()
-        .try_for_each(|keys| run(DISCARD, params![life, &keys.start[..], &keys.end[..]]).map(drop))
+        .try_for_each(|keys| run(DISCARD, params![generation, &keys.start[..], &keys.end[..]]).map(drop))
 }
 
 pub(super) fn read(
@@ -63,10 +69,10 @@ pub(super) fn read(
     span: &Span,
 ) -> Result<ItemPage> {
     let snapshot = connection.unchecked_transaction()?;
-    let Some(life) = life(&snapshot, cluster, actor)? else { return Ok(ItemPage::default()) };
+    let Some(generation) = generation(&snapshot, cluster, actor)? else { return Ok(ItemPage::default()) };
     let mut read = snapshot.prepare_cached(if span.is_reversed { READ_REVERSED } else { READ })?;
-    let keys = params![life.id.cast_signed(), &span.keys.start[..], &span.keys.end[..]];
-    ItemPage::fill(life, span.most, read.query_map(keys, |row| Ok((blob(row, 0)?, blob(row, 1)?)))?)
+    let keys = params![generation.id.cast_signed(), &span.keys.start[..], &span.keys.end[..]];
+    ItemPage::fill(generation, span.most, read.query_map(keys, |row| Ok((blob(row, 0)?, blob(row, 1)?)))?)
 }
 
 pub(super) fn has_discards(connection: &Connection) -> Result<bool> {
@@ -80,13 +86,13 @@ pub(super) fn sweep(connection: &Connection, most: usize) -> Result<()> {
         || connection.prepare_cached(FIRST_DISCARD)?.query_row((), |row| Discard::try_from(row)).optional();
     let mut left = most;
     while left > 0
-        && let Some((number, life, start, stop)) = first()?
+        && let Some((number, generation, start, stop)) = first()?
     {
         left -= match start {
             Some(start) => {
-                connection.prepare_cached(SWEEP)?.execute((life, start, stop, left.cast_signed()))?
+                connection.prepare_cached(SWEEP)?.execute((generation, start, stop, left.cast_signed()))?
             }
-            None => connection.prepare_cached(SWEEP_LIFE)?.execute((life, left.cast_signed()))?,
+            None => connection.prepare_cached(SWEEP_LIFE)?.execute((generation, left.cast_signed()))?,
         };
         if left > 0 {
             left -= connection.prepare_cached(END_DISCARD)?.execute([number])?;

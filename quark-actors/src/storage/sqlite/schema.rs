@@ -102,8 +102,8 @@ const CREATE_ANSWER: &str = "CREATE TABLE answer (
 ) STRICT;
 CREATE INDEX answer_end ON answer (until_ms)";
 
-/// The lives of records, and their items. A row of `discard` names items that are yet to be swept; all of a life if `start` is null.
-/// The triggers end a life also when Quark 0.1.0 deletes its record.
+/// The generations of records, and their items. A row of `discard` names items that are yet to be swept; all of a generation if `start` is null.
+/// The triggers end a generation also when Quark 0.1.0 deletes its record.
 const CREATE_LIFE: &str = "CREATE TABLE life (
     cluster TEXT NOT NULL,
     type TEXT NOT NULL,

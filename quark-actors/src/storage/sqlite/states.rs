@@ -1,4 +1,4 @@
-//! The SQL statements that read and write states and marks.
+//! The SQL statements that read and write states and tombstones.
 
 use std::time::SystemTime;
 
@@ -7,7 +7,7 @@ use rusqlite::{Connection, OptionalExtension as _, Row, params};
 use super::queues::Messages;
 use super::{items, keys, reminders};
 use crate::storage::commit::{
-    Commit, Condition, Found, Head, MARK_LIFETIME, Outcome, RecordChange, RowChange, StateChange,
+    Commit, Condition, Found, Head, Outcome, RecordChange, RowChange, StateChange, TOMBSTONE_LIFETIME,
 };
 use crate::storage::{ActorKey, Record, Tag, from_millis, to_millis};
 
@@ -103,7 +103,7 @@ fn replace(
     };
     let (of, id) = (actor.actor_type.as_str(), actor.actor_id.as_str());
     let (tag, written, silo) = (change.tag.0.cast_signed(), to_millis(change.written), change.silo.as_str());
-    let mark = || run(SET_MARK, params![cluster, of, id, tag, silo, to_millis(now + MARK_LIFETIME)]);
+    let mark = || run(SET_MARK, params![cluster, of, id, tag, silo, to_millis(now + TOMBSTONE_LIFETIME)]);
     match &change.state {
         StateChange::Set { encoding, schema, data } => {
             let (encoding, data) = (encoding.as_str(), &data[..]);
@@ -149,17 +149,17 @@ fn head(
 pub(super) fn find(connection: &Connection, cluster: &str, actor: &ActorKey) -> rusqlite::Result<Found> {
     let _snapshot = connection.unchecked_transaction()?;
     if let Some(record) = load(connection, cluster, actor)? {
-        let life = match items::life(connection, cluster, actor) {
+        let generation = match items::generation(connection, cluster, actor) {
             Err(_) if !connection.table_exists(None, "life")? => None,
-            life => life?,
+            generation => generation?,
         };
-        return Ok(Found::Record(record, life));
+        return Ok(Found::Record(record, generation));
     }
     let mark = match head(connection, LOAD_MARK, cluster, actor) {
         Err(_) if !connection.table_exists(None, "mark")? => None,
         mark => mark?,
     };
-    Ok(mark.map_or(Found::Nothing, |Head { tag, silo, .. }| Found::Mark { tag, silo }))
+    Ok(mark.map_or(Found::Nothing, |Head { tag, silo, .. }| Found::Tombstone { tag, silo }))
 }
 
 pub(super) fn load(

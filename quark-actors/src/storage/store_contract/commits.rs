@@ -194,7 +194,7 @@ impl CheckCommits<'_> {
         ensure!(self.check.save(&actor, None, &saved).await?, "a first write over a mark was refused");
         ensure!(!self.check.save(&actor, None, &saved).await?, "a first write was accepted twice");
         self.check.delete(&actor, &saved).await?;
-        ensure!(matches!(self.read(&actor).await?, Found::Mark { .. }), "delete left no mark");
+        ensure!(matches!(self.read(&actor).await?, Found::Tombstone { .. }), "delete left no mark");
         Ok(())
     }
 

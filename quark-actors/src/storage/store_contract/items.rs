@@ -1,4 +1,4 @@
-//! The contract tests for lives and their items.
+//! The contract tests for generations and their items.
 
 use std::ops::Range;
 
@@ -8,12 +8,12 @@ use super::commits::{CheckCommits, commit, head, set};
 use super::{Checked, done};
 use crate::storage::ActorKey;
 use crate::storage::commit::{Commit, Found, Head, Outcome, RowChange, StateChange};
-use crate::storage::items::{ItemStore, ItemWrite, Life, MAX_ITEM_KEY, PAGE_BYTES, Span};
+use crate::storage::items::{Generation, ItemStore, ItemWrite, MAX_ITEM_KEY, PAGE_BYTES, Span};
 
 type Items = Vec<(Bytes, Bytes)>;
 
-fn new_life() -> Life {
-    Life { id: fastrand::u64(1..1 << 63), index: (0..=255).collect::<Vec<u8>>().into() }
+fn new_generation() -> Generation {
+    Generation { id: fastrand::u64(1..1 << 63), index: (0..=255).collect::<Vec<u8>>().into() }
 }
 
 fn keys(start: &'static [u8], stop: &'static [u8]) -> Range<Bytes> {
@@ -28,9 +28,9 @@ fn item(key: &'static str, value: &'static str) -> (Bytes, Bytes) {
     (key.into(), value.into())
 }
 
-fn putting(life: &Life, items: &[(Bytes, Bytes)]) -> ItemWrite {
+fn putting(generation: &Generation, items: &[(Bytes, Bytes)]) -> ItemWrite {
     let items = items.iter().cloned().map(|(key, value)| (key, Some(value))).collect();
-    ItemWrite { life: life.clone(), items, discards: Vec::new() }
+    ItemWrite { generation: generation.clone(), items, discards: Vec::new() }
 }
 
 fn with(commit: Commit, write: ItemWrite) -> Commit {
@@ -46,14 +46,14 @@ impl CheckCommits<'_> {
     pub(super) async fn items(&self, store: &dyn ItemStore) -> Checked {
         let check = CheckItems { commits: self, store };
         check.items_are_read_in_the_order_of_their_keys().await?;
-        check.a_life_lasts_as_long_as_its_record().await?;
+        check.a_generation_lasts_as_long_as_its_record().await?;
         check.pages_end_at_their_size().await
     }
 }
 
 impl CheckItems<'_> {
     /// Reads a span in pages.
-    async fn read(&self, actor: &ActorKey, mut span: Span) -> Checked<(Option<Life>, Items)> {
+    async fn read(&self, actor: &ActorKey, mut span: Span) -> Checked<(Option<Generation>, Items)> {
         let mut items = Vec::new();
         loop {
             let page = done("read_items", self.store.read_items(actor.clone(), span.clone()).await)?;
@@ -66,7 +66,7 @@ impl CheckItems<'_> {
             let last = page.items.last().map(|(key, _)| key.clone());
             items.extend(page.items);
             match last {
-                _ if !page.has_more => return Ok((page.life, items)),
+                _ if !page.has_more => return Ok((page.generation, items)),
                 Some(last) if span.is_reversed => span.keys.end = last,
                 Some(last) => span.keys.start = [&last[..], &[0]].concat().into(),
                 None => return Err("an empty page has more".to_owned()),
@@ -78,7 +78,7 @@ impl CheckItems<'_> {
         &self,
         actor: &ActorKey,
         keys: Range<Bytes>,
-        life: Option<&Life>,
+        generation: Option<&Generation>,
         items: &[(Bytes, Bytes)],
         when: &str,
     ) -> Checked {
@@ -87,16 +87,23 @@ impl CheckItems<'_> {
             if is_reversed {
                 read.reverse();
             }
-            ensure!(found.as_ref() == life, "{when}, read_items returned {found:?} instead of {life:?}");
+            ensure!(
+                found.as_ref() == generation,
+                "{when}, read_items returned {found:?} instead of {generation:?}"
+            );
             ensure!(read == items, "{when}, read_items returned {read:?} instead of {items:?}");
         }
-        let found = if let Found::Record(_, life) = self.commits.read(actor).await? { life } else { None };
-        ensure!(found.as_ref() == life, "{when}, read returned {found:?} instead of {life:?}");
+        let found = if let Found::Record(_, generation) = self.commits.read(actor).await? {
+            generation
+        } else {
+            None
+        };
+        ensure!(found.as_ref() == generation, "{when}, read returned {found:?} instead of {generation:?}");
         Ok(())
     }
 
     async fn items_are_read_in_the_order_of_their_keys(&self) -> Checked {
-        let (actor, life) = (self.commits.check.key("-item", &"ü".repeat(512)), new_life());
+        let (actor, generation) = (self.commits.check.key("-item", &"ü".repeat(512)), new_generation());
         let longest: Vec<_> = [b'b']
             .into_iter()
             .chain(std::iter::repeat_with(|| fastrand::u8(..)))
@@ -106,33 +113,35 @@ impl CheckItems<'_> {
         let mut items: Items =
             ordered.map(|key| (Bytes::copy_from_slice(key), [key, b"\0\xff"].concat().into())).into();
         items[2].1.clear();
-        let first = with(commit(&actor, None, set("1")), putting(&life, &items));
+        let first = with(commit(&actor, None, set("1")), putting(&generation, &items));
         self.commits
             .decides(&[(&first, Outcome::Stored), (&first, Outcome::Stored)], "a commit with items")
             .await?;
-        self.has(&actor, all(), Some(&life), &items, "after a commit").await?;
-        self.has(&actor, keys(b"a", b"\x80"), Some(&life), &items[3..7], "in a range").await?;
-        self.has(&actor, keys(b"x", b"a"), Some(&life), &[], "in an empty range").await?;
+        self.has(&actor, all(), Some(&generation), &items, "after a commit").await?;
+        self.has(&actor, keys(b"a", b"\x80"), Some(&generation), &items[3..7], "in a range").await?;
+        self.has(&actor, keys(b"x", b"a"), Some(&generation), &[], "in an empty range").await?;
 
-        let life = Life { index: Bytes::new(), ..life };
-        let mut write = putting(&life, &[item("a", "new"), item("\0a", "discarded")]);
+        let generation = Generation { index: Bytes::new(), ..generation };
+        let mut write = putting(&generation, &[item("a", "new"), item("\0a", "discarded")]);
         write.items.extend([("a\0".into(), None), ("absent".into(), None)]);
         write.discards.push(keys(b"", b"A"));
         let second = with(commit(&actor, Some(&first), StateChange::Keep), write);
-        let late = with(commit(&actor, Some(&first), set("2")), putting(&new_life(), &[item("a", "late")]));
+        let late =
+            with(commit(&actor, Some(&first), set("2")), putting(&new_generation(), &[item("a", "late")]));
         let refused = Outcome::OtherTag(head(&second).map(|head| Head { has_state: true, ..head }));
         self.commits
             .decides(&[(&second, Outcome::Stored), (&late, refused)], "two commits with items")
             .await?;
         items[3].1 = "new".into();
         items.remove(4);
-        self.has(&actor, keys(b"A", b"\xff\xff\xff"), Some(&life), &items[2..], "after changes").await?;
+        self.has(&actor, keys(b"A", b"\xff\xff\xff"), Some(&generation), &items[2..], "after changes")
+            .await?;
         self.commits.stores(&commit(&actor, Some(&second), StateChange::Delete)).await
     }
 
-    async fn a_life_lasts_as_long_as_its_record(&self) -> Checked {
+    async fn a_generation_lasts_as_long_as_its_record(&self) -> Checked {
         let [ann, bob] = ["ann", "bob"].map(|id| self.commits.check.key("-item", id));
-        let [one, two, other] = [(); 3].map(|()| new_life());
+        let [one, two, other] = [(); 3].map(|()| new_generation());
         self.has(&ann, all(), None, &[], "without a record").await?;
         let beside = with(commit(&bob, None, set("1")), putting(&other, &[item("a", "other")]));
         let first = with(commit(&ann, None, set("1")), putting(&one, &[item("a", "1")]));
@@ -159,7 +168,7 @@ impl CheckItems<'_> {
     async fn pages_end_at_their_size(&self) -> Checked {
         let actor = self.commits.check.key("-item", "large");
         let items: Items = (0..3).map(|n| (vec![n].into(), vec![n; PAGE_BYTES / 2 + 1].into())).collect();
-        let first = with(commit(&actor, None, set("1")), putting(&new_life(), &items));
+        let first = with(commit(&actor, None, set("1")), putting(&new_generation(), &items));
         self.commits.stores(&first).await?;
         let span = Span { keys: all(), most: 100, is_reversed: false };
         let page = done("read_items", self.store.read_items(actor.clone(), span.clone()).await)?;

@@ -29,7 +29,7 @@ pub(super) fn nothing_that_failed(model: &Model, event: &Event) -> Option<String
     if let Event::Written(write) = event {
         let actor = model.actor(write.actor);
         if let (Some(before), None) = (&actor.stored.state, &write.after.state) {
-            // A silo may also remove a first write that it had given up, and that no mark has kept out.
+            // A silo may also remove a first write that it had given up, and that no tombstone has kept out.
             let is_stray = !model.has_marks() && actor.is_weakened;
             return (!is_stray && !is_deletion_wanted(model, write.actor, write.silo, before, None))
                 .then(|| "no turn has deleted this state".into());
@@ -59,7 +59,7 @@ fn is_deletion_wanted(
     denied: Option<OfferId>,
 ) -> bool {
     let mut offers = model.deletions(actor).filter(|offer| Some(offer.id) != denied);
-    // The turn need not have seen a save that it gave up, or a write that no mark kept out.
+    // The turn need not have seen a save that it gave up, or a write that no tombstone kept out.
     let has_seen = |seen: &State| seen.extends(state) || model.actor(actor).is_weakened;
     offers.any(|offer| {
         model.keepers(model.turn(offer.turn)).any(|(id, _)| id == silo) && has_seen(&offer.state)
@@ -71,7 +71,8 @@ pub(super) fn no_return(model: &Model, event: &Event) -> Option<String> {
     let after = write.after.state.as_ref().filter(|_| model.is_guarded(write))?;
     let answered = model.deletions(write.actor).filter(|offer| offer.verdict == Verdict::Confirmed);
     let stored = model.actor(write.actor).deleted.iter().map(|(_, state)| state);
-    let deleted = stored.chain(answered.map(|offer| &offer.state)).find(|old| old.shares_life_with(after))?;
+    let deleted =
+        stored.chain(answered.map(|offer| &offer.state)).find(|old| old.shares_generation_with(after))?;
     Some(format!("{deleted:?} was deleted"))
 }
 
@@ -97,7 +98,9 @@ pub(super) fn late_writes_are_fenced(model: &Model, event: &Event) -> Option<Str
         let object = model.turn(**object);
         let knows_of_it = match (&write.after.state, &actor.stored.state) {
             (Some(after), _) => object.began_with.extends(after),
-            (None, before) => !before.as_ref().is_some_and(|it| it.shares_life_with(&object.began_with)),
+            (None, before) => {
+                !before.as_ref().is_some_and(|it| it.shares_generation_with(&object.began_with))
+            }
         };
         !knows_of_it && (object.silo == write.silo || (object.has_answered && !model.is_split()))
     })?;

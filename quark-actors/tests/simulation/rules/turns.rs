@@ -117,7 +117,7 @@ pub(super) fn agree_with_the_store(model: &Model, event: &Event) -> Option<Strin
     }
     let agrees = match &actor.stored.state {
         Some(stored) => state.extends(stored),
-        None => !actor.stored_states().any(|old| old.shares_life_with(state)),
+        None => !actor.stored_states().any(|old| old.shares_generation_with(state)),
     };
     (!agrees).then(|| format!("the store has {:?}", actor.stored.state))
 }

@@ -1,4 +1,4 @@
-//! The list of an actor's collections, which is stored with its life. Its form is frozen.
+//! The list of an actor's collections, which is stored with its generation. Its form is frozen.
 
 use std::ops::Range;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost::Message;
 use quark_core::{Error, ErrorKind, Result};
 
-use crate::storage::items::Life;
+use crate::storage::items::Generation;
 
 /// The limits keep the index small, because each change of a collection writes it.
 const MAX_COLLECTIONS: usize = 64;
@@ -18,24 +18,24 @@ pub(crate) enum Kind {
     Map,
 }
 
-/// The default is that of an actor without a life.
+/// The default is that of an actor without a generation.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Index {
     #[prost(fixed64, tag = "1")]
-    life: u64,
+    generation: u64,
     /// New with each write.
     #[prost(fixed64, tag = "2")]
     version: u64,
-    /// The number of shelves that this life has had.
+    /// The number of collections that this generation has had.
     #[prost(uint64, tag = "3")]
     count: u64,
     #[prost(message, repeated, tag = "4")]
-    shelves: Vec<Shelf>,
+    collections: Vec<Collection>,
 }
 
 /// A collection that has been written to.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Shelf {
+pub(crate) struct Collection {
     #[prost(string, tag = "1")]
     name: String,
     #[prost(uint64, tag = "2")]
@@ -65,21 +65,21 @@ pub fn check_name(name: &str) -> Result<()> {
 impl Index {
     /// # Errors
     /// `PROTOCOL` if the index is damaged.
-    pub(crate) fn of(life: Option<Life>) -> Result<Self> {
-        let Some(life) = life else { return Ok(Self::default()) };
-        let index = Self::decode(life.index).ok().filter(|index| index.life == life.id);
+    pub(crate) fn of(generation: Option<Generation>) -> Result<Self> {
+        let Some(generation) = generation else { return Ok(Self::default()) };
+        let index = Self::decode(generation.index).ok().filter(|index| index.generation == generation.id);
         index.ok_or_else(|| {
             Error::new(ErrorKind::Protocol, "the stored list of the actor's collections is damaged")
         })
     }
 
-    pub(crate) fn to_life(&self) -> Life {
-        Life { id: self.life, index: self.encode_to_vec().into() }
+    pub(crate) fn to_generation(&self) -> Generation {
+        Generation { id: self.generation, index: self.encode_to_vec().into() }
     }
 
-    /// Returns the id of the life; 0 for none.
-    pub(crate) fn life(&self) -> u64 {
-        self.life
+    /// Returns the id of the generation; 0 for none.
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation
     }
 
     pub(crate) fn version(&self) -> u64 {
@@ -94,16 +94,16 @@ impl Index {
         self.count
     }
 
-    pub(crate) fn shelves(&self) -> &[Shelf] {
-        &self.shelves
+    pub(crate) fn collections(&self) -> &[Collection] {
+        &self.collections
     }
 
     /// # Errors
     /// `INVALID_ARGUMENT` if the name cannot be used, or is that of the other kind of collection.
-    pub(crate) fn find(&self, name: &str, kind: Kind) -> Result<Option<&Shelf>> {
-        match self.shelves.iter().find(|shelf| shelf.name == name) {
+    pub(crate) fn find(&self, name: &str, kind: Kind) -> Result<Option<&Collection>> {
+        match self.collections.iter().find(|collection| collection.name == name) {
             None => check_name(name).map(|()| None),
-            Some(shelf) if shelf.kind() == kind => Ok(Some(shelf)),
+            Some(collection) if collection.kind() == kind => Ok(Some(collection)),
             Some(_) if kind == Kind::Log => {
                 Err(Error::invalid("name", name, "is stored as a map, not as a log"))
             }
@@ -111,34 +111,34 @@ impl Index {
         }
     }
 
-    /// Returns a shelf, which is added if necessary.
+    /// Returns a collection, which is added if necessary.
     ///
     /// # Errors
     /// Those of [`find`](Self::find); `INVALID_ARGUMENT` if the actor has too many.
-    pub(super) fn open(&mut self, name: &str, kind: Kind) -> Result<&mut Shelf> {
+    pub(super) fn open(&mut self, name: &str, kind: Kind) -> Result<&mut Collection> {
         if self.find(name, kind)?.is_none() {
-            if self.shelves.len() >= MAX_COLLECTIONS {
+            if self.collections.len() >= MAX_COLLECTIONS {
                 let problem = format!(
                     "the actor has {MAX_COLLECTIONS} collections already; use one map with tuples as keys"
                 );
                 return Err(Error::invalid("name", name, &problem));
             }
-            if self.life == 0 {
-                self.life = fastrand::u64(1..1 << 63);
+            if self.generation == 0 {
+                self.generation = fastrand::u64(1..1 << 63);
             }
             let (name, number, is_log) = (name.to_owned(), self.count, kind == Kind::Log);
-            self.shelves.push(Shelf { name, number, is_log, ..Shelf::default() });
+            self.collections.push(Collection { name, number, is_log, ..Collection::default() });
             self.count += 1;
         }
-        Ok(self.shelves.iter_mut().find(|shelf| shelf.name == name).expect("it is there"))
+        Ok(self.collections.iter_mut().find(|collection| collection.name == name).expect("it is there"))
     }
 
-    pub(super) fn remove(&mut self, name: &str) -> Option<Shelf> {
-        self.shelves.extract_if(.., |shelf| shelf.name == name).next()
+    pub(super) fn remove(&mut self, name: &str) -> Option<Collection> {
+        self.collections.extract_if(.., |collection| collection.name == name).next()
     }
 }
 
-impl Shelf {
+impl Collection {
     pub(crate) fn name(&self) -> &str {
         &self.name
     }

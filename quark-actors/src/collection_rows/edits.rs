@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prost::Message;
 use quark_core::{Error, ErrorKind, Result};
 
-use super::index::{Index, Kind, Shelf};
+use super::index::{Collection, Index, Kind};
 use super::item::Item;
 use super::map_key::MapKey;
 use super::query::{Query, TurnSight, beyond_end};
@@ -25,7 +25,7 @@ const NO_VERSION: u64 = u64::MAX;
 pub(crate) struct Edits {
     /// With all changes.
     index: Index,
-    /// The version that the turn began with, and the first shelf that it has added. `None` once a save is confirmed.
+    /// The version that the turn began with, and the first collection that it has added. `None` once a save is confirmed.
     base: Option<(u64, u64)>,
     /// The versions that the turn has written. The first is random.
     versions: Range<u64>,
@@ -71,15 +71,15 @@ impl Edits {
     pub(crate) fn append(&mut self, log: &str, entry: &Item) -> Result<u64> {
         self.check_room()?;
         let stamp = self.versions.start as u32;
-        let shelf = self.index.open(log, Kind::Log)?;
-        let position = shelf.advance(stamp);
-        let key = shelf.key_at(position);
+        let collection = self.index.open(log, Kind::Log)?;
+        let position = collection.advance(stamp);
+        let key = collection.key_at(position);
         self.put(key, Some(entry.to_stored(stamp)));
         Ok(position)
     }
 
     pub(crate) fn trim(&mut self, log: &str, before: u64) -> Result<()> {
-        let positions = self.index.find(log, Kind::Log)?.map(Shelf::positions).unwrap_or_default();
+        let positions = self.index.find(log, Kind::Log)?.map(Collection::positions).unwrap_or_default();
         if before > positions.end {
             return Err(beyond_end("before", before, log, &positions));
         }
@@ -91,22 +91,22 @@ impl Edits {
 
     /// Lets a log begin at a position, which may be beyond its end.
     pub(crate) fn begin_at(&mut self, log: &str, start: u64) -> Result<()> {
-        let shelf = self.index.open(log, Kind::Log)?;
-        let gone = shelf.positions().start..start.min(shelf.positions().end);
-        shelf.begin_at(start);
-        let shelf = shelf.clone();
+        let collection = self.index.open(log, Kind::Log)?;
+        let gone = collection.positions().start..start.min(collection.positions().end);
+        collection.begin_at(start);
+        let collection = collection.clone();
         self.next.is_needed = true;
         if gone.end - gone.start <= REMOVED_AT_ONCE && self.next.items < MAX_ITEMS {
-            gone.for_each(|position| self.put(shelf.key_at(position), None));
+            gone.for_each(|position| self.put(collection.key_at(position), None));
         } else {
-            self.discard(shelf.key_at(gone.start)..shelf.key_at(gone.end));
+            self.discard(collection.key_at(gone.start)..collection.key_at(gone.end));
         }
         Ok(())
     }
 
     /// Sets a value, or removes it.
     pub(crate) fn set(&mut self, map: &str, key: &MapKey, value: Option<&Item>) -> Result<()> {
-        let known = self.index.find(map, Kind::Map)?.map(|shelf| shelf.key(key.as_bytes()));
+        let known = self.index.find(map, Kind::Map)?.map(|collection| collection.key(key.as_bytes()));
         if known.is_none() && value.is_none() {
             return Ok(());
         }
@@ -126,7 +126,7 @@ impl Edits {
 
     /// Removes a collection of any kind.
     pub(crate) fn remove(&mut self, name: &str) {
-        self.index.remove(name).into_iter().for_each(|shelf| self.discard(shelf.keys()));
+        self.index.remove(name).into_iter().for_each(|collection| self.discard(collection.keys()));
     }
 
     fn check_room(&self) -> Result<()> {
@@ -193,9 +193,11 @@ impl Edits {
 
     /// Returns what a read must know of the turn, and of the `earlier` ones that the store may lack.
     pub(crate) fn sight(&self, query: &Query, earlier: &[Arc<ItemChanges>]) -> Result<TurnSight> {
-        let shelf = query.shelf(&self.index)?;
+        let collection = query.collection(&self.index)?;
         let mut own = BTreeMap::new();
-        if let Some(keys) = shelf.map(|shelf| query.keys(shelf)).filter(|keys| keys.start < keys.end) {
+        if let Some(keys) =
+            collection.map(|collection| query.keys(collection)).filter(|keys| keys.start < keys.end)
+        {
             let newest = self.unconfirmed.range(keys.clone()).map(|(key, (_, value))| (key, value));
             own = if earlier.is_empty() {
                 within_reach(query, newest)
@@ -207,7 +209,8 @@ impl Edits {
                 within_reach(query, all.into_iter())
             };
         }
-        let is_new = shelf.zip(self.base).is_some_and(|(shelf, (_, first))| shelf.number() >= first);
+        let is_new =
+            collection.zip(self.base).is_some_and(|(collection, (_, first))| collection.number() >= first);
         let before = earlier.iter().map(|changes| changes.base).chain(self.base.map(|(version, _)| version));
         let versions = (before.collect(), self.versions.start);
         Ok(TurnSight::new(self.index.clone(), own, is_new, versions))
@@ -272,13 +275,13 @@ impl ItemChanges {
     }
 
     /// Returns the stored forms of the entries that a log gets and keeps.
-    pub(crate) fn appended(&self, log: &Shelf) -> impl Iterator<Item = Bytes> {
+    pub(crate) fn appended(&self, log: &Collection) -> impl Iterator<Item = Bytes> {
         let kept = log.key_at(log.positions().start)..log.keys().end;
         self.items.range(kept).filter_map(|(_, value)| value.clone())
     }
 
     pub(crate) fn into_write(self) -> ItemWrite {
-        ItemWrite { life: self.index.to_life(), items: self.items, discards: self.discards }
+        ItemWrite { generation: self.index.to_generation(), items: self.items, discards: self.discards }
     }
 
     /// Returns them as a message to another silo.

@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use quark_core::{Delivered, Error, ErrorKind, Result, Text};
 
-use super::index::{Index, Kind, Shelf};
+use super::index::{Collection, Index, Kind};
 use super::map_key::MapKey;
 use crate::storage::items::Span;
 use crate::storage::{ActorKey, Committer};
@@ -42,7 +42,7 @@ pub(crate) enum Wanted {
     Pairs(MapRange),
 }
 
-/// Keys within the shelf, and stored forms of items.
+/// Keys within the collection, and stored forms of items.
 pub(crate) type Rows = Vec<(Bytes, Bytes)>;
 
 pub(crate) struct Query {
@@ -57,7 +57,7 @@ pub(crate) struct TurnSight {
     index: Index,
     /// The changes that the store may lack, as far as the read can reach them.
     own: BTreeMap<Bytes, Option<Bytes>>,
-    /// The turn has added the shelf, and has all its items.
+    /// The turn has added the collection, and has all its items.
     is_new: bool,
     /// The versions before the turn that the store may still have, and the first that the turn writes.
     versions: (Vec<u64>, u64),
@@ -101,17 +101,17 @@ impl Query {
         Self { name: name.into(), wanted, enough: Some(bytes) }
     }
 
-    pub(super) fn shelf<'a>(&self, index: &'a Index) -> Result<Option<&'a Shelf>> {
+    pub(super) fn collection<'a>(&self, index: &'a Index) -> Result<Option<&'a Collection>> {
         let is_log = matches!(self.wanted, Wanted::Entries { .. } | Wanted::Last(_));
         index.find(&self.name, if is_log { Kind::Log } else { Kind::Map })
     }
 
-    pub(super) fn keys(&self, shelf: &Shelf) -> Range<Bytes> {
-        let (all, first) = (shelf.keys(), shelf.positions().start);
-        let key = |key: &MapKey| shelf.key(key.as_bytes());
+    pub(super) fn keys(&self, collection: &Collection) -> Range<Bytes> {
+        let (all, first) = (collection.keys(), collection.positions().start);
+        let key = |key: &MapKey| collection.key(key.as_bytes());
         match &self.wanted {
-            Wanted::Entries { start, .. } => shelf.key_at(start.unwrap_or(0).max(first))..all.end,
-            Wanted::Last(_) => shelf.key_at(first)..all.end,
+            Wanted::Entries { start, .. } => collection.key_at(start.unwrap_or(0).max(first))..all.end,
+            Wanted::Last(_) => collection.key_at(first)..all.end,
             Wanted::Value(wanted) => key(wanted)..after(&key(wanted)),
             Wanted::Pairs(range) => {
                 range.start.as_ref().map_or(all.start, key)..range.stop.as_ref().map_or(all.end, key)
@@ -140,22 +140,24 @@ impl Query {
     ) -> Result<(Index, Rows)> {
         let (mut index, mut found) = (guess, Vec::new());
         loop {
-            let shelf = self.shelf(&index).ok().flatten();
-            let keys = shelf.map(|shelf| self.keys(shelf)).unwrap_or_default();
+            let collection = self.collection(&index).ok().flatten();
+            let keys = collection.map(|collection| self.keys(collection)).unwrap_or_default();
             let page = store.read_items(actor.clone(), self.span(keys, &found, self.most())).await?;
-            let used = shelf.map(|shelf| (index.life(), shelf.number()));
-            index = Index::of(page.life)?;
-            let Some(shelf) = self.shelf(&index)? else { return Ok((index, self.finish(None, Vec::new())?)) };
-            if used != Some((index.life(), shelf.number())) {
+            let used = collection.map(|collection| (index.generation(), collection.number()));
+            index = Index::of(page.generation)?;
+            let Some(collection) = self.collection(&index)? else {
+                return Ok((index, self.finish(None, Vec::new())?));
+            };
+            if used != Some((index.generation(), collection.number())) {
                 found.clear();
                 continue;
             }
             // Trimmed entries may still be there.
-            let keys = self.keys(shelf);
+            let keys = self.keys(collection);
             found.extend(page.items);
             found.retain(|(key, _)| keys.contains(key));
             if !page.has_more || self.is_full(&found, self.most())? {
-                let found = self.finish(Some(shelf), found)?;
+                let found = self.finish(Some(collection), found)?;
                 return Ok((index, found));
             }
         }
@@ -171,14 +173,16 @@ impl Query {
         actor: &ActorKey,
         sight: TurnSight,
     ) -> Result<Rows> {
-        let Some(shelf) = self.shelf(&sight.index)? else { return self.finish(None, Vec::new()) };
-        self.check_start(Some(shelf))?;
+        let Some(collection) = self.collection(&sight.index)? else { return self.finish(None, Vec::new()) };
+        self.check_start(Some(collection))?;
         // The turn may have removed as many as it has changed.
         let most = self.most() + sight.own.values().filter(|value| value.is_none()).count();
-        let (mut found, mut has_more) = (Vec::new(), !sight.is_new && self.needs_store(shelf, &sight.own));
+        let (mut found, mut has_more) =
+            (Vec::new(), !sight.is_new && self.needs_store(collection, &sight.own));
         while has_more && !self.is_full(&found, most)? {
-            let page = store.read_items(actor.clone(), self.span(self.keys(shelf), &found, most)).await?;
-            if !sight.knows(&Index::of(page.life)?) {
+            let page =
+                store.read_items(actor.clone(), self.span(self.keys(collection), &found, most)).await?;
+            if !sight.knows(&Index::of(page.generation)?) {
                 let ActorKey { actor_type, actor_id } = actor;
                 let message = format!(
                     "{actor_type}/{actor_id} cannot read {}: it was changed or deleted by somebody else",
@@ -196,19 +200,19 @@ impl Query {
             found.reverse();
         }
         found.truncate(self.most());
-        self.finish(Some(shelf), found)
+        self.finish(Some(collection), found)
     }
 
     /// Returns false if the turn's own changes have all that is wanted.
-    fn needs_store(&self, shelf: &Shelf, own: &BTreeMap<Bytes, Option<Bytes>>) -> bool {
-        let positions = shelf.positions();
+    fn needs_store(&self, collection: &Collection, own: &BTreeMap<Bytes, Option<Bytes>>) -> bool {
+        let positions = collection.positions();
         let first = match self.wanted {
             Wanted::Entries { start, .. } => start.unwrap_or(positions.start),
             Wanted::Last(count) => positions.end.saturating_sub(count as u64).max(positions.start),
             Wanted::Value(_) => return own.is_empty(),
             Wanted::Pairs(_) => return true,
         };
-        first < positions.end && !own.contains_key(&shelf.key_at(first))
+        first < positions.end && !own.contains_key(&collection.key_at(first))
     }
 
     /// Returns the items that follow those that were found.
@@ -235,8 +239,8 @@ impl Query {
         }
     }
 
-    fn check_start(&self, shelf: Option<&Shelf>) -> Result<()> {
-        let positions = shelf.map(Shelf::positions).unwrap_or_default();
+    fn check_start(&self, collection: Option<&Collection>) -> Result<()> {
+        let positions = collection.map(Collection::positions).unwrap_or_default();
         match (&self.wanted, self.enough) {
             (&Wanted::Entries { start: Some(start), .. }, None) if start < positions.start => {
                 Err(gap(&format!("start={start}: the entry was trimmed"), &self.name, &positions))
@@ -248,8 +252,8 @@ impl Query {
         }
     }
 
-    fn finish(&self, shelf: Option<&Shelf>, mut found: Rows) -> Result<Rows> {
-        self.check_start(shelf)?;
+    fn finish(&self, collection: Option<&Collection>, mut found: Rows) -> Result<Rows> {
+        self.check_start(collection)?;
         if found.len() > MAX_ITEMS {
             let message = format!(
                 "{} has more than {MAX_ITEMS} pairs in this range; read it in pages, with a limit",
@@ -260,7 +264,7 @@ impl Query {
         if matches!(self.wanted, Wanted::Last(_)) {
             found.reverse();
         }
-        found.iter_mut().for_each(|(key, _)| *key = Shelf::own_part(key));
+        found.iter_mut().for_each(|(key, _)| *key = Collection::own_part(key));
         Ok(found)
     }
 }
@@ -282,7 +286,7 @@ pub(crate) fn gap(problem: &str, log: &str, positions: &Range<u64>) -> Error {
 }
 
 /// Returns the position at which a log now begins, if the error is about entries that it does not have: they were trimmed, belong
-/// to an earlier life of the actor, were lost by the store, or lie beyond the end.
+/// to an earlier generation of the actor, were lost by the store, or lie beyond the end.
 #[must_use]
 pub fn log_begins(error: &Error) -> Option<u64> {
     std::str::from_utf8(error.data()).ok()?.strip_prefix(BEGINS)?.parse().ok()
