@@ -328,7 +328,7 @@ bool read(const Value &from, T &to, Problem &problem) {
 /// Checks that a JSON value has only UTF-8 strings and finite numbers.
 inline bool check_value(const Value &value, Problem &problem) {
     if (value.is_string()) return is_utf8(value.get_ref<const std::string &>()) || problem.is("must be UTF-8");
-    if (value.is_number_float()) return std::isfinite(value.get<double>()) || problem.is("must be a finite number");
+    if (value.is_number_float()) return std::isfinite(value.get<double>()) || problem.is("must be a finite number, not NaN or infinity");
     if (!value.is_structured()) return true;
     for (const auto &item : value.items()) {
         if (!is_utf8(item.key())) return problem.is("the key must be UTF-8");
@@ -347,7 +347,7 @@ bool write(const T &from, Value &to, Problem &problem) {
         to = from;
         return to.get<T>() == from || problem.is("has no name in NLOHMANN_JSON_SERIALIZE_ENUM");
     } else if constexpr (std::is_floating_point_v<T>) {
-        if (!std::isfinite(from)) return problem.is("must be a finite number");
+        if (!std::isfinite(from)) return problem.is("must be a finite number, not NaN or infinity");
         return static_cast<T>(static_cast<double>(from)) == from ? (to = from, true) : problem.is("must fit a double");
     } else if constexpr (std::is_same_v<T, std::string>) {
         return is_utf8(from) ? (to = from, true) : problem.is("must be UTF-8");

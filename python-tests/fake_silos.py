@@ -31,8 +31,8 @@ class Job:
     """Stands in for the native job."""
 
     #: The fake silos have no timers, reminders or jobs.
-    timer = None
-    is_loan = is_job = is_cancelled = False
+    timer = store_time = None
+    is_loan = is_job = is_cancelled = drops_result = False
 
     def __init__(self, mailbox: "Mailbox", request: Any = None, reason: Any = None, ticket: Any = None) -> None:
         self.mailbox, self.request, self.reason, self.ticket = mailbox, request, reason, ticket

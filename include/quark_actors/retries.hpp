@@ -59,7 +59,7 @@ private:
 };
 
 /// The error with which a message, a job or a reminder asks to run again after a pause: `throw quark::RetryLater{30s}`, or
-/// return it in a Result. See quark_turn_retry_later. A time below zero counts as zero.
+/// return it in a Result. See quark_turn_retry_later. A time below 0.1 s counts as 0.1 s.
 class RetryLater : public Error {
 public:
     explicit RetryLater(std::chrono::milliseconds after) : Error(QUARK_HANDLER_FAILED, "RetryLater: after=" + std::to_string(after.count()) + "ms") {

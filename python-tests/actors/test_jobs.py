@@ -45,10 +45,9 @@ async def test_a_job_older_than_its_keys_does_not_begin_again(quark_cluster: Clu
     kind: Any = type("Box", (Box,), {"keep_keys": 0.5})
     async with quark_cluster.silo("a", actors=[kind]) as silo:
         await quark.enqueue(silo.actor(kind, "a").work, "fails")
-        await quark_cluster.settle()
-        await quark_cluster.advance(5)
-        with pytest.raises(quark.HandlerFailedError, match="set aside.*keep_keys"):
+        with pytest.raises(quark.HandlerFailedError, match="set aside.*keep_keys.*not yet"):
             await quark_cluster.settle()
+        await quark_cluster.advance(5)
     assert len(runs) == 1
 
 
@@ -230,7 +229,7 @@ async def test_cancel_jobs_in_a_message_drops_only_the_jobs_that_others_sent_bef
         assert [run[0] for run in runs] == ["after"]
 
 
-async def test_cancel_jobs_in_a_message_spares_a_running_job_that_was_sent_after_it(quark_cluster: Cluster) -> None:
+async def test_cancel_jobs_in_a_message_ends_the_running_job_of_another_sender(quark_cluster: Cluster) -> None:
     async with quark_cluster.silo("a", actors=[Queued]) as silo:
         await send(silo, "x", "hold cancel", "cancel")
         await quark_cluster.advance(1)
@@ -238,9 +237,9 @@ async def test_cancel_jobs_in_a_message_spares_a_running_job_that_was_sent_after
         await until("it runs", lambda: bool(runs))
         gate("cancel").set()
         await quark_cluster.advance(60)
-        gate("open").set()
+        await until("it is cancelled", gate("slow cancelled").is_set)
         await quark_cluster.settle()
-        assert "slow done" in await silo.actor(Queued, "a").texts() and len(runs) == 1
+        assert await silo.actor(Queued, "a").texts() == ["slow begun", "cancel"] and len(runs) == 1
 
 
 async def replace_job(silo: quark.Silo, kind: Any) -> None:

@@ -338,3 +338,19 @@ async def test_members_of_the_program_win_over_those_for_messages(quark_cluster:
         await quark_cluster.settle()
         assert await queue.enqueue("called") == ["sent", "called"]
     assert [record.getMessage()[:22] for record in caplog.records if "must be" in record.getMessage()] == ["Queue.keep_keys='all':"]
+
+
+async def test_messages_that_delete_their_actor_follow_each_other_without_a_pause(quark_cluster: Cluster) -> None:
+    class Session(quark.Actor[int]):
+        async def close(self) -> None:
+            await all_stored.wait()
+            closed.append(self.id)
+            self.delete()
+
+    all_stored, closed = asyncio.Event(), []
+    async with quark_cluster.silo("a", actors=[Session]) as silo:
+        for _ in range(20):
+            await quark.enqueue(silo.actor(Session, "1").close)
+        all_stored.set()
+        await quark_cluster.advance(0)  # It does not wait for a pause.
+        assert len(closed) == 20

@@ -116,6 +116,24 @@ async def test_the_new_owner_begins_a_job_when_its_cancelled_run_has_ended(move:
     assert runs[:2] == ["first begins on a", "first ends"] and runs[-2:] == ["next begins on b", "next ends"]
 
 
+@pytest.mark.parametrize("is_cancelled_first", [True, False])
+async def test_the_new_owner_waits_for_a_job_that_cancel_jobs_has_dropped(move: Move, is_cancelled_first: bool) -> None:
+    async def replace() -> None:
+        await act(box, lambda box: [box.cancel_jobs(), box.enqueue(box.upload, "next")])
+
+    box = await move.start(Stubborn)
+    await quark.enqueue(box.upload, "first")
+    await until("it runs", lambda: bool(runs))
+    if is_cancelled_first:
+        await replace()
+    async with move.under_way():
+        if not is_cancelled_first:
+            await replace()
+        await time_for_a_mistake()
+    await until("the next job ends", lambda: "next ends" in runs)
+    assert runs == ["first begins on a", "first ends", "next begins on b", "next ends"]
+
+
 async def test_the_new_owner_waits_for_a_cancelled_run_only_for_turn_timeout(move: Move, caplog: pytest.LogCaptureFixture) -> None:
     box = await move.start(type("Box", (Stubborn,), {"turn_timeout": 0.5}))
     await quark.enqueue(box.upload, "first")

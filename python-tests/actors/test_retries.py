@@ -16,7 +16,7 @@ import pytest
 import quark
 from boxes import Closed, request
 from quark.testing import Cluster
-from support import LIMIT
+from support import LIMIT, until
 
 #: The unit of the tests. Their clock also follows real time, which would shift seconds.
 MINUTE = 60
@@ -183,6 +183,47 @@ async def test_only_a_group_of_one_counts_as_its_member(quark_cluster: Cluster) 
     async with begun(quark_cluster, "job", act, retry_policy=retry(never=KeyError)) as work:
         assert await work.wait(10) == [0, 1, 6]
         await assert_given_up(work, "job", "ExceptionGroup")
+
+
+async def test_a_group_of_only_retry_later_counts_as_its_longest(quark_cluster: Cluster) -> None:
+    act = raising(group(later(2), later(4), later(3)), then_succeeds=True)
+    async with begun(quark_cluster, "job", act, retry_policy=retry(attempts=1)) as work:
+        assert await work.wait(6) == [0, 4]
+
+
+@pytest.mark.parametrize("kind", ["message", "reminder"])
+async def test_a_turn_that_is_not_stored_keeps_the_pauses_and_uses_up_no_attempt(quark_cluster: Cluster, kind: str) -> None:
+    async def too_large(self: Worker) -> None:
+        self.state.append("x" * 2_000_000)
+        self._act()
+
+    too_large.__name__ = "_turn"
+    policy = quark.Retry(attempts=1, pauses=(2 * MINUTE, 2 * MINUTE), give_up_after=5 * MINUTE)
+    async with begun(quark_cluster, kind, lambda attempt: None, retry_policy=policy, _turn=too_large) as work:
+        assert await work.wait(10) == [0, 2, 4, 6]
+
+
+async def test_the_stop_of_the_last_silo_uses_up_no_attempt(quark_cluster: Cluster) -> None:
+    stopping, attempts = asyncio.Event(), []
+
+    class Order(quark.Actor[int]):
+        retry_policy = quark.Retry(attempts=1)
+
+        async def pay(self) -> None:
+            attempts.append(request().attempt)
+            await stopping.wait()
+            self.state = await self.silo.actor(Order, "other", timeout=1).total() + 1
+
+        async def total(self) -> int:
+            return self.state
+
+    async with quark_cluster.silo("a", actors=[Order]) as silo:
+        await quark.enqueue(silo.actor(Order, "1").pay)
+        await until("it runs", lambda: bool(attempts))
+        asyncio.get_running_loop().call_later(0.3, stopping.set)
+    async with quark_cluster.silo("b", actors=[Order]) as silo:
+        await quark_cluster.settle()
+        assert (await silo.actor(Order, "1").total(), set(attempts)) == (1, {1})
 
 
 async def test_in_a_call_retry_later_is_a_failure(quark_cluster: Cluster, caplog: pytest.LogCaptureFixture) -> None:

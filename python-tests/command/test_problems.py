@@ -3,6 +3,7 @@
 import asyncio
 import json
 import logging
+import re
 import socket
 import threading
 import time
@@ -116,7 +117,7 @@ async def test_work_without_a_caller_is_named_with_its_error_until_it_succeeds(s
     for text, work in zip(found[1:], ["reminder _mail of Cart/ann", "timer _refresh of Cart/ann", "message deliver of Cart/bob"]):
         assert text.startswith(f"the {work} has failed ") and text.endswith(" times in a row: ConnectionError: no mail server")
     events = [record.getMessage() for record in caplog.records if record.levelno == logging.WARNING]
-    assert any("method=deliver" in event and "attempt=1 next_attempt_in=1s" in event for event in events), events
+    assert any("method=deliver" in event and re.search(r"attempt=1 next_attempt_in=(1s|[89]\d\dms)", event) for event in events), events
     assert any("4711\\nINFO" in event for event in events) and all(event.isprintable() for event in events)
     mended.set()
     await asyncio.to_thread(get_when, silo, lambda report: not any("in a row" in text for text in texts(report)))

@@ -505,8 +505,7 @@ async def a_cancelled_job_makes_no_more_calls(stage):
     await stage.run(f"job:ann {stage.gate} charge")
     await stage.gate.reached()
     await stage.start("b")
-    await stage.run("cancel job:ann turn add")
-    await stage.reaches(1)
+    await stage.run("cancel")
     stage.gate.open()
     for silo in ("a", "b"):  # A stop waits for the job, and the other silo for its call.
         await stage.stop(silo)
@@ -644,7 +643,7 @@ async def an_error_that_is_never_repeated_ends_them_at_once(stage):
 
 @scenario(attempts=2)
 async def retry_later_drops_the_changes_but_is_no_failure_and_uses_up_no_attempt(stage):
-    for number, script in enumerate(["send:patient {} add later", "job:patient {} later last add", "soon {} add later"], 1):
+    for number, script in enumerate(["send:patient {} add later", "job:patient {} later turn add", "soon {} add later"], 1):
         await stage.run(script.format(stage.runs), "patient")
         await stage.reaches(number, "patient")
         assert stage.runs.take() == "1234", script

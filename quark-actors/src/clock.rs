@@ -158,6 +158,10 @@ impl Alarm {
         self.clock.instant()
     }
 
+    pub(crate) fn date(&self) -> SystemTime {
+        self.clock.now()
+    }
+
     /// Sets the alarm, unless it is set to an earlier time.
     pub(crate) fn set(&self, due: Instant) {
         let mut state = locked(&self.state);

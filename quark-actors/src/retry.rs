@@ -96,7 +96,8 @@ impl Retry {
     /// Returns the pause that follows this many earlier ones. `chance`, from 0 to 1, shortens it.
     pub(crate) fn pause(&self, earlier: u32, chance: f64) -> Duration {
         let doubled = self.first_pause.saturating_mul(1 << earlier.min(31));
-        doubled.min(self.longest_pause).mul_f64(1.0 - JITTER * chance)
+        let pause = doubled.min(self.longest_pause).mul_f64(1.0 - JITTER * chance);
+        Duration::new(pause.as_secs(), pause.subsec_millis() * 1_000_000)
     }
 
     /// Marks the error of a method if it is [never](Self::never) repeated. A function that panics marks nothing.
@@ -143,7 +144,7 @@ impl fmt::Debug for Retry {
 pub struct RetryLater(Duration);
 
 impl RetryLater {
-    /// Asks for the next attempt after this pause.
+    /// Asks for the next attempt after this pause, or after 0.1 s if it is shorter.
     pub fn after(pause: Duration) -> Self {
         Self(pause.min(LONGEST))
     }

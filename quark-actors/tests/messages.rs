@@ -462,7 +462,7 @@ async fn a_job_that_is_older_than_its_keys_does_not_begin_again() {
     assert_error(
         world.settle(&world.silo("b").await).await,
         ErrorKind::HandlerFailed,
-        "more than keep_keys ago",
+        "more than keep_keys after it began",
     );
 }
 

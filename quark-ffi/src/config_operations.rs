@@ -94,6 +94,9 @@ pub unsafe extern "C" fn quark_config_set_actor_retry_policy(
     longest_pause_ms: u64,
 ) -> quark_status_t {
     let or = |ms, default| Duration::from_millis(if ms == 0 { default } else { ms });
+    let named = |error: Error| {
+        Error::new(error.kind(), format!("first_pause_ms={first_pause_ms}: {}", error.message()))
+    };
     let mut policy = Retry::new().pauses(or(first_pause_ms, 1000), or(longest_pause_ms, 60_000));
     if attempts > 0 {
         policy = policy.attempts(attempts);
@@ -104,7 +107,7 @@ pub unsafe extern "C" fn quark_config_set_actor_retry_policy(
     // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
     unsafe {
         set(config, "actor_retry_policy", actor_type, |actors| {
-            policy.check()?;
+            policy.check().map_err(named)?;
             actors.operations.retry_policy = policy;
             Ok(())
         })

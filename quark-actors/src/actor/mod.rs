@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quark_core::host::{self, RequestScope, Turn};
-use quark_core::{Delivered, Error, ErrorKind, Request, Result, Text};
+use quark_core::{Delivered, Error, ErrorKind, Request, Result, SiloId, Text};
 
 pub use self::events::Failure;
 pub(crate) use self::events::{
@@ -93,6 +93,8 @@ pub(crate) struct Actor<O, T> {
 struct Extras {
     timers: Timers,
     survivors: Survivors,
+    /// The silo that has handed the actor over with survivors.
+    last_owner: Option<SiloId>,
     writer_due: Option<Duration>,
 }
 
@@ -319,7 +321,8 @@ impl<O: Clone, T> Actor<O, T> {
     fn run(&mut self, cx: &mut Context<'_, O, T>, number: u64, mut duty: Duty<T>) {
         match &mut duty {
             Duty::Interleaved(..) => {}
-            Duty::Turn(request, _) if cx.answers_early => {
+            // The hand-over waits for a message, so that must end even if its method blocks a thread.
+            Duty::Turn(request, purpose) if cx.answers_early || purpose.delivery().is_some() => {
                 self.task.hand_to_host(cx.elapsed, host::share_answer(request));
             }
             _ => self.task.hand_to_host(cx.elapsed, None),
@@ -1079,11 +1082,18 @@ impl<O: Clone, T> Actor<O, T> {
     }
 
     /// Takes the luggage from the last owner. A state that is here already stays, unless the luggage `replaces` it.
-    pub(crate) fn adopt(&mut self, cx: &Context<'_, O, T>, luggage: Luggage, replaces: bool) {
+    pub(crate) fn adopt(&mut self, cx: &Context<'_, O, T>, from: &SiloId, luggage: Luggage, replaces: bool) {
         if self.lifecycle.phase() == Phase::Absent && (replaces || self.writer.is_empty()) {
             self.writer.adopt(&cx.record, luggage.state);
         }
-        luggage.survivors.into_iter().for_each(|origin| self.extras().survivors.remember(origin, cx.now));
+        for origin in luggage.survivors {
+            self.extras().survivors.remember(origin, cx.now);
+            self.extras().last_owner = Some(from.clone());
+        }
+    }
+
+    pub(crate) fn take_last_owner(&mut self) -> Option<SiloId> {
+        self.extras.as_mut()?.last_owner.take()
     }
 
     /// Forgets the luggage, which the next owner has confirmed.

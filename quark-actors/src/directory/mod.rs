@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use quark_core::{Caller, HashRanges, Request, Text, hash_actor, host};
+use quark_core::{Caller, HashRanges, Request, SiloId, Text, hash_actor, host};
 use tokio::time::Instant;
 
 use self::concessions::Concessions;
@@ -46,6 +46,8 @@ pub(crate) trait Mailboxes: Send + Sync {
     fn has_right(&self, id: &Text) -> bool;
     /// Returns for how long an actor has had its object.
     fn age_of(&self, id: &str) -> Option<Duration>;
+    /// Returns the silo that has handed an actor over while interleaved methods or a job of it still ran; only once.
+    fn take_last_owner(&self, id: &str) -> Option<SiloId>;
     /// Adds a message or a job to its actor's mailbox, or cancels it.
     fn deliver(&self, request: Request, delivery: Arc<Delivery>);
     /// Cancels those that wait there.
@@ -212,6 +214,10 @@ impl<R: Runner> Mailboxes for Directory<R> {
         self.find(id)?.read(|actor| actor.age(self.context.times().1))
     }
 
+    fn take_last_owner(&self, id: &str) -> Option<SiloId> {
+        self.find(id)?.tell(|actor, _| actor.take_last_owner())
+    }
+
     fn deliver(&self, request: Request, delivery: Arc<Delivery>) {
         let (id, is_job) = (request.envelope().actor_id.clone(), delivery.is_job());
         self.tell(&id, |actor, cx| match self.context.is_serving() && !delivery.is_outdated() {
@@ -255,9 +261,9 @@ impl<R: Runner> Residents for Directory<R> {
         self.find(&ring_key.1).map_or(Some(Luggage::default()), |slot| slot.read(ActorOf::<R>::luggage))
     }
 
-    fn adopt(&self, ring_key: &RingKey, luggage: Luggage, replaces: bool) {
+    fn adopt(&self, ring_key: &RingKey, from: &SiloId, luggage: Luggage, replaces: bool) {
         if luggage != Luggage::default() || self.find(&ring_key.1).is_some() {
-            self.tell(&ring_key.1, |actor, cx| actor.adopt(cx, luggage, replaces));
+            self.tell(&ring_key.1, |actor, cx| actor.adopt(cx, from, luggage, replaces));
         }
     }
 

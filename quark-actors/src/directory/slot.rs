@@ -282,7 +282,7 @@ impl<R: Runner> Aftermath<R> {
                                 rest.push(slot.apply(|actor, cx| actor.skip(cx, number)).1);
                             }
                             Begun::Skipped => {
-                                rest.push(slot.apply(|actor, cx| actor.interleaved_ended(cx, number)).1)
+                                rest.push(slot.apply(|actor, cx| actor.interleaved_ended(cx, number)).1);
                             }
                         }
                     }

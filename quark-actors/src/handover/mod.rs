@@ -48,7 +48,7 @@ pub(crate) trait Residents: Send + Sync {
     /// Returns what the next owner of an actor gets; `None` until the actor has ended.
     fn luggage(&self, ring_key: &RingKey) -> Option<Luggage>;
     /// Takes an actor from another silo. A state that is here already stays, unless the luggage `replaces` it.
-    fn adopt(&self, ring_key: &RingKey, luggage: Luggage, replaces: bool);
+    fn adopt(&self, ring_key: &RingKey, from: &SiloId, luggage: Luggage, replaces: bool);
     /// Forgets an actor that another silo has taken.
     fn forget(&self, ring_key: &RingKey);
     /// Starts an actor that awaits its right, or gives its requests back. Returns false if it has to wait on.
@@ -422,7 +422,7 @@ impl Handover {
         for (index, is_listed) in expected {
             let arrival = &message.arrivals[index];
             self.residents(|residents| {
-                residents.adopt(&arrival.ring_key, arrival.luggage.clone(), is_listed);
+                residents.adopt(&arrival.ring_key, &from, arrival.luggage.clone(), is_listed);
             });
             self.with(|rights| rights.arrived(&arrival.ring_key));
         }

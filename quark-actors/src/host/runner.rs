@@ -100,12 +100,12 @@ impl<H: Host> Runner for Hosted<H> {
         }
         match &task.duty {
             Duty::Start(_) if preludes::may_be_needless(slot, &task) => {
-                context.spawn(preludes::start(slot.clone(), task))
+                context.spawn(preludes::start(slot.clone(), task));
             }
             Duty::Turn(_, Purpose::Keyed(_)) => return preludes::keyed_call(slot, task),
             Duty::Turn(_, Purpose::Reminder) => context.spawn(preludes::reminder(slot.clone(), task)),
             Duty::Turn(_, Purpose::RemoteTurn) => {
-                context.spawn(lending::lend(HostTask::new(slot.clone(), task)))
+                context.spawn(lending::lend(HostTask::new(slot.clone(), task)));
             }
             Duty::Interleaved(..) => HostTask::new(slot.clone(), task).run(),
             Duty::Granted { ticket, is_loan } => {

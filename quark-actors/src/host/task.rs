@@ -485,7 +485,12 @@ impl<H: Host> HostTask<H> {
         let answer: Answer = match std::mem::replace(&mut self.role, Role::Over) {
             Role::Plain | Role::Over => answer,
             Role::Timer(method) => reported(Activity::Timer, method, answer),
-            Role::Reminder(run) => reported(Activity::Reminder, run.method().clone(), answer),
+            Role::Reminder(run) => {
+                let method = run.method().clone();
+                let answer =
+                    move |stored: Result<bool>| answer(stored.map_err(|error| run.not_stored(error)));
+                reported(Activity::Reminder, method, Box::new(answer))
+            }
             Role::Message(message) => {
                 let decided = message.end_with(Ending::Done, success.changes.rows());
                 Box::new(move |stored| {

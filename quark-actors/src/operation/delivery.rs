@@ -3,7 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use quark_core::{Delivered, Error, ErrorKind, Request, Result, host};
+use quark_core::host::{self, RetryAdvice};
+use quark_core::{Delivered, Error, ErrorKind, Request, Result};
 use tokio::sync::watch;
 
 use super::message::QueuedMessage;
@@ -88,8 +89,7 @@ impl Delivery {
     // ---- The run -------------------------------------------------------------------------------------------------
 
     pub(crate) fn report(&self, mut event: Event) {
-        // What the end of a stop cuts off has not failed.
-        if matches!(event, Event::Failed(_) | Event::Rejected(_)) && self.context.has_reached(Stage::CutOff) {
+        if matches!(&event, Event::Failed(error) | Event::Rejected(error) if self.may_be_due_to_stop(error)) {
             self.report(Event::Cancelled);
             event = Event::Abandoned;
         }
@@ -103,6 +103,14 @@ impl Delivery {
             }
             run.on(event, &cx);
         });
+    }
+
+    /// Returns true for an error of work that a stop has cut off, or whose calls find no silo because this is the last one.
+    fn may_be_due_to_stop(&self, error: &Error) -> bool {
+        let context = &self.context;
+        let is_last = || context.caller().is_some_and(|caller| caller.view().ring(context.name()).is_empty());
+        !matches!(error.retry_advice(), Some(RetryAdvice::After(_) | RetryAdvice::Crash))
+            && (context.has_reached(Stage::CutOff) || !context.is_serving() && is_last())
     }
 
     pub(crate) fn read<R>(&self, query: impl FnOnce(&Run) -> R) -> R {

@@ -1,7 +1,11 @@
 //! What is remembered of the attempts at a message, a job or a reminder. It is stored, so its form is frozen.
 
+use std::time::{Duration, SystemTime};
+
 use prost::Message;
 use quark_core::Error;
+
+use crate::storage::{from_millis, to_millis};
 
 /// The longest text of an error that is kept, in characters.
 const MAX_PROBLEM: usize = 2_000;
@@ -47,9 +51,22 @@ impl History {
         self.claim = None;
     }
 
-    /// Begins the count of crashes, the pauses and the time until it is given up anew.
+    /// Returns true if its last failure came this long after the first.
+    pub(crate) fn has_failed_for(&self, time: Duration) -> bool {
+        self.first_failure
+            .zip(self.paused_at)
+            .is_some_and(|(first, last)| from_millis(first) + time <= from_millis(last))
+    }
+
+    /// Notes the time of a failure, at which its pause begins.
+    pub(crate) fn pause_at(&mut self, now: SystemTime) {
+        self.paused_at = Some(to_millis(now));
+        self.first_failure = self.first_failure.or(self.paused_at);
+    }
+
+    /// Begins the counts of failures and crashes, the pauses and the time until it is given up anew.
     pub(crate) fn forget_troubles(&mut self) {
-        (self.crashes, self.pauses, self.first_failure) = (0, 0, None);
+        (self.failures, self.crashes, self.pauses, self.first_failure) = (0, 0, 0, None);
     }
 }
 

@@ -171,7 +171,7 @@ impl QueuedMessage {
             return None;
         }
         let keys_until = self.history.keys_until.filter(|_| !self.has_outlived_keys(now));
-        let mut history = History { failures: 0, keys_until, ..self.history.clone() };
+        let mut history = History { keys_until, ..self.history.clone() };
         history.forget_troubles();
         let progress = progress(&history, SystemTime::UNIX_EPOCH);
         let changes = match self.queue == Queue::ASIDE {

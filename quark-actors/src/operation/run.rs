@@ -25,6 +25,8 @@ pub(crate) const MAX_CRASHES: u32 = 5;
 /// A job that stores turns for this long has got over its earlier troubles. Without such a time, one that stores a turn and then
 /// fails would be repeated for ever.
 const RECOVERY: Duration = Duration::from_secs(600);
+/// A pause that a method computes may be zero, and each run costs a commit.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum State {
@@ -96,6 +98,15 @@ pub(crate) enum Event {
     Cancelled,
     /// Nobody waits for a cancelled job any longer.
     Abandoned,
+}
+
+impl Event {
+    fn ends_method(&self) -> bool {
+        matches!(
+            self,
+            Self::Returned | Self::Refused(_) | Self::Failed(_) | Self::Rejected(_) | Self::Abandoned
+        )
+    }
 }
 
 /// The surroundings of one event.
@@ -178,29 +189,14 @@ impl Run {
                 if is_last && is_stored && matches!(state, Recording(_)) { Over(Ending::Done) } else { state }
             }
             (Running, Event::Cancelled) if is_job => Stopping,
-            (
-                Running | Stopping,
-                Event::Returned
-                | Event::Refused(_)
-                | Event::Failed(_)
-                | Event::Rejected(_)
-                | Event::Abandoned,
-            ) if self.last_turn == LastTurn::Stored => Over(Ending::Done),
+            (Running | Stopping, event) if event.ends_method() && self.has_finished() => Over(Ending::Done),
             (Stopping, Event::Failed(error)) if is_crash(&error) => self.failed(error, true, cx),
-            (
-                Stopping,
-                Event::Returned
-                | Event::Refused(_)
-                | Event::Failed(_)
-                | Event::Rejected(_)
-                | Event::Abandoned,
-            )
-            | (Running | Committing { .. }, Event::Abandoned) => self.released(),
+            (Stopping, event) if event.ends_method() => self.released(),
+            (Running | Committing { .. }, Event::Abandoned) => self.released(),
             (Running, Event::Returned) => Recording(Ending::Done),
             (Running, Event::Refused(error)) => Recording(Ending::GivenUp(error)),
-            (Running, Event::Rejected(error)) | (Running | Committing { .. }, Event::Failed(error)) => {
-                self.failed(error, true, cx)
-            }
+            (Running, Event::Rejected(error) | Event::Failed(error)) => self.failed(error, true, cx),
+            (Committing { has_succeeded }, Event::Failed(error)) => self.failed(error, !has_succeeded, cx),
 
             (Recording(ending), Event::Recorded) => Over(ending),
             (state, _) => state,
@@ -258,7 +254,7 @@ impl Run {
         }
     }
 
-    fn failed(&mut self, error: Error, has_begun: bool, cx: &Context<'_>) -> State {
+    fn failed(&mut self, error: Error, is_of_method: bool, cx: &Context<'_>) -> State {
         if matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotRunning) {
             return self.released();
         }
@@ -269,26 +265,21 @@ impl Run {
         history.add_attempt(&error);
         history.crashes = if is_crash(&error) { history.crashes + 1 } else { 0 };
         history.failures +=
-            u32::from(has_begun && advice.is_none() && error.kind() != ErrorKind::StorageUnavailable);
-        history.paused_at = Some(to_millis(cx.now));
+            u32::from(is_of_method && advice.is_none() && error.kind() != ErrorKind::StorageUnavailable);
+        history.pause_at(cx.now);
         if cx.has_used_key {
             history.keys_until.get_or_insert(to_millis(self.began + cx.keep_keys));
         }
         let pause = if let Some(RetryAdvice::After(pause)) = advice {
-            pause
+            pause.max(SHORTEST_PAUSE)
         } else {
             self.failure = Some(error.clone());
             history.pauses = history.pauses.saturating_add(1);
             cx.retry.pause(before.pauses, cx.chance)
         };
-        let first_failure = from_millis(*history.first_failure.get_or_insert(to_millis(cx.now)));
         let is_over = advice == Some(RetryAdvice::Never)
             || cx.retry.is_used_up_by(history.failures)
-            || cx
-                .retry
-                .time_limit()
-                .or(cx.give_up_after)
-                .is_some_and(|limit| first_failure + limit <= cx.now);
+            || cx.retry.time_limit().or(cx.give_up_after).is_some_and(|limit| history.has_failed_for(limit));
         let due = whole_millis(cx.now + pause);
         match if is_over { Some(error) } else { self.obstacle(due, cx) } {
             Some(reason) => {

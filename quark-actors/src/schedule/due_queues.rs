@@ -21,8 +21,8 @@ use crate::storage::{ActorKey, Store};
 pub(super) const INTERVAL: Duration = Duration::from_secs(10);
 /// The number of queues that are read, and woken, at a time.
 const PAGE: usize = 1_000;
-/// A pause that seems to lie further in the future was stored before the store's clock was set back.
-const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
+/// The store's clock counts as set back if it has lost more than this: the shards of a store may differ a little.
+pub(super) const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
 /// For this long after that, silos may still go by their last reading of the clock.
 const CLOCK_MEMORY: Duration = Duration::from_secs(90);
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use prost::Message;
-use quark_core::{Caller, ErrorKind, SiloId, host};
+use quark_core::{Caller, ErrorKind, Result, SiloId, host};
 
 use crate::operation::Holder;
 use crate::storage::ActorKey;
@@ -55,6 +55,18 @@ pub(super) fn own(caller: &Caller) -> Holder {
     Holder { silo: caller.id().to_string(), incarnation, start: host::silo_data::<Start>(caller).0 }
 }
 
+async fn ask(caller: &Caller, silo: SiloId, actor: &ActorKey, is_job: bool) -> Result<Option<Answer>> {
+    let question = Question { is_about_job: is_job }.encode_to_vec();
+    let call = caller.call((actor.actor_type.clone(), actor.actor_id.clone()), HOLDS, question);
+    Ok(Answer::decode(call.to_silo(silo).timeout(TIMEOUT).await?).ok())
+}
+
+/// Returns true if a silo says that it runs a job of the actor.
+pub(super) async fn runs_job(caller: &Caller, silo: SiloId, actor: &ActorKey) -> bool {
+    let is_member = caller.view().silo(silo.as_str()).is_some();
+    is_member && matches!(ask(caller, silo, actor, true).await, Ok(Some(Answer { holds: true, .. })))
+}
+
 /// `has_strangers` if a holder that the membership does not know may live all the same.
 pub(super) async fn fate(
     caller: &Caller,
@@ -74,11 +86,9 @@ pub(super) async fn fate(
     };
     // A silo of a static list stays a member when it has ended.
     let is_listed = silo.protocol_version.is_none();
-    let question = Question { is_about_job: is_job }.encode_to_vec();
-    let call = caller.call((actor.actor_type.clone(), actor.actor_id.clone()), HOLDS, question);
-    match call.to_silo(SiloId::clone(&silo.silo_id)).timeout(TIMEOUT).await.map(Answer::decode) {
-        Ok(Ok(answer)) if answer.start != holder.start => Fate::Died,
-        Ok(Ok(answer)) if !answer.holds => Fate::HasLetGo,
+    match ask(caller, silo.silo_id.clone(), actor, is_job).await {
+        Ok(Some(answer)) if answer.start != holder.start => Fate::Died,
+        Ok(Some(answer)) if !answer.holds => Fate::HasLetGo,
         Err(error) if error.kind() == ErrorKind::Unreachable && is_listed => Fate::Died,
         // Quark 0.1.0 does not know the question, and lets go as soon as the actor moves.
         Err(error) if matches!(error.kind(), ErrorKind::InvalidArgument | ErrorKind::NoHandler) => {

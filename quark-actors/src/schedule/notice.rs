@@ -80,7 +80,7 @@ impl Notice {
     }
 
     /// Makes this the notice that follows a failed call. Returns the time until that is sent.
-    pub(super) fn record(&mut self, error: &Error) -> Duration {
+    pub(super) fn record(&mut self, error: &Error, now: SystemTime) -> Duration {
         let mut history = self.history();
         let pause = if let Some(verdict) =
             error.data().strip_prefix(VERDICT).and_then(|rest| Verdict::decode(rest).ok())
@@ -92,10 +92,11 @@ impl Notice {
             // A call that only had to wait says nothing about those before it.
             return Retry::new().pause(history.pauses.saturating_sub(1), 0.0);
         } else {
-            // The method has not run, is stuck or not stored, or its silo is of an earlier version.
+            // The method has not run, is stuck, or its silo is of an earlier version.
             history.add_attempt(error);
             history.failures += u32::from(error.kind() == ErrorKind::HandlerFailed);
             history.pauses += 1;
+            history.pause_at(now);
             self.is_last_unknown =
                 error.delivered() == Delivered::Unknown && error.kind() != ErrorKind::StorageUnavailable;
             Retry::new().pause(history.pauses - 1, 0.0)

@@ -168,7 +168,9 @@ impl ReminderCalls {
         {
             match result {
                 Ok(()) => drop(of_partition.remove(&key(reminder))),
-                Err(error) => known.retry_at = Some(self.alarm.now() + known.notice.record(error)),
+                Err(error) => {
+                    known.retry_at = Some(self.alarm.now() + known.notice.record(error, self.alarm.date()))
+                }
             }
         }
         match self.queues.get(&reminder.actor) {

@@ -65,10 +65,10 @@ impl ReminderRun {
         let may_have_crashed = notice.may_follow_crash(late >= LATE);
         let mut history =
             History { crashes: if may_have_crashed { reminder.crashes } else { 0 }, ..notice.history() };
-        history.is_given_up |= context.operations().retry_policy.time_limit().is_none()
-            && next.is_none()
-            && late >= DEFAULT_LIMIT.0
-            && history.attempts >= DEFAULT_LIMIT.1;
+        history.is_given_up |= match context.operations().retry_policy.time_limit() {
+            Some(limit) => history.has_failed_for(limit),
+            None => next.is_none() && late >= DEFAULT_LIMIT.0 && history.attempts >= DEFAULT_LIMIT.1,
+        };
         let operation = Operation::reminder(&actor, &reminder.name, due, history.attempts);
         let mut run = Run::new(OperationKind::Reminder, history);
         let found = Event::Found { holder: Holder::default(), has_crashed: false, is_late: may_have_crashed };
@@ -124,6 +124,12 @@ impl ReminderRun {
 
     pub(crate) fn late(&self) -> Duration {
         self.late
+    }
+
+    /// The same as [`failed`](Self::failed), for a method that has succeeded.
+    pub(crate) fn not_stored(mut self, error: Error) -> Error {
+        self.run.on(Event::HandedIn { has_succeeded: true }, &rules(&self.context, false));
+        self.failed(error)
     }
 
     /// Returns the error for the scanner, which tells it when to call again.

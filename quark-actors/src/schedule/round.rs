@@ -11,6 +11,7 @@ use quark_core::Result;
 use tokio::time::{Instant, sleep};
 
 use super::courier::{Begun, Courier, is_late};
+use super::holders;
 use super::rounds::{Kind, Next, Source};
 use super::wakeup::{NewestRead, Wakeup};
 use crate::clock::WorkGuard;
@@ -118,10 +119,13 @@ impl Round<'_> {
         if !active.engage(Kind::Messages, &actor.actor_id) {
             return Ok(Next::Again);
         }
+        let later = page.next.map_or(Next::Nothing, |due| self.at(due, now));
         let queues = page.queues.into_iter().map(|(queue, messages)| self.run_queue(queue, messages, woken));
         Ok(match join_all(queues).await.into_iter().max().unwrap_or(Progress::Gone) {
             Progress::Gone if page.has_more => Next::Again,
-            Progress::Gone => page.next.map_or(Next::Nothing, |due| self.at(due, now)),
+            Progress::Gone => later,
+            // What was withdrawn for that reason need not wait.
+            _ if self.courier.reading.is_outdated() => Next::Again,
             progress => self.after(progress),
         })
     }
@@ -231,6 +235,17 @@ impl Round<'_> {
 
     // ---- Jobs ----------------------------------------------------------------------------------------------------
 
+    /// A cancellation removes a job with its claim, so only the actor's last owner knows whether that job still runs there.
+    async fn outwait_last_owner(&self, work: &mut WorkGuard) {
+        let Courier { caller, mailboxes, actor, alarm, .. } = &self.courier;
+        let Some(silo) = mailboxes.take_last_owner(&actor.actor_id) else { return };
+        while self.courier.is_here() && holders::runs_job(caller, silo.clone(), actor).await {
+            *work = WorkGuard::default();
+            sleep(RETRY_DELAY).await;
+            *work = alarm.work();
+        }
+    }
+
     async fn run_job(&self, work: &mut WorkGuard) -> Result<Next> {
         let Courier { link, active, actor, alarm, .. } = &self.courier;
         let Some(job) = link.first_message(actor.clone(), Queue::JOBS).await? else {
@@ -239,6 +254,9 @@ impl Round<'_> {
         let (job, now) = (QueuedMessage::new(actor.clone(), Queue::JOBS, job), link.now().await?.shown);
         if job.due() > now {
             return Ok(self.at(job.due(), now));
+        }
+        if job.history().claim.is_none() {
+            self.outwait_last_owner(work).await;
         }
         if !active.engage(Kind::Jobs, &actor.actor_id) {
             return Ok(Next::Again);

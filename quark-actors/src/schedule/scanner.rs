@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, sleep_until};
 
-use super::due_queues::{DueQueues, INTERVAL};
+use super::due_queues::{CLOCK_TOLERANCE, DueQueues, INTERVAL};
 use super::due_reminders::DueReminders;
 use super::intake::{self, ENQUEUE, MESSAGES, partition_id};
 use super::reminder_calls::{CompletedCall, ReminderCalls};
@@ -33,8 +33,6 @@ const REMINDERS: &str = "quark.reminders";
 const SOON: &str = "quark.soon";
 /// The pause after a failed read, and after a change of the view, which the other silos may not have seen at the first look.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// A clock that goes back by less is not reported: the shards of a store may differ a little.
-const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
 
 /// Tells the partition's scanner about a new reminder. `due` is the time until its call.
 pub(super) fn announce_reminder(caller: &Caller, clock: &Clock, partition: u16, due: Duration) {
@@ -124,7 +122,7 @@ impl Scanner {
                 is_due = self.shared.alarm.wait() => if !is_due { return },
                 _ = interval.tick() => is_all = true,
                 changed = views.changed() => match changed {
-                    Ok(()) => (is_all, again) = (true, Some(Instant::now() + RETRY_DELAY)),
+                    Ok(()) => views.mark_changed(),
                     Err(_) => return,
                 },
                 Some(()) = OptionFuture::from(again.map(sleep_until)) => (is_all, again) = (true, None),
@@ -134,6 +132,10 @@ impl Scanner {
                         again = Some(Instant::now() + RETRY_DELAY);
                     }
                 }
+            }
+            // The view may also have changed while something else has ended the wait.
+            if views.borrow_and_update().has_changed() {
+                (is_all, again) = (true, Some(Instant::now() + RETRY_DELAY));
             }
             ended.extend(std::iter::from_fn(|| calls.try_recv().ok()));
             ended.iter().for_each(|call| self.reminders.call_ended(call));

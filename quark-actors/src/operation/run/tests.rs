@@ -70,6 +70,7 @@ fn pauses_double_from_one_second_to_a_minute_and_end_after_a_day() {
 fn only_failures_of_the_method_use_up_attempts() {
     let mut trial = Trial::new(OperationKind::Message, Retry::new().attempts(2));
     assert_eq!(trial.fail(advised(RetryAdvice::After(30 * SECOND))), Some(30 * SECOND));
+    assert_eq!(trial.fail(advised(RetryAdvice::After(Duration::ZERO))), Some(SHORTEST_PAUSE));
     assert_eq!(trial.fail(Error::new(ErrorKind::StorageUnavailable, "full")), Some(SECOND));
     assert_eq!(trial.fail("first".into()), Some(2 * SECOND));
     assert_eq!(trial.fail("second".into()), None);
@@ -116,7 +117,7 @@ fn a_job_that_has_returned_or_stored_its_last_turn_is_done_whatever_follows() {
 #[test]
 fn only_a_long_run_that_stores_turns_gets_over_earlier_failures() {
     for (lasts, stores, goes_on) in [(DAY, true, true), (DAY, false, false), (SECOND, true, false)] {
-        let mut trial = Trial::new(OperationKind::Job, Retry::new());
+        let mut trial = Trial::new(OperationKind::Job, Retry::new().attempts(2));
         trial.fail("once".into());
         trial.now += DAY;
         trial.begin(false);

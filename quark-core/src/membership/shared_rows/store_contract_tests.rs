@@ -53,10 +53,6 @@ async fn write(store: &impl MembershipStore, info: &SiloInfo) -> String {
     }
 }
 
-fn redis() -> RedisBackend {
-    redis_at(&std::env::var("QUARK_TEST_REDIS").expect("QUARK_TEST_REDIS names a Redis server for tests"))
-}
-
 fn redis_at(url: &str) -> RedisBackend {
     let MembershipUrl::Redis(url) = url.parse().unwrap() else { panic!("{url} is no Redis URL") };
     RedisBackend::new(url, None, &format!("suite-{}", uuid::Uuid::new_v4()), Arc::default()).unwrap()
@@ -73,7 +69,11 @@ fn postgres() -> PostgresRows {
 
 macro_rules! suite {
     ($($case:ident)+) => {
-        mod in_redis { $(#[tokio::test] async fn $case() { super::$case(super::redis()).await })+ }
+        // A server of its own, because a search ends early among the many keys of other tests.
+        mod in_redis { $(#[tokio::test] async fn $case() {
+            let redis = quark_testbed::Redis::start(&[]).unwrap();
+            super::$case(super::redis_at(&redis.url())).await;
+        })+ }
         mod in_postgres { $(#[tokio::test] async fn $case() { super::$case(super::postgres()).await })+ }
         mod in_simulations { $(#[tokio::test] async fn $case() { super::$case(crate::membership::redis::simulation::test_store()).await })+ }
     };

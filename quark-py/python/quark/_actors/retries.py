@@ -24,7 +24,7 @@ class Retry:
 
     #: Quark gives up when the method has failed this often, so 1 means no repetition. None sets no limit.
     attempts: Optional[int]
-    #: Quark gives up at a failure that comes this long after the first. None stands for the ``give_up_after`` of the class.
+    #: Quark gives up at a failure that comes this long after the first. For messages and jobs, None stands for the ``give_up_after`` of the class.
     give_up_after: Optional[Seconds]
     #: The first pause, and the longest. Each is twice the one before, and by chance up to a fifth shorter.
     pauses: Tuple[Seconds, Seconds]
@@ -47,7 +47,7 @@ class RetryLater(Exception):
     """Asks for the next attempt of a message, a job or a reminder after this many seconds: ``raise quark.RetryLater(after=30)``.
 
     The changes of the turn are dropped, but it has not failed: nothing is logged, and the attempt counts only towards
-    ``give_up_after``. A time below zero counts as zero. In a call, this is an exception like any other.
+    ``give_up_after``. A time below 0.1 s counts as 0.1 s. In a call, this is an exception like any other.
     """
 
     def __init__(self, after: Seconds) -> None:
@@ -75,11 +75,17 @@ def _never(given: Any) -> Any:
 
 
 def sole_member(error: BaseException) -> BaseException:
-    """Returns the only exception of a group, as a ``TaskGroup`` raises it; any other exception stands for itself."""
+    """Returns the only exception of a group, as a ``TaskGroup`` raises it, or the longest if all are ``RetryLater``.
+
+    Any other exception stands for itself.
+    """
     # By name, because before Python 3.11 the class comes from a library.
     is_group = any(base.__name__ == "BaseExceptionGroup" for base in type(error).__mro__)
-    members: Sequence[BaseException] = getattr(error, "exceptions", ()) if is_group else ()
-    return sole_member(members[0]) if len(members) == 1 else error
+    members = [sole_member(member) for member in getattr(error, "exceptions", [])] if is_group else []
+    later = [member for member in members if isinstance(member, RetryLater)]
+    if later and later == members:
+        return max(later, key=lambda member: member.after)
+    return members[0] if len(members) == 1 else error
 
 
 def is_final(policy: Retry, error: BaseException, actor_type: str) -> bool:
