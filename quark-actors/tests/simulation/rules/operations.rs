@@ -144,7 +144,7 @@ pub(super) fn given_up_for_a_reason(model: &Model, event: &Event) -> Option<Stri
     let (ledger, stored) = (model.ledger(), &model.actor(write.actor).stored);
     let has_seen_all =
         |turn: &TurnId| stored.state.as_ref().is_none_or(|state| model.turn(*turn).began_with.extends(state));
-    // A silo cannot tell the runs of a stranger from those that a crash has ended.
+    // MESSAGES.md: "Silos that do not see each other take each other's runs for crashed".
     let may_have_crashed = model.has_strangers() || model.crashed_silos() >= CRASHES;
     let wronged = ledger.waiting().filter(|queued| gives_up(model, write, queued.letter)).find(|queued| {
         let (id, letter) = (queued.letter, &ledger.letters[&queued.letter]);
@@ -285,5 +285,6 @@ pub(super) fn keyed_calls_outlast_faults(model: &Model, event: &Event) -> Option
     let Event::Answered { result: Err(error), is_patient: true, .. } = event else { return None };
     // MESSAGES.md: "Failures are not remembered", and "`save()` is an error in it".
     let is_its_own = error.kind() == ErrorKind::HandlerFailed || error.message().starts_with("save()");
+    // Of silos that do not see each other, "their calls with keys can fail".
     (!is_its_own && !model.has_strangers()).then(|| "it has failed".into())
 }
