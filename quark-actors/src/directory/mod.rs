@@ -86,6 +86,7 @@ impl<R: Runner> Directory<R> {
     /// this one learns of its eviction only if the membership has not forgotten it.
     fn distrust_objects(&self) {
         if self.handover.has_peers() {
+            self.context.policy().signature.renew();
             self.runner.distrust();
             self.table.all(|_| true).iter().for_each(|slot| slot.tell(|actor, _| actor.distrust_object()));
         }
@@ -242,6 +243,7 @@ impl<R: Runner> Mailboxes for Directory<R> {
 
 impl<R: Runner> Residents for Directory<R> {
     fn end_all_within(&self, ranges: &HashRanges, reason: EndReason) -> Vec<RingKey> {
+        self.context.policy().signature.renew();
         let busy = self.runner.interrupt(&|id| ranges.contains(hash_actor(self.context.name(), id)));
         let there = self.table.all(|slot| ranges.contains(slot.ring_key().0));
         let leaving = there.into_iter().filter(|slot| slot.tell(|actor, cx| actor.leave(cx, reason)));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quark_core::{Result, host};
+use quark_core::{Delivered, Error, ErrorKind, Result, host};
 use tokio::sync::oneshot;
 
 use super::keyed_turn;
@@ -15,6 +15,15 @@ use crate::operation::Purpose;
 use crate::operation::keys::KeyedAttempt;
 use crate::persist::StoreLink;
 use crate::schedule::ReminderRun;
+
+/// Checks that the actor has not given up a task while it waited for the store. Its object would be outdated.
+fn check_in_time<H: Host>(slot: &HostSlot<H>, number: u64) -> Result<()> {
+    if slot.read(|actor| actor.is_with_host(number)) {
+        return Ok(());
+    }
+    let message = "the store has answered too late for the turn to begin";
+    Err(Error::new(ErrorKind::StorageUnavailable, message).with_delivered(Delivered::No))
+}
 
 /// Returns the turn of a call with a key if that is known to be free. Otherwise it asks the store.
 pub(super) fn keyed_call<H: Host>(slot: &HostSlot<H>, task: TaskOf<H>) -> Begun<HostTask<H>> {
@@ -38,6 +47,7 @@ async fn look_up_key<H: Host>(slot: HostSlot<H>, mut task: TaskOf<H>) {
         let link = slot.context().link()?;
         let attempt = KeyedAttempt::of(request, keyed.0.clone(), slot.context(), link.now().await?);
         let stored = slot.runner().key_reader().load(&slot, link, number, &attempt).await?;
+        check_in_time(&slot, number)?;
         Result::<_>::Ok((attempt.recall(stored)?, attempt))
     };
     match (looked_up.await, task) {
@@ -65,7 +75,8 @@ pub(super) async fn reminder<H: Host>(slot: HostSlot<H>, mut task: TaskOf<H>) {
         async { receiver.await.unwrap_or(Ok(false)) }
     };
     let (notice, key_watch) = (request.payload().clone(), host::key_watch(request));
-    match ReminderRun::begin(slot.context(), slot.key(), notice, key_watch, amend).await {
+    let begun = ReminderRun::begin(slot.context(), slot.key(), notice, key_watch, amend).await;
+    match begun.and_then(|begun| check_in_time(&slot, number).map(|()| begun)) {
         Ok(Some((running, Some(run)))) => {
             slot.runner().reports().metrics().reminded(run.late());
             let (method, arguments, encoding) = running.call();
@@ -107,7 +118,7 @@ pub(super) fn may_be_needless<H: Host>(slot: &HostSlot<H>, start: &TaskOf<H>) ->
 /// Answers such requests, and starts the actor if any other is left.
 pub(super) async fn start<H: Host>(slot: HostSlot<H>, task: TaskOf<H>) {
     let number = task.number;
-    while may_be_needless(&slot, &task) {
+    while check_in_time(&slot, number).is_ok() && may_be_needless(&slot, &task) {
         match answer_first(&slot, number).await {
             Ok(true) => {}
             Ok(false) => break,
@@ -116,7 +127,7 @@ pub(super) async fn start<H: Host>(slot: HostSlot<H>, task: TaskOf<H>) {
             }
         }
     }
-    if slot.read(|actor| actor.waiting() > 0) {
+    if slot.read(|actor| actor.waiting() > 0 && actor.is_with_host(number)) {
         return HostTask::new(slot, task).run();
     }
     slot.runner().key_reader().forget(slot.id());

@@ -632,8 +632,10 @@ impl<H: Host> HostTask<H> {
             }
             Role::Message(message) => {
                 message.report(Event::HandedIn { has_succeeded: false });
-                return self
-                    .fail_after_saves(failure, answer, move |error| message.report(Event::Failed(error)));
+                // Its pause holds, whatever becomes of the turns before it.
+                let later = is_postponement(&failure.error).then(|| failure.error.clone());
+                let report = move |error| message.report(Event::Failed(later.unwrap_or(error)));
+                return self.fail_after_saves(failure, answer, report);
             }
             Role::Keyed(turn) if failure.is_on_purpose() => {
                 answer(failure.error);

@@ -196,6 +196,12 @@ impl Run {
             (Running, Event::Returned) => Recording(Ending::Done),
             (Running, Event::Refused(error)) => Recording(Ending::GivenUp(error)),
             (Running, Event::Rejected(error) | Event::Failed(error)) => self.failed(error, true, cx),
+            // The method has failed on top of turns that are lost.
+            (Committing { has_succeeded: false }, Event::Failed(error))
+                if error.kind() == ErrorKind::Conflict =>
+            {
+                self.repeat(error, false, cx)
+            }
             (Committing { has_succeeded }, Event::Failed(error)) => self.failed(error, !has_succeeded, cx),
 
             (Recording(ending), Event::Recorded) => Over(ending),
@@ -258,6 +264,11 @@ impl Run {
         if matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotRunning) {
             return self.released();
         }
+        self.repeat(error, is_of_method, cx)
+    }
+
+    /// Counts an attempt, and chooses its pause or gives up.
+    fn repeat(&mut self, error: Error, is_of_method: bool, cx: &Context<'_>) -> State {
         if self.has_stored_turn && cx.now >= self.began + RECOVERY {
             self.history.forget_troubles();
         }

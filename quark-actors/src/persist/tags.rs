@@ -4,22 +4,31 @@
 //! bits, so that databases with signed integers show the same number.
 
 use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::storage::Tag;
 
 const COUNTER_BITS: u32 = 42;
 
 /// Tells the tags of this process from those of others, also of earlier ones with the same silo id.
-#[derive(Clone, Copy)]
-pub(crate) struct Signature(u64);
+pub(crate) struct Signature(AtomicU64);
 
 impl Signature {
     pub(crate) fn random() -> Self {
-        Self(fastrand::u64(1..1 << (63 - COUNTER_BITS)))
+        Self(AtomicU64::new(fastrand::u64(1..1 << (63 - COUNTER_BITS))))
     }
 
-    pub(super) fn is_on(self, tag: Tag) -> bool {
-        tag.0 >> COUNTER_BITS == self.0
+    /// Makes the tags so far foreign ones, because another silo may have read them, and may yet write.
+    pub(crate) fn renew(&self) {
+        self.0.store(Self::random().bits(), Ordering::Relaxed);
+    }
+
+    fn bits(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn is_on(&self, tag: Tag) -> bool {
+        tag.0 >> COUNTER_BITS == self.bits()
     }
 }
 
@@ -31,9 +40,9 @@ pub(super) struct OwnTags {
 }
 
 impl OwnTags {
-    pub(super) fn new(signature: Signature, loaded: Option<Tag>) -> Self {
+    pub(super) fn new(signature: &Signature, loaded: Option<Tag>) -> Self {
         // The upper half of the counter is left for counting.
-        let first = signature.0 << COUNTER_BITS | fastrand::u64(..1 << (COUNTER_BITS - 1));
+        let first = signature.bits() << COUNTER_BITS | fastrand::u64(..1 << (COUNTER_BITS - 1));
         Self { loaded, written: first..first }
     }
 
@@ -53,5 +62,19 @@ impl OwnTags {
             true => Some(tag.0 - self.written.start + 1),
             false => (self.loaded == Some(tag)).then_some(0),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tag_from_before_a_move_is_a_foreign_one() {
+        let signature = Signature::random();
+        let tag = OwnTags::new(&signature, None).next();
+        assert!(signature.is_on(tag));
+        signature.renew();
+        assert!(!signature.is_on(tag));
     }
 }

@@ -637,7 +637,7 @@ impl<W> RecordWriter<W> {
             Err(error) => return self.decide(Err(error)),
         }
         (self.tag, self.has_record, self.state) = (tag, state.is_some(), state);
-        (self.own_tags, self.has_written_rows) = (OwnTags::new(cx.policy.signature, tag), false);
+        (self.own_tags, self.has_written_rows) = (OwnTags::new(&cx.policy.signature, tag), false);
         let is_contested = matches!(self.queue.front(), Some((WriterTask::Open { is_contested: true }, _)));
         let is_fenced = tag.is_some_and(|tag| cx.policy.signature.is_on(tag));
         self.stage =

@@ -1,6 +1,7 @@
 //! The way of reads and commits to a store: batches, deadlines, expiry, and the decision about a lost answer.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
@@ -51,7 +52,11 @@ type Answer = oneshot::Sender<Result<Outcome>>;
 impl Committer {
     pub(crate) fn new(store: &Arc<dyn Store>, durations: Arc<Durations>, health: Arc<StoreHealth>) -> Self {
         let native = store.commits();
-        let clock = native.as_ref().map(|_| StoreClock { store: store.clone(), reading: Mutex::default() });
+        let clock = native.as_ref().map(|_| StoreClock {
+            store: store.clone(),
+            reading: Mutex::default(),
+            is_doubted: AtomicBool::new(false),
+        });
         if let Some(native) = &native {
             health.follow(native.clone());
         }
@@ -124,7 +129,7 @@ impl Committer {
 
     /// Same as [`now`](Self::now), on any thread; `None` if the store has to be asked.
     pub(crate) fn known_time(&self) -> Option<SystemTime> {
-        let (at, time) = (*self.0.clock.as_ref()?.reading())?;
+        let (at, time) = (*self.0.clock.as_ref().filter(|clock| clock.is_trusted())?.reading())?;
         Some(at.elapsed()).filter(|age| *age < CLOCK_INTERVAL).map(|age| whole_millis(time + age))
     }
 
@@ -250,7 +255,7 @@ impl Shared {
             Err(error) => return vec![Err(error.with_delivered(Delivered::No)); batch.len()],
         };
         if results.iter().any(|result| result.as_ref().is_err_and(is_expired)) {
-            clock.forget();
+            clock.is_doubted.store(true, Ordering::Relaxed);
         }
         if results.iter().any(|result| result.as_ref().is_ok_and(Outcome::is_stored)) {
             self.health.report_write();
@@ -320,12 +325,16 @@ fn no_answer() -> Error {
 struct StoreClock {
     store: Arc<dyn Store>,
     reading: Mutex<Option<(Instant, SystemTime)>>,
+    /// The clock may have been set since. The reading is still a better estimate than the system's clock.
+    is_doubted: AtomicBool,
 }
 
 impl StoreClock {
-    /// Waits for the store only if there is no reading.
+    /// Waits for the store only if there is no reading that it trusts.
     async fn now(self: &Arc<Self>) -> Result<SystemTime> {
-        if let Some((at, time)) = &mut *self.reading() {
+        if self.is_trusted()
+            && let Some((at, time)) = &mut *self.reading()
+        {
             let age = at.elapsed();
             let now = *time + age;
             if age >= CLOCK_INTERVAL {
@@ -352,11 +361,12 @@ impl StoreClock {
             read
         };
         *self.reading() = Some((Instant::now(), now));
+        self.is_doubted.store(false, Ordering::Relaxed);
         Ok(now)
     }
 
-    fn forget(&self) {
-        *self.reading() = None;
+    fn is_trusted(&self) -> bool {
+        !self.is_doubted.load(Ordering::Relaxed)
     }
 
     fn reading(&self) -> MutexGuard<'_, Option<(Instant, SystemTime)>> {

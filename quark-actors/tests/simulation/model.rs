@@ -36,6 +36,8 @@ pub(crate) struct Model {
     time: Duration,
     is_split: bool,
     has_unnoticed_split: bool,
+    /// The last moment at which no silo was left.
+    emptied: Moment,
     /// A fault has occurred, or for a moment no silo has served.
     is_disturbed: bool,
     is_calm: bool,
@@ -46,6 +48,8 @@ pub(crate) struct Silo {
     pub(crate) is_leaving: bool,
     /// No other silo served when it began to leave.
     pub(crate) was_last: bool,
+    /// While it stopped, all others were stopping or gone at some time.
+    pub(crate) has_been_among_the_last: bool,
     pub(crate) is_gone: bool,
     /// It ended without the time to store everything.
     pub(crate) has_crashed: bool,
@@ -77,6 +81,8 @@ pub(crate) struct Actor {
     pub(crate) is_weakened: bool,
     /// A write that its silo had settled as not stored has landed in a store that was set back.
     pub(crate) has_revived_write: bool,
+    /// A commit [of an earlier cluster](Model::is_of_earlier_cluster) has landed after its next object began.
+    pub(crate) has_dead_rival: bool,
     /// It gets only the call that deletes it.
     pub(crate) is_closing: bool,
     was_set_back: bool,
@@ -188,6 +194,7 @@ impl Model {
             time: Duration::ZERO,
             is_split: false,
             has_unnoticed_split: false,
+            emptied: 0,
             is_disturbed: false,
             is_calm: false,
         }
@@ -275,6 +282,12 @@ impl Model {
     /// Returns true if a turn that begins now is that of an interleaved method whose object has ended.
     pub(crate) fn is_loan(&self, object: ObjectId, cause: Cause) -> bool {
         matches!(cause, Cause::Call(_)) && self.turn(object).is_deactivated
+    }
+
+    /// CONCEPTS.md: "a silo that starts after the last one was killed does not know of it, although a commit of that one may still
+    /// reach the store".
+    pub(crate) fn is_of_earlier_cluster(&self, write: &Write) -> bool {
+        write.sent < self.emptied && self.silo(write.silo).has_crashed
     }
 
     pub(crate) fn has_strangers(&self) -> bool {
@@ -410,10 +423,15 @@ impl Model {
                 (silo.is_leaving, silo.was_last) = (true, is_last);
                 silo.may_have_lost_actors |= !self.is_calm;
                 self.is_disturbed |= self.silos.values().all(|silo| silo.is_leaving);
+                self.note_last_silos();
             }
             Event::Gone { silo, is_clean } => {
                 let silo = known(&mut self.silos, *silo);
                 (silo.is_gone, silo.has_crashed) = (true, !is_clean);
+                if self.silos.values().all(|silo| silo.is_gone) {
+                    self.emptied = now;
+                }
+                self.note_last_silos();
             }
             Event::Split { is_unnoticed } => {
                 self.is_split = true;
@@ -531,9 +549,17 @@ impl Model {
         self.offers.insert(id, Offer { id, turn: turn_id, state, kind, is_deferred, verdict, told: 0 });
     }
 
+    fn note_last_silos(&mut self) {
+        if self.silos.values().all(|silo| silo.is_leaving || silo.is_gone) {
+            self.silos.values_mut().for_each(|silo| silo.has_been_among_the_last |= !silo.is_gone);
+        }
+    }
+
     fn write(&mut self, now: Moment, write: &Write) {
-        let is_guarded = self.is_guarded(write);
+        let (is_guarded, is_of_earlier_cluster) = (self.is_guarded(write), self.is_of_earlier_cluster(write));
         let actor = &mut self.actors[write.actor];
+        actor.has_dead_rival |=
+            is_of_earlier_cluster && actor.objects.iter().any(|object| *object > self.emptied);
         actor.is_weakened = !is_guarded;
         actor.has_revived_write |= write.is_late && actor.was_set_back;
         actor.writers.insert(write.silo);

@@ -38,7 +38,7 @@ impl Threads {
         let id = run.report(Event::ThreadPosted);
         let letter = Letter::new((TYPE, actor.to_string()), METHOD, (label::of(id),));
         // The rules about these jobs hold whether this one is stored or not.
-        drop(messages::enqueue(caller, letter).timeout(millis(5_000)).await);
+        drop(messages::enqueue(caller, letter).idempotency_key(id.to_string()).timeout(millis(5_000)).await);
     }
 
     async fn work(run: Arc<Run>, silo: SiloId, mut job: Job<Self>) -> Option<Job<Self>> {

@@ -136,3 +136,15 @@ fn a_message_that_has_used_a_key_does_not_outlive_it() {
         assert_eq!(trial.fail(advised(RetryAdvice::After(4 * DAY))).is_none(), has_used_key);
     }
 }
+
+#[test]
+fn a_conflict_is_followed_by_a_pause_only_if_the_method_has_failed_too() {
+    for has_succeeded in [true, false] {
+        let mut trial = Trial::new(OperationKind::Message, Retry::new().attempts(1));
+        trial.begin(false);
+        trial.on(Event::HandedIn { has_succeeded });
+        let pause = trial.end_with(Error::new(ErrorKind::Conflict, "an earlier turn is lost"));
+        assert_eq!(pause, (!has_succeeded).then_some(SECOND));
+        assert!(!matches!(trial.run.ending(), Some(Ending::GivenUp(_))));
+    }
+}

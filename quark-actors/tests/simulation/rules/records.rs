@@ -92,7 +92,10 @@ pub(super) fn no_write_without_a_change(model: &Model, event: &Event) -> Option<
 pub(super) fn late_writes_are_fenced(model: &Model, event: &Event) -> Option<String> {
     let Event::Written(write) = event else { return None };
     let actor = model.actor(write.actor);
-    if actor.stored.state == write.after.state || !model.is_guarded(write) {
+    if actor.stored.state == write.after.state
+        || !model.is_guarded(write)
+        || model.is_of_earlier_cluster(write)
+    {
         return None;
     }
     let overtaken = actor.objects.iter().filter(|object| **object > write.sent).find(|object| {

@@ -70,7 +70,8 @@ pub(super) fn may_be_lost(model: &Model, offer: &Offer) -> bool {
         silo.has_crashed || (silo.troubled > turn.object && (silo.may_have_lost_actors || is_hook))
     });
     let is_unsaved = offer.is_deferred && !actor.was_stored(offer);
-    is_deleted || is_read(model, offer) || (is_unsaved && (has_rival || could_not_store))
+    let has_dead_rival = offer.is_deferred && actor.has_dead_rival;
+    is_deleted || is_read(model, offer) || has_dead_rival || (is_unsaved && (has_rival || could_not_store))
 }
 
 fn is_read(model: &Model, offer: &Offer) -> bool {

@@ -89,6 +89,12 @@ impl<'a> Start<'a> {
             || self.has_seen(earlier.began, |upset| upset == Upset::NewView)
     }
 
+    /// MESSAGES.md: "While the last silos of a type stop, calls find no silo, so a failure at that time does not count".
+    fn may_follow_last_stop(self, earlier: &MethodRun) -> bool {
+        let silo = self.model.silo(earlier.silo);
+        silo.is_leaving && self.silo != earlier.silo && silo.has_been_among_the_last
+    }
+
     /// MESSAGES.md: "A run is cancelled by `cancel_jobs()`, `delete()`, a move and the stop of its silo."
     fn may_follow_cancellation(self, earlier: &MethodRun) -> bool {
         let is_deletion = |upset| upset == Upset::Deletion(self.actor);
@@ -196,6 +202,7 @@ pub(super) fn pauses_are_kept(model: &Model, event: &Event) -> Option<String> {
         }
     };
     let is_excused = may_be_forgotten
+        || previous.ending == Some(Ending::Failed) && start.may_follow_last_stop(previous)
         || start.follows_crash_or_split(previous)
         || start.may_follow_cancellation(previous)
         || model.runs().has_unsure_clocks();
@@ -206,7 +213,10 @@ pub(super) fn pauses_are_kept(model: &Model, event: &Event) -> Option<String> {
 pub(super) fn no_attempt_beyond_the_last(model: &Model, event: &Event) -> Option<String> {
     let start = Start::of(model, event).filter(|start| start.letter().is_some())?;
     let counts = |run: &&MethodRun| {
-        run.ending == Some(Ending::Failed) && !start.follows_fault(run) && !start.may_follow_cancellation(run)
+        run.ending == Some(Ending::Failed)
+            && !start.follows_fault(run)
+            && !start.may_follow_cancellation(run)
+            && !start.may_follow_last_stop(run)
     };
     let failures = model.runs().of(start.work).filter(counts).count();
     (failures >= model.attempts()?).then(|| format!("it has failed {failures} times"))
