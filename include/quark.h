@@ -574,7 +574,7 @@ quark_status_t quark_turn_save_async(quark_turn_t *turn,
  * actor ends. Replaces the method's timer. Ticks are skipped while an earlier tick is queued. A timer
  * prevents the idle timeout only with `keep_alive`.
  *
- * Errors: `QUARK_INVALID_ARGUMENT`, for example for an interleaved method or a job.
+ * Errors: `QUARK_INVALID_ARGUMENT`, for example for a job.
  */
 quark_status_t quark_turn_set_timer(quark_turn_t *turn,
                                     const char *method_name,
@@ -592,8 +592,7 @@ quark_status_t quark_turn_cancel_timer(quark_turn_t *turn, const char *method_na
  * stored with the turn and fires even if the actor was deactivated or moved, or its silo was killed. It
  * replaces any reminder with the same `name`; NULL stands for the method's name. `arguments` are copied.
  *
- * Errors: `QUARK_INVALID_ARGUMENT`, for example if no store was set with `quark_config_set_storage`, and for an
- * interleaved method or a job.
+ * Errors: `QUARK_INVALID_ARGUMENT`, for example if no store was set with `quark_config_set_storage`, and for a job.
  */
 quark_status_t quark_turn_remind(quark_turn_t *turn,
                                  const char *method_name,
@@ -703,7 +702,8 @@ quark_status_t quark_turn_fail_unchanged(quark_turn_t *turn, const char *message
  *
  * Errors: `QUARK_INVALID_ARGUMENT` for NULL.
  */
-quark_status_t quark_turn_retry_later(quark_turn_t *turn, uint64_t after_ms);
+quark_status_t quark_turn_retry_later(quark_turn_t *turn,
+                                      uint64_t after_ms);
 
 /**
  * Says that no later attempt would help: if the turn now ends with an error, for example by `quark_turn_fail` or

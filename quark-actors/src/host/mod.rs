@@ -22,7 +22,7 @@ pub use self::command::{Command, Pending, Reply};
 pub use self::door::Door;
 pub(crate) use self::lending::save_remote_turn;
 pub(crate) use self::runner::Hosted;
-pub use self::task::{Host, HostTask, HostTask as Job, Turns, Work};
+pub use self::task::{Host, HostTask, Job, Turns, Work};
 pub use crate::actor::Failure;
 pub use crate::collection_rows::{Item, KeyPart, MapKey, MapRange, check_name as check_collection_name};
 pub use crate::following::{Follower, Start, StateListing};

@@ -70,7 +70,7 @@ pub(super) async fn reminder<H: Host>(slot: HostSlot<H>, mut task: TaskOf<H>) {
     let amend = |reminder| {
         let (sender, receiver) = oneshot::channel();
         slot.tell(|actor, cx| {
-            actor.amend(cx, number, reminder, Box::new(|amended| drop(sender.send(amended))))
+            actor.amend(cx, number, reminder, Box::new(|amended| drop(sender.send(amended))));
         });
         async { receiver.await.unwrap_or(Ok(false)) }
     };
@@ -159,7 +159,7 @@ async fn answer_first<H: Host>(slot: &HostSlot<H>, number: u64) -> Result<bool> 
     let stored = slot.runner().key_reader().peek(slot, link, number, &attempt).await?;
     let Some(recalled) = attempt.recall(stored).transpose() else { return Ok(false) };
     let Some(request) =
-        take(&|purpose| matches!(purpose, Purpose::Keyed(other) if Arc::ptr_eq(&other, &keyed))).next()
+        take(&|purpose| matches!(purpose, Purpose::Keyed(other) if Arc::ptr_eq(other, &keyed))).next()
     else {
         return Ok(true);
     };

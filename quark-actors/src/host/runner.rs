@@ -237,7 +237,7 @@ async fn read_record<H: Host>(slot: HostSlot<H>) {
         // The actor goes by the store's clock. Without that, the read fails too.
         let clock = async {
             if link.estimated_time().is_none() {
-                drop(link.now().await)
+                drop(link.now().await);
             }
         };
         tokio::join!(link.read(slot.key()), clock).0

@@ -87,9 +87,12 @@ pub enum Work<H: Host> {
     End(EndReason),
 }
 
-/// A piece of work for one actor, also named `Job`. Dropping an unfinished task fails it. What its method asks of Quark goes through a
-/// [`Door`](crate::host::Door); the methods here that take [`TurnChanges`] do the same work without the door's rules.
-pub struct HostTask<H: Host> {
+pub use self::Job as HostTask;
+
+/// A piece of work for one actor, better named `HostTask`: it need not be the job of an actor. Dropping an unfinished task
+/// fails it. What its method asks of Quark goes through a [`Door`](crate::host::Door); the methods here that
+/// take [`TurnChanges`] do the same work without the door's rules.
+pub struct Job<H: Host> {
     slot: HostSlot<H>,
     number: u64,
     object: Option<Arc<H::Object>>,

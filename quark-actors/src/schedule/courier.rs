@@ -155,7 +155,7 @@ impl Courier<'_> {
         };
         let watch = async {
             tokio::join!(probation, self.check_job(delivery, doubt.take().unwrap_or_default()));
-            std::future::pending().await
+            std::future::pending::<()>().await;
         };
         tokio::select! {
             biased;

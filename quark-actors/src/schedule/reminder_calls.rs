@@ -169,7 +169,7 @@ impl ReminderCalls {
             match result {
                 Ok(()) => drop(of_partition.remove(&key(reminder))),
                 Err(error) => {
-                    known.retry_at = Some(self.alarm.now() + known.notice.record(error, self.alarm.date()))
+                    known.retry_at = Some(self.alarm.now() + known.notice.record(error, self.alarm.date()));
                 }
             }
         }

@@ -440,7 +440,7 @@ impl Model {
             Event::Troubled { silo, .. } => known(&mut self.silos, *silo).troubled = now,
             // Without a fault, a conflict is Quark's own doing, and excuses nothing.
             Event::TurnedDown { actor } if self.is_disturbed || self.runs.has_unsure_clocks() => {
-                self.runs.upset(Upset::Conflict(*actor), self.time)
+                self.runs.upset(Upset::Conflict(*actor), self.time);
             }
             Event::Closing { actor } => self.actors[*actor].is_closing = true,
             Event::SetBack { actor, to } => {

@@ -212,7 +212,9 @@ impl Follower {
             let ended = follow.await;
             let ((next, life), history) = (*shared.lock().unwrap(), history());
             let (next, life) = (next.unwrap_or(0), life.unwrap_or(history[0].0));
-            let was_deleted = history.iter().any(|(other, _)| *other != life);
+            // CONCEPTS.md: where two silos run an actor, "Calls that only read may get an old state". So may a follower's first.
+            let shown = run.ask(|model| since(model, actor, if model.is_split() { 0 } else { began }));
+            let was_deleted = shown.iter().any(|(other, _)| *other != life);
             run.count(if ended.is_ok() { Situation::FollowedDeletion } else { Situation::FollowedGap });
             let has_reason = match &ended {
                 // The store shows no deletion of an actor without a state.

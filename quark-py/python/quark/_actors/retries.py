@@ -53,7 +53,7 @@ class RetryLater(Exception):
     def __init__(self, after: Seconds) -> None:
         #: The pause in seconds.
         self.after: float = _quark.retry_pause(after)
-        self.args = (self.after,)  # For pickle.
+        self.args: Tuple[Any, ...] = (self.after,)  # For pickle.
 
     def __str__(self) -> str:
         return f"after={self.after:g}"
