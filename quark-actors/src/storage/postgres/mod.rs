@@ -37,7 +37,7 @@ pub(super) static STORE_PART: PostgresPart = PostgresPart {
         include_str!("formats/2_reads.sql"),
         include_str!("formats/3_commit.sql"),
         concat!(include_str!("formats/4_commit.sql"), "\n", include_str!("formats/4_upkeep.sql")),
-        include_str!("formats/5_due.sql"),
+        concat!(include_str!("formats/5_due.sql"), "\n", include_str!("formats/5_commit.sql")),
     ],
     oldest: 3,
     oldest_server: 14,
