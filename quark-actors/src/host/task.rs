@@ -45,7 +45,7 @@ pub trait Host: Sized + Send + Sync + 'static {
     const CANCELS_TURNS: bool = false;
 
     /// Runs a task, now or later, on any thread. Must not block.
-    fn run(&self, task: HostTask<Self>);
+    fn run(&self, task: Job<Self>);
 
     /// Denies the turn that an interleaved method requested with this ticket.
     fn refuse(&self, ticket: Self::Ticket, error: Error);
@@ -705,7 +705,7 @@ fn is_postponement(error: &Error) -> bool {
     matches!(error.retry_advice(), Some(RetryAdvice::After(_)))
 }
 
-impl<H: Host> Drop for HostTask<H> {
+impl<H: Host> Drop for Job<H> {
     fn drop(&mut self) {
         if !matches!(self.role, Role::Over) {
             let error =
