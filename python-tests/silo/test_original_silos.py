@@ -7,6 +7,7 @@ import contextlib
 import datetime
 import hashlib
 import json
+import urllib.parse
 
 import pytest
 import quark
@@ -18,6 +19,12 @@ pytestmark = pytest.mark.one_python
 
 VIRTUAL_NODES = 150
 ACTORS = [str(number) for number in range(60)]
+
+
+@pytest.fixture
+def redis_url(redis_url):
+    """Another database of the shared server, because the search at a silo's start ends early among many keys."""
+    return urllib.parse.urlsplit(redis_url)._replace(path="/1").geturl()
 
 
 def position(text):

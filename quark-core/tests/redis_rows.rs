@@ -304,8 +304,10 @@ async fn row_21_a_row_that_is_unreadable_or_newer_is_skipped_and_logged_once() {
 
 #[tokio::test]
 async fn original_silos_are_found_at_start_and_by_their_message() {
-    let mut cluster = Cluster::new(Kind::Redis);
-    let mut redis = raw(&redis_url()).await;
+    // The search at the start ends early among the many keys of other tests.
+    let server = Redis::start(&[]).unwrap();
+    let mut cluster = Cluster::in_redis(&server.url());
+    let mut redis = raw(&server.url()).await;
     let (first, second) = (listener(), listener());
     let row = original_row("first", first.local_addr().unwrap());
     redis.set::<_, _, ()>(key(&cluster, "silo:first"), row).await.unwrap();

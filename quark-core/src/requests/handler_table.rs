@@ -33,7 +33,8 @@ impl Handlers {
 
 /// The handlers of a running silo, each with its load.
 pub(crate) struct HandlerTable {
-    by_type: foldhash::HashMap<String, HandlerEntry>,
+    /// With a fixed seed, so that handlers stop in the same order in each run of a simulation. Only the program adds names.
+    by_type: HashMap<String, HandlerEntry, foldhash::fast::FixedState>,
     catch_all: Option<HandlerEntry>,
 }
 
