@@ -114,7 +114,7 @@ impl Scanner {
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // A look at the queues may take long, so it runs beside the calls of reminders, one at a time.
         let (mut look, mut next_look): (Option<JoinHandle<bool>>, Option<WorkGuard>) = (None, None);
-        let (mut again, mut is_first) = (None, true);
+        let (mut again, mut is_first, mut view) = (None, true, self.caller.view());
         loop {
             let (mut ended, mut is_all) = (Vec::new(), false);
             tokio::select! {
@@ -122,7 +122,7 @@ impl Scanner {
                 is_due = self.shared.alarm.wait() => if !is_due { return },
                 _ = interval.tick() => is_all = true,
                 changed = views.changed() => match changed {
-                    Ok(()) => views.mark_changed(),
+                    Ok(()) => (is_all, again) = (true, Some(Instant::now() + RETRY_DELAY)),
                     Err(_) => return,
                 },
                 Some(()) = OptionFuture::from(again.map(sleep_until)) => (is_all, again) = (true, None),
@@ -133,8 +133,9 @@ impl Scanner {
                     }
                 }
             }
-            // The view may also have changed while something else has ended the wait.
-            if views.borrow_and_update().has_changed() {
+            // This is the view that decides about the partitions. It may have changed, whatever has ended the wait.
+            let before = std::mem::replace(&mut view, self.caller.view());
+            if !Arc::ptr_eq(&before, &view) {
                 (is_all, again) = (true, Some(Instant::now() + RETRY_DELAY));
             }
             ended.extend(std::iter::from_fn(|| calls.try_recv().ok()));

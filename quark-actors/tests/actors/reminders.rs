@@ -151,8 +151,6 @@ async fn a_reminder_outlives_a_killed_silo_and_missed_times_come_once() {
     }
     let [a, b] = silos;
     drop(a);
-    // The clock of a test does not wait for the membership.
-    b.watch().wait_for(|view| view.silo("a").is_none()).await.unwrap();
     world.clock.advance(15 * SECOND).await;
     let calls = world.calls();
     assert_eq!(calls.len(), 20);
