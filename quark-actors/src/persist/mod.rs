@@ -4,12 +4,14 @@
 //! ended ahead of their commit. Its type has a [`StoreLink`], which carries out the reads and commits that the writers ask for.
 
 mod link;
+mod pages;
 mod pipeline;
 mod policy;
 mod tags;
 mod writer;
 
 pub(crate) use self::link::{Decision, MAX_DRIFT, Moment, StoreLink};
+pub(crate) use self::pages::Pages;
 pub(crate) use self::pipeline::Pipeline;
 pub(crate) use self::policy::{Context, Policy};
 pub(crate) use self::tags::Signature;

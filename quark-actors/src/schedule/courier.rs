@@ -1,7 +1,7 @@
 //! Carries out what the [`Run`] of a message or a job asks for: stores its claim, puts it into the mailbox, and stores its ending.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use quark_core::host::{self, Activity, ActorWork};
 use quark_core::{Caller, Envelope, Error, Request, Result};
@@ -12,7 +12,7 @@ use super::active_rounds::ActiveRounds;
 use super::attendant::Attendant;
 use super::failed_jobs;
 use super::holders::{self, Fate};
-use super::journal_store::JournalStore;
+use super::journal_store::{JournalStore, STORE_PAUSES};
 use super::suspects::{LATE, Suspects};
 use super::waiters::Waiters;
 use super::wakeup::Receivers;
@@ -28,9 +28,6 @@ use crate::rows::Rows;
 use crate::storage::ActorKey;
 use crate::storage::commit::Condition;
 use crate::type_context::{Stage, TypeContext, silo_ended};
-
-/// The first pause before an ending is sent to the store again, and the longest.
-const STORE_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
 
 /// Works for one actor, during one round.
 pub(super) struct Courier<'a> {

@@ -13,6 +13,7 @@ use super::journals::{EVENTS, all_jobs, read_entries, read_record};
 use crate::operation::job::{EventKind, JobEnd, JobEvent, JobId, PlaceEventKind, cancel_key};
 use crate::operation::journal::{Entries, EntryKind, JournalRows};
 use crate::operation::{History, QueuedMessage};
+use crate::persist::Pages;
 use crate::rows::Rows;
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::queues::{MessageId, Queue, StoredKey, StoredMessage};
@@ -27,21 +28,19 @@ pub(super) struct Left {
 }
 
 pub(super) async fn take_events(courier: &Courier<'_>) -> Result<Left> {
-    let (Courier { link, actor, .. }, mut after, mut left) = (courier, None, Left::default());
+    let (Courier { link, actor, .. }, mut left) = (courier, Left::default());
     // A record is kept by the store's clock, which a new silo may not have read yet.
     link.now().await?;
-    loop {
-        let page = link.read_queue(actor.clone(), Queue::EVENTS, after, EVENTS).await?;
-        let Some((last, _)) = page.last() else { return Ok(left) };
-        after = Some(*last);
+    let mut pages = Pages::of(link, actor, Queue::EVENTS);
+    while let Some(page) = pages.next(EVENTS).await? {
         let events: Vec<_> =
-            page.iter().map(|(_, row)| JobEvent::decode(row.body.clone()).unwrap_or_default()).collect();
+            page.iter().map(|row| JobEvent::decode(row.body.clone()).unwrap_or_default()).collect();
         // After the events, so that a job which is not found has ended.
         let jobs = all_jobs(link, actor, |jobs| {
             events.iter().all(|event| jobs.iter().any(|job| Some(job.id()) == event.job()))
         })
         .await?;
-        for ((_, row), event) in page.iter().zip(&events) {
+        for (row, event) in page.iter().zip(&events) {
             let place = jobs.iter().position(|job| Some(job.id()) == event.job());
             let mut rows = match (place.map(|place| &jobs[place]), event.job()) {
                 // The job has been retried already.
@@ -84,6 +83,7 @@ pub(super) async fn take_events(courier: &Courier<'_>) -> Result<Left> {
             left.is_for_first |= place == Some(0);
         }
     }
+    Ok(left)
 }
 
 /// Returns true if the inbox has an event for this job.

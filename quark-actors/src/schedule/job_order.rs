@@ -6,7 +6,7 @@
 use quark_core::Result;
 
 use crate::operation::QueuedMessage;
-use crate::persist::StoreLink;
+use crate::persist::{Pages, StoreLink};
 use crate::rows::{Rows, is_cancellation};
 use crate::storage::ActorKey;
 use crate::storage::commit::RowChange;
@@ -48,12 +48,15 @@ async fn cancel_waiting(
     rows: &mut Rows,
 ) -> Result<()> {
     for summary in link.queues_of(actor, usize::MAX).await? {
-        let (queue, mut after, mut left) = (summary.queue, None, summary.length);
-        while left > 0 && queue.is_for_turns() && rows.cancels(&queue, summary.sent) {
-            let page = link.read_queue(actor.clone(), queue.clone(), after, PAGE).await?;
-            after = page.last().map(|(position, _)| *position);
-            left = if page.is_empty() { 0 } else { left.saturating_sub(page.len() as u64) };
-            for (_, message) in page {
+        let (queue, mut left) = (summary.queue, summary.length);
+        let mut pages = Pages::of(link, actor, queue.clone());
+        while left > 0
+            && queue.is_for_turns()
+            && rows.cancels(&queue, summary.sent)
+            && let Some(page) = pages.next(PAGE).await?
+        {
+            left = left.saturating_sub(page.len() as u64);
+            for message in page {
                 let message = QueuedMessage::new(actor.clone(), queue.clone(), message);
                 if context.operations().is_job(message.method()) && rows.cancels(&queue, message.sent()) {
                     // It may be on its way to the actor's jobs.

@@ -12,14 +12,14 @@ use crate::limit::Numbers;
 use crate::operation::job::{EventKind, JobEvent, cancel_key, cancellation, marked};
 use crate::operation::journal::{Entries, Entry, EntryKind, Journal, StepPath};
 use crate::operation::{Delivery, Event, Run};
-use crate::persist::StoredState;
+use crate::persist::{Pages, StoredState};
 use crate::rows::Rows;
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::queues::Queue;
 use crate::type_context::silo_ended;
 
 /// The first pause before the store is asked again, and the longest.
-const STORE_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+pub(super) const STORE_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
 
 #[derive(Clone)]
 pub(crate) struct JournalStore {
@@ -116,13 +116,11 @@ impl JournalStore {
 
     /// Moves the job's events from its actor's inbox to its journal.
     pub(super) async fn take_events(&self) -> Result<()> {
-        let (message, link, mut after) = (self.job.message(), self.job.context().link()?, None);
-        loop {
-            let page = link.read_queue(message.actor().clone(), Queue::EVENTS, after, EVENTS).await?;
-            let Some((last, _)) = page.last() else { return Ok(()) };
-            after = Some(*last);
+        let message = self.job.message();
+        let mut pages = Pages::of(self.job.context().link()?, message.actor(), Queue::EVENTS);
+        while let Some(page) = pages.next(EVENTS).await? {
             let (mut rows, mut entries) = (message.held(None), Vec::new());
-            for (_, row) in page {
+            for row in page {
                 let Ok(event) = JobEvent::decode(row.body) else { continue };
                 if event.job() != Some(message.id()) {
                     continue;
@@ -154,6 +152,7 @@ impl JournalStore {
                 stored.await.unwrap_or_else(|_| Err(silo_ended()))?;
             }
         }
+        Ok(())
     }
 
     pub(crate) async fn stored_state(&self) -> Result<Option<StoredState>> {

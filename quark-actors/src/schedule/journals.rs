@@ -13,7 +13,7 @@ use crate::clock::WorkGuard;
 use crate::operation::QueuedMessage;
 use crate::operation::job::{EventKind, JobEvent, JobRecord};
 use crate::operation::journal::{Entries, KEPT, NEVER, WATCHING, due_at, state_digest};
-use crate::persist::StoreLink;
+use crate::persist::{Pages, StoreLink};
 use crate::rows::Rows;
 use crate::storage::ActorKey;
 use crate::storage::commit::Condition;
@@ -45,14 +45,12 @@ pub(super) async fn end_watch(link: &StoreLink, actor: &ActorKey, rows: &mut Row
 
 /// Returns the jobs whose retry is still in the inbox.
 pub(super) async fn retried_jobs(link: &StoreLink, actor: &ActorKey) -> Result<BTreeSet<MessageId>> {
-    let (mut jobs, mut after) = (BTreeSet::new(), None);
-    loop {
-        let page = link.read_queue(actor.clone(), Queue::EVENTS, after, EVENTS).await?;
-        let Some((last, _)) = page.last() else { return Ok(jobs) };
-        after = Some(*last);
-        let events = page.into_iter().filter_map(|(_, row)| JobEvent::decode(row.body).ok());
+    let (mut jobs, mut pages) = (BTreeSet::new(), Pages::of(link, actor, Queue::EVENTS));
+    while let Some(page) = pages.next(EVENTS).await? {
+        let events = page.into_iter().filter_map(|row| JobEvent::decode(row.body).ok());
         jobs.extend(events.filter(|event| event.kind() == EventKind::Retry).filter_map(|event| event.job()));
     }
+    Ok(jobs)
 }
 
 /// Returns the jobs of an actor in their order, until there are `enough`.
@@ -61,24 +59,21 @@ pub(super) async fn all_jobs(
     actor: &ActorKey,
     enough: impl Fn(&[QueuedMessage]) -> bool,
 ) -> Result<Vec<QueuedMessage>> {
-    let (mut jobs, mut after) = (Vec::new(), None);
-    while !enough(&jobs) {
-        let page = link.read_queue(actor.clone(), Queue::JOBS, after, PAGE.0.min(8 + 4 * jobs.len())).await?;
-        let Some((last, _)) = page.last() else { break };
-        after = Some(*last);
-        jobs.extend(page.into_iter().map(|(_, job)| QueuedMessage::new(actor.clone(), Queue::JOBS, job)));
+    let (mut jobs, mut pages) = (Vec::new(), Pages::of(link, actor, Queue::JOBS));
+    while !enough(&jobs)
+        && let Some(page) = pages.next(PAGE.0.min(8 + 4 * jobs.len())).await?
+    {
+        jobs.extend(page.into_iter().map(|job| QueuedMessage::new(actor.clone(), Queue::JOBS, job)));
     }
     Ok(jobs)
 }
 
 pub(super) async fn read_entries(link: &StoreLink, actor: &ActorKey, job: MessageId) -> Result<Entries> {
-    let (mut entries, mut after) = (Entries::default(), None);
-    loop {
-        let page = link.read_queue(actor.clone(), Queue::journal(job), after, PAGE.0).await?;
-        let Some((last, _)) = page.last() else { return Ok(entries) };
-        after = Some(*last);
-        page.into_iter().try_for_each(|(_, row)| entries.read(row.body).map(drop))?;
+    let (mut entries, mut pages) = (Entries::default(), Pages::of(link, actor, Queue::journal(job)));
+    while let Some(page) = pages.next(PAGE.0).await? {
+        page.into_iter().try_for_each(|row| entries.read(row.body).map(drop))?;
     }
+    Ok(entries)
 }
 
 /// Returns the record of a job that has ended, unless its time is over.

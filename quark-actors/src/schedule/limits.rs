@@ -24,7 +24,7 @@ use crate::clock::{Alarm, Clock, WorkGuard};
 use crate::limit::{LIMITS, Limit, Numbers};
 use crate::operation::job::{JobEvent, PlaceEvent, PlaceEventKind};
 use crate::operation::journal::NEVER;
-use crate::persist::StoreLink;
+use crate::persist::{Pages, StoreLink};
 use crate::rows::Rows;
 use crate::storage::commit::{RowChange, StateChange};
 use crate::storage::queues::{MessageId, Progress, Queue, StoredMessage};
@@ -286,13 +286,12 @@ impl Keeper {
 
     /// Reads the first rows of a queue; fewer than a page only if these are all.
     async fn page(&self, actor: &ActorKey, queue: Queue) -> Result<Vec<(MessageId, PlaceEvent)>> {
-        let (mut rows, mut after) = (Vec::new(), None);
-        while rows.len() < PAGE {
-            let page = self.link.read_queue(actor.clone(), queue.clone(), after, PAGE).await?;
-            let Some((last, _)) = page.last() else { break };
-            after = Some(*last);
+        let (mut rows, mut pages) = (Vec::new(), Pages::of(&self.link, actor, queue));
+        while rows.len() < PAGE
+            && let Some(page) = pages.next(PAGE).await?
+        {
             rows.extend(
-                page.into_iter().map(|(_, row)| (row.id, PlaceEvent::decode(row.body).unwrap_or_default())),
+                page.into_iter().map(|row| (row.id, PlaceEvent::decode(row.body).unwrap_or_default())),
             );
         }
         Ok(rows)

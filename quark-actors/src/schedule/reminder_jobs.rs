@@ -5,6 +5,7 @@ use quark_core::Result;
 
 use crate::letter::{Letter, StoredDueCall};
 use crate::operation::QueuedMessage;
+use crate::persist::Pages;
 use crate::reminder::DueCall;
 use crate::storage::ActorKey;
 use crate::storage::queues::Queue;
@@ -38,12 +39,9 @@ pub(super) async fn start(
 async fn has_job(context: &TypeContext, actor: &ActorKey, reminder: &str) -> Result<bool> {
     // In the order in which a job passes them, so that one which moves meanwhile is not missed.
     for queue in [Queue::of(actor), Queue::JOBS] {
-        let mut after = None;
-        loop {
-            let page = context.link()?.read_queue(actor.clone(), queue.clone(), after, PAGE).await?;
-            let Some((last, _)) = page.last() else { break };
-            after = Some(*last);
-            for (_, stored) in page {
+        let mut pages = Pages::of(context.link()?, actor, queue.clone());
+        while let Some(page) = pages.next(PAGE).await? {
+            for stored in page {
                 let due_call = QueuedMessage::new(actor.clone(), queue.clone(), stored).due_call();
                 if due_call.is_some_and(|call| call.reminder == reminder) {
                     return Ok(true);
