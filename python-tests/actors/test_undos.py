@@ -315,6 +315,33 @@ async def test_a_child_wakes_its_parent_after_a_kill_and_is_started_once(quark_c
         assert (await second.job(job.id).result(), len([one async for one in second.jobs(Order)])) == ("ann", 3)
 
 
+@pytest.mark.parametrize("is_cancelled", [False, True])
+async def test_only_a_cancellation_and_not_the_end_of_a_child_shortens_the_pause_of_a_job(quark_cluster, each_store, is_cancelled):
+    async def fail_once():
+        if len(runs) == 1:
+            await quark.sleep("moment", 1)
+            raise quark.RetryLater(after=3600)
+
+    async def parent(self):
+        runs.append("parent")
+        return await asyncio.gather(quark.step("child", other(self, "b").run), fail_once())
+
+    scripts["b"] = lambda self: quark.until("approved", lambda: self.state.approver)
+    async with quark_cluster.silo("a", actors=[Order], **each_store) as silo:
+        job = await started(silo, parent)
+        await quark_cluster.advance(60)
+        await silo.actor(Order, "b").approve()
+        await quark_cluster.advance(60)
+        assert (runs, await job.status()) == (["parent"], "waiting")
+        if is_cancelled:
+            await job.cancel()
+            await quark_cluster.settle()
+            assert (runs, await job.status()) == (["parent"], "cancelled")
+        else:
+            await quark_cluster.advance(3600)
+            assert (await job.result(), runs) == (["ann", None], ["parent"] * 2)
+
+
 async def test_children_are_cancelled_with_their_parent_and_undo_themselves(quark_cluster, shop):
     async def child(self):
         await take(self, self.id)

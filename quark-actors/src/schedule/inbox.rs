@@ -1,4 +1,5 @@
-//! Takes the events for those jobs of an actor that do not take their own: jobs that have not begun, wait behind others, or have ended.
+//! Takes the events for those jobs of an actor that do not take their own: jobs that have not begun, wait behind others, pause after a
+//! failure, or have ended.
 //!
 //! Each commit requires its event, and the rows that it has read. So it is safe beside anything else.
 
@@ -45,9 +46,7 @@ pub(super) async fn take_events(courier: &Courier<'_>) -> Result<Left> {
             let mut rows = match (place.map(|place| &jobs[place]), event.job()) {
                 // The job has been retried already.
                 (Some(_), _) if event.kind() == EventKind::Retry => Rows::default(),
-                (Some(job), _)
-                    if place == Some(0) && (job.history().has_journal || job.history().claim.is_some()) =>
-                {
+                (Some(job), _) if place == Some(0) && takes_itself(job, event) => {
                     left.is_for_first = true;
                     continue;
                 }
@@ -86,17 +85,29 @@ pub(super) async fn take_events(courier: &Courier<'_>) -> Result<Left> {
     Ok(left)
 }
 
-/// Returns true if the inbox has an event for this job.
-pub(super) async fn has_event_for(Courier { link, actor, .. }: &Courier<'_>, job: MessageId) -> Result<bool> {
-    let page = link.read_queue(actor.clone(), Queue::EVENTS, None, EVENTS).await?;
-    Ok(page
-        .into_iter()
-        .any(|(_, row)| JobEvent::decode(row.body).is_ok_and(|event| event.job() == Some(job))))
+/// Returns true if the first job of an actor runs for this event. Only a verdict ends the pause after a failure.
+fn takes_itself(job: &QueuedMessage, event: &JobEvent) -> bool {
+    let History { claim, has_journal, first_failure, .. } = job.history();
+    claim.is_some() || *has_journal && (first_failure.is_none() || event.entry().kind() == EntryKind::Verdict)
 }
 
-/// A job without a journal has nothing to wait for, and ends here. Any other finds the entry when it runs.
+/// Returns true if the inbox has such an event for this job.
+pub(super) async fn has_event_for(
+    Courier { link, actor, .. }: &Courier<'_>,
+    job: &QueuedMessage,
+) -> Result<bool> {
+    let page = link.read_queue(actor.clone(), Queue::EVENTS, None, EVENTS).await?;
+    let mut events = page.into_iter().filter_map(|(_, row)| JobEvent::decode(row.body).ok());
+    Ok(events.any(|event| event.job() == Some(job.id()) && takes_itself(job, &event)))
+}
+
+/// A job without a journal has nothing to wait for, and ends here. Any other finds the entry when it runs, or asks for its place again.
 fn for_queued(Courier { context, .. }: &Courier<'_>, job: &QueuedMessage, event: &JobEvent) -> Rows {
     let (history, entry) = (job.history(), event.entry());
+    if history.has_journal && entry.kind() == EntryKind::Granted {
+        let (freed, told) = job.journal().freed(entry, false, None);
+        return job.rows_at(false, [job.journal().added(&freed), vec![told]].concat());
+    }
     if history.has_journal {
         return job.rows_at(false, job.journal().added(entry));
     }

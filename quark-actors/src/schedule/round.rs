@@ -293,7 +293,7 @@ impl Round<'_> {
             due = head.map_or(SystemTime::UNIX_EPOCH, |head| head.progress.due);
         }
         let now = link.now().await?.shown;
-        if due > now && !(job.follows_journal() && inbox::has_event_for(&self.courier, job.id()).await?) {
+        if due > now && !(job.follows_journal() && inbox::has_event_for(&self.courier, &job).await?) {
             return Ok(self.at(due, now));
         }
         self.run_due_job(job, Arrival::InTime, work).await

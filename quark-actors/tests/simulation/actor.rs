@@ -276,8 +276,12 @@ impl Journal {
         let job = JobRun { letter, run, attempt };
         let turns = if !flow.is_empty() {
             self.run.count(Feature::Flow);
-            let followed =
-                FlowRun { actor: self, beside: &beside, job, is_dropping: false.into() }.follow(&flow).await;
+            let flow_run = FlowRun { actor: self, beside: &beside, job, is_dropping: false.into() };
+            let followed = tokio::select! {
+                biased;
+                followed = flow_run.follow(&flow) => followed,
+                Err(error) = flow_run.maybe_fail_beside(&flow, &mut running) => return Err(error),
+            };
             followed.inspect_err(|error| running.ending = flow::ending_by(error))?;
             Vec::new()
         } else if self.run.is_winding_down() {

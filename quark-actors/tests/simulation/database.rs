@@ -206,6 +206,7 @@ impl Database {
                     id: message.id,
                     is_untried: message.progress == Progress::default(),
                     claim: Claim::of(&message.progress),
+                    is_pausing: journals::is_pausing(&message.progress),
                     is_watching: journals::is_watching(&message.progress),
                     has_journal: journals::has_journal(&message.progress),
                     is_cancelled: queue == Queue::JOBS && self.is_cancelled(&actor, message.id),

@@ -35,6 +35,8 @@ const VERDICT: i32 = 10;
 
 #[derive(Clone, PartialEq, Message)]
 struct History {
+    #[prost(int64, optional, tag = "3")]
+    first_failure: Option<i64>,
     #[prost(message, optional, tag = "5")]
     claim: Option<Holder>,
 }
@@ -57,6 +59,11 @@ impl Claim {
         let holder = History::decode(progress.note.clone()).expect("a history").claim?;
         Some(Self { silo: holder.silo, version: progress.version })
     }
+}
+
+pub(crate) fn is_pausing(progress: &Progress) -> bool {
+    let history = History::decode(progress.note.clone()).expect("a history");
+    history.first_failure.is_some() && history.claim.is_none()
 }
 
 pub(crate) fn is_watching(progress: &Progress) -> bool {

@@ -26,6 +26,8 @@ pub(crate) struct Queued {
     /// The store has no attempt and no pause for it.
     pub(crate) is_untried: bool,
     pub(crate) claim: Option<Claim>,
+    /// It has failed, and its next run has not begun.
+    pub(crate) is_pausing: bool,
     /// It is a job that is suspended, and watches the state.
     pub(crate) is_watching: bool,
     pub(crate) has_journal: bool,

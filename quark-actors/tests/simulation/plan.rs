@@ -200,6 +200,8 @@ listed! {
         /// A job that does not succeed runs again, up to its steps with an undo.
         SettlingRun,
         CancelledChild,
+        /// A job's own code fails while a child or a limit may yet answer.
+        FailureBesideSteps,
         /// An attempt takes the last place of its limit.
         FullLimit,
         ForgottenJob,

@@ -11,11 +11,11 @@ use quark_actors::{Beside, Refusal as _, Result, Turn};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
-use super::{Declined, JobRun, Journal};
+use super::{Declined, JobRun, Journal, Running};
 use crate::calls::{self, PendingCall};
 use crate::database::LIMIT;
 use crate::event::{Cause, Effect, Event, Moment, StepAt, StepEvent, TurnId};
-use crate::flows::{Addressed, Condition, Flow, FlowStep, Kind, Part};
+use crate::flows::{Addressed, Condition, Flow, FlowStep, Kind, Part, steps_of};
 use crate::journals::StepOutcome;
 use crate::ledger::label;
 use crate::plan::{Feature, Numbers, Situation, millis, one_in, pick, up_to};
@@ -102,6 +102,21 @@ impl FlowRun<'_> {
             Ok(())
         };
         follow.boxed()
+    }
+
+    /// Sometimes lets the job's own code fail while a child or a limit is yet to answer. It drops no step with an undo.
+    pub(super) async fn maybe_fail_beside(&self, flow: &Flow, running: &mut Running<'_>) -> Result<()> {
+        let steps = steps_of(flow);
+        if steps.iter().any(|step| step.has_limit || matches!(step.kind, Kind::Child(_)))
+            && steps.iter().all(|step| step.undo.is_none())
+        {
+            sleep(up_to(millis(200))).await;
+            running.maybe_fail().inspect_err(|_| {
+                self.run().count(Situation::FailureBesideSteps);
+                self.is_dropping.store(true, Ordering::Relaxed);
+            })?;
+        }
+        Ok(())
     }
 
     async fn pass(&self, step: &Arc<FlowStep>) -> Result<()> {

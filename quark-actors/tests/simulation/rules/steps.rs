@@ -251,10 +251,11 @@ pub(super) fn only_the_holder_stores_entries(model: &Model, event: &Event) -> Op
     let ledger = model.ledger();
     let first = ledger.mail.iter().find(|it| it.actor == write.actor && it.queue == Queue::JOBS);
     let (_, stray) = model.journals().added(write).find(|(job, entry)| {
-        // A job that was dropped, or waits behind others after that, takes no events and frees no places itself.
+        // A job that was dropped, waits behind others after that, or pauses, takes no events and frees no places itself.
         let is_away =
             ledger.letter_of(*job).is_some_and(|(_, it)| it.has_come_back || it.departure.is_some());
-        if is_away && (entry.is_event() || entry.frees_place()) {
+        let pauses = first.is_some_and(|first| first.id == *job && first.is_pausing);
+        if (is_away || pauses) && (entry.is_event() || entry.frees_place()) {
             return false;
         }
         let Some(Queued { letter, claim: Some(claim), .. }) = first.filter(|first| first.id == *job) else {
