@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 import quark
-from boxes import Closed, gate, runs
+from boxes import Closed, gate, runs, time_for_a_mistake
 from boxes import each_store, fresh  # noqa: F401
 from command_for_tests import CLUSTER, printed, run
 from flows import DAY, Receipt, queues, work
@@ -17,6 +17,9 @@ from quark.testing import Cluster
 from shops import Order, Stock, scripts, started
 from shops import shop  # noqa: F401
 from support import until
+
+#: A silo holds back its answer about a result for 10 s.
+BEFORE_NEXT_QUESTION = 9
 
 
 async def approval(self):
@@ -127,6 +130,51 @@ async def test_the_hook_is_told_of_each_ending(quark_cluster):
         await (await started(silo, approval, kind=kind)).cancel()
         await quark_cluster.settle()
         assert sorted(await order.notes()) == ["cancelled", "done", "failed", "refused"]
+
+
+async def test_the_hook_is_told_of_a_job_that_is_cancelled_behind_a_message(quark_cluster):
+    async def on_job_end(self, status: str) -> None:
+        self.state.notes.append(status)
+
+    async def hold(self) -> None:
+        raise quark.RetryLater(after=DAY)
+
+    async def send(self) -> None:
+        self.enqueue(self.hold)
+        self.enqueue(self.price, 1)
+
+    kind: Any = type("Order", (Order,), {"on_job_end": on_job_end, "hold": hold, "send": send})
+    async with quark_cluster.silo("a", actors=[kind]) as silo:
+        order = silo.actor(kind, "a")
+        await order.send()
+        job = await quark.last_job(order.price)
+        await order.cancel()
+        await quark_cluster.advance(1)
+        assert (await job.status(), await order.notes(), runs) == ("cancelled", ["cancelled"], [])
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+async def test_a_wait_for_a_job_that_leaves_no_result_ends_with_that_job(shop, is_cancelled):
+    scripts["a"], order = lambda self: work("slow"), shop.actor(Order, "a")
+    await quark.enqueue(order.run)
+    waiting = asyncio.ensure_future((await quark.last_job(order.run)).result(BEFORE_NEXT_QUESTION))
+    await time_for_a_mistake()
+    await order.cancel() if is_cancelled else gate("slow").set()
+    with pytest.raises(quark.InvalidArgumentError, match="had neither a handle nor steps"):
+        await waiting
+
+
+async def test_a_job_that_has_expired_is_named_at_once_to_its_handle_and_its_key(quark_cluster):
+    kind: Any = type("Order", (Order,), {"keep_jobs": 60})
+    async with quark_cluster.silo("a", actors=[kind]) as silo:
+        keyed = silo.actor(kind, "a", idempotency_key="k", timeout=BEFORE_NEXT_QUESTION)
+        job = await quark.start(silo.actor(kind, "a").price, 1)
+        await keyed.price(2)
+        await quark_cluster.advance(120)
+        await asyncio.sleep(1)  # A handle goes by the real time.
+        for late in (lambda: job.result(BEFORE_NEXT_QUESTION), lambda: keyed.price(2)):
+            with pytest.raises(quark.InvalidArgumentError, match="no such job is known"):
+                await late()
 
 
 async def test_forgetting_removes_outcomes_and_keys(quark_cluster, each_store):

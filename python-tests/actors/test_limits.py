@@ -9,9 +9,9 @@ import quark
 from boxes import gate, runs, time_for_a_mistake
 from boxes import each_store, fresh  # noqa: F401
 from flows import queues, work
-from shops import Order, started
+from shops import Order, scripts, started
 from shops import shop  # noqa: F401
-from support import until
+from support import LIMIT, until
 
 TWO = quark.Limit("two", at_once=2)
 
@@ -56,6 +56,31 @@ async def test_the_places_of_a_killed_silo_return(quark_cluster):
         for number in range(4):
             gate(f"slow east-{number}").set()
         await asyncio.gather(*(second.job(job.id).result() for job in jobs))
+
+
+async def test_a_job_that_a_deletion_drops_returns_its_place_while_its_actor_runs_another_job(shop):
+    one = quark.Limit("one", at_once=1)
+
+    async def hold():
+        try:
+            await work("slow to the end")
+        finally:
+            await time_for_a_mistake()
+
+    async def script(self, given=None):
+        if not given:
+            return await quark.step("hold", hold).limit(one)
+        while not gate(given).is_set():
+            await asyncio.sleep(0.01)
+
+    scripts["a"], order = script, shop.actor(Order, "a")
+    await order.begin()
+    await until("it has the place", lambda: bool(runs))
+    await quark.enqueue(order.run, given="next job")
+    job = await started(shop, lambda self: quark.step("ask", work, "ask").limit(one), "b")
+    await order.remove()
+    await job.result(LIMIT)
+    gate("next job").set()
 
 
 async def test_no_stretch_of_time_has_more_beginnings_than_the_rate(quark_cluster, shop):

@@ -140,6 +140,30 @@ async def test_a_method_does_not_run_again_until_the_store_has_taken_its_end(
         assert runs == attempts
 
 
+async def test_a_condition_that_times_out_does_not_get_an_old_state_because_the_new_one_cannot_be_saved(
+    quark_cluster: Cluster, database: Database, cluster_name: str
+) -> None:
+    class Door(quark.Actor[bool]):
+        save_every = 3600
+
+        async def set(self, is_open: bool) -> None:
+            self.state = is_open
+
+        @quark.job
+        async def wait(self) -> bool:
+            return bool(await quark.until("open", lambda: self.state, timeout=2))
+
+    async with quark_cluster.silo("a", actors=[Door], storage=database.url, cluster=cluster_name) as silo:
+        await silo.actor(Door, "a").set(True)
+    async with quark_cluster.silo("b", actors=[Door], storage=database.url, cluster=cluster_name) as silo:
+        await silo.actor(Door, "a").set(False)
+        with database.refusing("actor"):
+            job = await quark.start(silo.actor(Door, "a").wait)
+            await until("the save has failed", lambda: database.refusals() >= 2)
+            await time_for_a_mistake()
+        assert await job.result() is False
+
+
 async def test_a_message_whose_save_fails_is_repeated_after_longer_pauses_and_given_up(
     quark_cluster: Cluster, database: Database, new_silo: Any
 ) -> None:

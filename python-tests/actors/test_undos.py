@@ -1,6 +1,7 @@
 """Undos, cancellations and children: a step is undone exactly if it took effect."""
 
 import asyncio
+import contextlib
 import time
 from typing import Any
 
@@ -9,12 +10,12 @@ import pytest
 import quark
 from boxes import Closed, gate, runs, time_for_a_mistake
 from boxes import each_store, fresh  # noqa: F401
-from command_for_tests import CLUSTER, printed
+from command_for_tests import CLUSTER, printed, run
 from flows import DAY, Receipt, work
 from quark.testing import Cluster
 from shops import Order, Stock, other, scripts, started, story
 from shops import shop  # noqa: F401
-from support import until
+from support import LIMIT, until
 
 
 def take(order, what):
@@ -359,6 +360,57 @@ async def test_children_are_cancelled_with_their_parent_and_undo_themselves(quar
     assert sorted(await story(shop)) == ["give back b-1", "give back b-2", "refund 4", "take b-1", "take b-2"]
     assert sorted([one.status async for one in shop.jobs(Order)]) == ["cancelled"] * 3 + ["done"]
     assert ((await job.info()).doubts, await shop.actor(Order, "a").notes()) == ((), [])
+
+
+async def test_children_are_cancelled_while_their_parent_gets_no_place(quark_cluster):
+    kind: Any = type("Parent", (Order,), {"max_jobs": 1})
+    scripts["b"] = lambda self: quark.sleep("night", DAY)
+    async with quark_cluster.silo("a", actors=[Order, kind]) as silo:
+        job = await started(silo, lambda self: quark.step("child", self.silo.actor(Order, "b").run), kind=kind)
+        await quark_cluster.advance(60)
+        await started(silo, lambda self: work("slow"), "c", kind)
+        await until("the place is taken", lambda: runs == ["slow"])
+        await job.cancel()
+        with pytest.raises(quark.JobCancelled):
+            await (await quark.last_job(silo.actor(Order, "b").run)).result(LIMIT)
+        gate("slow").set()
+        with pytest.raises(quark.JobCancelled):
+            await job.result()
+
+
+async def test_a_job_is_not_retried_while_the_child_of_its_child_is_still_ending(quark_cluster, tmp_path):
+    async def check():
+        await until("the step with an undo runs", lambda: "slow" in runs)
+        assert gate("mended").is_set()
+
+    async def parent(self):
+        return await asyncio.gather(quark.step("child", other(self, "b").run), quark.step("check", check).retry(quark.Retry(attempts=1)))
+
+    async def refused():
+        await work("slow")
+        raise Closed(since=1)
+
+    async def grandchild(self):
+        with contextlib.suppress(Closed):
+            await quark.step("pay", refused).undo(self.note, "undone")
+        return await quark.step("done", work, "done", 7)
+
+    scripts["b"], scripts["c"] = lambda self: quark.step("child", other(self, "c").run), grandchild
+    storage = f"sqlite:{tmp_path}/quark.db"
+    async with quark_cluster.silo("a", actors=[Order], storage=storage, cluster=CLUSTER) as silo:
+        job = await started(silo, parent)
+        with pytest.raises(quark.JobFailed):
+            await job.result()
+        with pytest.raises(quark.JobCancelled):
+            await (await quark.last_job(silo.actor(Order, "b").run)).result()
+        gate("mended").set()
+        early = await asyncio.to_thread(run, "jobs", "retry", job.id, "--storage", storage)
+        assert early.returncode != 0 and "cannot be retried yet, because its child Order:c:" in str(early.stderr)
+        gate("slow").set()
+        await quark_cluster.settle()
+        await asyncio.to_thread(printed, "jobs", "retry", job.id, "--storage", storage)
+        await quark_cluster.advance(20)
+        assert (await job.result(), runs) == ([7, None], ["slow", "done"])
 
 
 async def test_a_failed_child_is_retried_through_its_parent(quark_cluster, shop):

@@ -30,6 +30,7 @@ use bytes::Bytes;
 use quark_core::host::{CallKey, RequestScope};
 use quark_core::{Actor, BoxFuture, Caller, Error, ErrorKind, Result, Text};
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 
 pub use self::info::{JobInfo, StepInfo};
 use crate::host::Command;
@@ -41,6 +42,9 @@ use crate::schedule::job_book::{Cursor, Question, Topic};
 use crate::schedule::{JobClient, intake};
 pub use crate::step_failed::JobError;
 use crate::storage::{ActorKey, Store};
+
+/// For this long after its start, a job cannot have expired, so a wait for its result need not look for it.
+const JUST_STARTED: Duration = Duration::from_secs(1);
 
 /// Deletes the actor after this turn, with the outcomes of its jobs, its keys, and the messages that were set aside.
 pub fn forget<S>(turn: &mut Turn<S>) {
@@ -92,7 +96,7 @@ impl IntoFuture for Starting {
             // The job of a key may be so old that it is no longer known.
             let (letter, is_new) = (letter.seal(None, &caller)?, key.is_none());
             let id = intake::start(&caller, letter, key.unwrap_or_else(CallKey::made), timeout).await?;
-            Ok(JobHandle { is_new, ..Jobs::of(&caller).job(id) })
+            Ok(JobHandle { started: is_new.then(Instant::now), ..Jobs::of(&caller).job(id) })
         })
     }
 }
@@ -130,7 +134,7 @@ impl Jobs {
     /// Returns the handle of a job. Its methods find out whether there is one.
     #[must_use]
     pub fn job(&self, id: JobId) -> JobHandle {
-        JobHandle { jobs: self.clone(), id, is_new: false }
+        JobHandle { jobs: self.clone(), id, started: None }
     }
 
     /// Returns the newest job of a method that an actor has, or remembers.
@@ -189,7 +193,8 @@ impl JobListing {
 pub struct JobHandle {
     jobs: Jobs,
     id: JobId,
-    is_new: bool,
+    /// When this handle's own call has stored the job.
+    started: Option<Instant>,
 }
 
 #[expect(clippy::missing_errors_doc, reason = "the type names them for all")]
@@ -214,7 +219,8 @@ impl JobHandle {
 
     /// Same as [`result`](Self::result), with the name of its encoding.
     pub async fn encoded_result(&self, timeout: Option<Duration>) -> Result<(String, Bytes)> {
-        let job = self.jobs.client.outcome(&self.id, self.is_new, timeout).await?;
+        let is_known = self.started.is_some_and(|started| started.elapsed() < JUST_STARTED);
+        let job = self.jobs.client.outcome(&self.id, is_known, timeout).await?;
         job.outcome().map(|result| (job.body.encoding, result))
     }
 

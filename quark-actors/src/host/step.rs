@@ -257,7 +257,7 @@ impl Shared {
             (Round::New, _) => self.arrive()?,
             (Round::Running(at, began), report) => self.attempt_ended(report, at.elapsed(), began).await?,
             // The job must not go on from a state that a crash would lose.
-            (Round::Looking(_), Report::Value(_)) if !self.flush().await => {
+            (Round::Looking(_), Report::Value(_)) if self.flush().await != Ok(true) => {
                 return Box::pin(self.look_at_store(Round::Confirming)).await;
             }
             (_, Report::Value(value)) => {
@@ -579,7 +579,10 @@ impl Shared {
             self.wait(end, Some(&seen)).await;
             if self.steps.actor().state() == seen && end.is_some_and(|end| end <= self.now()) {
                 // Or the store would show a state from before the one that was seen.
-                self.flush().await;
+                if self.flush().await.is_err() {
+                    self.job().leave();
+                    self.go_on().await?;
+                }
                 // This silo does not know a change whose commit is in doubt.
                 return self.look_at_store(Round::TimingOut).await.map(Some);
             }
@@ -593,9 +596,9 @@ impl Shared {
         Ok(Some(Next::Look(state)))
     }
 
-    /// Stores what `save_every` has put off. Returns false if that fails, or the actor has no object that knows.
-    async fn flush(&self) -> bool {
-        self.job().context().policy().save_every.is_none() || self.steps.actor().flush().await == Ok(true)
+    /// Stores what `save_every` has put off. Returns false if the actor has no object that knows.
+    async fn flush(&self) -> Result<bool> {
+        Ok(self.job().context().policy().save_every.is_none() || self.steps.actor().flush().await?)
     }
 
     async fn look_at_store(&self, round: Round) -> Result<Next> {

@@ -9,8 +9,8 @@ use prost::Message;
 use quark_core::{Error, host};
 
 use super::history::History;
-use super::job::{JobEvent, JobId};
-use super::journal::{JournalRows, NEVER, WATCHING, due_at, job_in_head};
+use super::job::{JobEvent, JobId, children_cancelled};
+use super::journal::{Entries, JournalRows, NEVER, WATCHING, due_at, job_in_head};
 use super::run::Ending;
 use super::{Operation, OperationKind};
 use crate::letter::{Body, StoredError};
@@ -216,6 +216,11 @@ impl QueuedMessage {
         } else {
             tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error = %host::one_line(error), "a message is set aside; see `quark messages list`");
         }
+    }
+
+    /// Returns the rows that pass the verdict of a job on to its children.
+    pub(crate) fn cancels_children(&self, entries: &Entries) -> Rows {
+        self.rows_at(false, children_cancelled(entries, "was cancelled with its parent"))
     }
 
     /// Returns the rows that put a job at the end of the actor's jobs.

@@ -230,6 +230,10 @@ impl Courier<'_> {
         if delivery.report_ending(&ending) {
             failed_jobs::announce(self.caller, &message.job_id());
         }
+        // It leaves no record, whose commit would answer those who wait for it.
+        if delivery.is_job() && !delivery.is_remembered() {
+            self.waiters.ended(actor_id.clone(), message.id(), None);
+        }
         // The success of another message with the same method does not end the report of this one's failures.
         if matches!(ending, Ending::Done | Ending::GivenUp(_)) && (attempt > 1 || failure.is_some()) {
             host::report_recovery(self.caller, &work);

@@ -110,6 +110,13 @@ impl Dispatcher {
         if let Some(journal) = self.active.journal(&id).filter(|_| kind != Kind::Messages) {
             journal.doubt(kind == Kind::Events);
         }
+        // A job that was dropped must not wait for the end of the one that runs.
+        if let Source::Journal(job) = source
+            && self.active.job(&id).is_some_and(|running| running.message().id() != job)
+        {
+            self.rounds(Kind::Events).wake(id.clone(), Source::Journal(job), self.alarm.now());
+            self.begin_rounds(Kind::Events);
+        }
         self.rounds(kind).wake(id, source, self.alarm.now());
         self.begin_rounds(kind);
     }
@@ -246,6 +253,9 @@ impl Dispatcher {
         for wakeup in completed.wakeups.into_iter().filter(|_| may_be_stored) {
             wakeup.send(caller, context.key(id), self.work());
         }
+        for job in completed.removed.into_iter().filter(|_| may_be_stored) {
+            self.waiters.ended(id.clone(), job, None);
+        }
         // A commit that only writes a tag may have confirmed a change of the state.
         if has_jobs && (changes_state || settles) {
             self.active.journal(id).inspect(|journal| journal.notice_state());
@@ -257,7 +267,7 @@ impl Dispatcher {
         let (deletes, ends_watch, mut completed) =
             (draft.deletes(), draft.ends_watch(), Completed::default());
         let rows = draft.rows_mut();
-        job_order::arrange(&self.context, link, actor, rows).await?;
+        job_order::arrange(&self.context, link, actor, deletes, rows).await?;
         if rows.forgets() {
             dropped_jobs::forget(link, actor, rows).await?;
         }

@@ -43,6 +43,9 @@ pub(super) async fn take_events(courier: &Courier<'_>) -> Result<Left> {
         .await?;
         for (row, event) in page.iter().zip(&events) {
             let place = jobs.iter().position(|job| Some(job.id()) == event.job());
+            if let Some(place) = place.filter(|_| event.entry().kind() == EntryKind::Verdict) {
+                left.must_look_again |= !cancel_children(courier, &jobs[place]).await?;
+            }
             let mut rows = match (place.map(|place| &jobs[place]), event.job()) {
                 // The job has been retried already.
                 (Some(_), _) if event.kind() == EventKind::Retry => Rows::default(),
@@ -83,6 +86,17 @@ pub(super) async fn take_events(courier: &Courier<'_>) -> Result<Left> {
         }
     }
     Ok(left)
+}
+
+/// Cancels the children of a job that does not run here, because it may have to wait long for that. Returns false if it has changed.
+async fn cancel_children(courier: &Courier<'_>, job: &QueuedMessage) -> Result<bool> {
+    let Courier { link, actor, active, .. } = courier;
+    let runs = active.job(&actor.actor_id).is_some_and(|running| running.message().id() == job.id());
+    if runs || !job.history().has_journal {
+        return Ok(true);
+    }
+    let rows = job.cancels_children(&read_entries(link, actor, job.id()).await?);
+    Ok(rows.is_empty() || courier.commit(rows).await?)
 }
 
 /// Returns true if the first job of an actor runs for this event. Only a verdict ends the pause after a failure.

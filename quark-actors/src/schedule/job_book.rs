@@ -3,11 +3,11 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use prost::Message;
 use quark_core::{Error, ErrorKind, Result};
 
-use super::journals::{all_jobs, read_record, retried_jobs};
+use super::journals::{all_jobs, read_entries, read_record, retried_jobs};
 use crate::operation::QueuedMessage;
 use crate::operation::job::{JobEvent, JobId, JobRecord, JobStatus, cancel_key, marked};
 use crate::persist::StoreLink;
@@ -132,13 +132,45 @@ pub(crate) async fn answer(link: &StoreLink, actor: &ActorKey, question: &Questi
             let problem = "is older than its keys, so the calls that it repeats could take effect again; --force retries it anyway";
             return Err(Error::invalid("id", id.to_string(), problem));
         }
-        Topic::Retry => job.check_retry(false).map(|()| vec![JobEvent::retry(&id)])?,
+        Topic::Retry => {
+            job.check_retry(false)?;
+            check_children_have_ended(link, &id, &job).await?;
+            vec![JobEvent::retry(&id)]
+        }
         _ => Vec::new(),
     };
     if !changes.is_empty() {
         link.commit_rows(actor.clone(), Rows::new(Vec::new(), changes)).await?;
     }
     Ok(one(Some(job.shortened(question.topic() == Topic::Outcome))))
+}
+
+/// A child that is still ending would miss the retry of its parent, and then fail that with its cancellation.
+async fn check_children_have_ended(link: &StoreLink, id: &JobId, job: &JobRecord) -> Result<()> {
+    let mut to_retry = vec![(id.clone(), job.clone())];
+    while let Some((parent, record)) = to_retry.pop() {
+        let Some(cause) = record.cause().filter(|_| record.history.has_journal) else { continue };
+        let mut entries = read_entries(link, parent.actor(), parent.message()).await?;
+        entries.forget_failure(&cause);
+        let children: Vec<JobId> =
+            entries.open_children().filter_map(|begun| begun.other().parse().ok()).collect();
+        let found = join_all(children.iter().map(|child| find(link, child)).collect::<Vec<_>>()).await;
+        for (child, found) in children.into_iter().zip(found) {
+            match found {
+                Ok(record) if record.status().has_ended() => to_retry.push((child, record)),
+                Ok(_) => {
+                    let message = format!(
+                        "the job {id} cannot be retried yet, because its child {child} is still ending"
+                    );
+                    return Err(Error::new(ErrorKind::Overloaded, message));
+                }
+                // Its parent is told that it is forgotten.
+                Err(error) if error.kind() == ErrorKind::InvalidArgument => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Ok(())
 }
 
 /// A job counts as queued from its retry on, although its record stays until its silo takes that event.

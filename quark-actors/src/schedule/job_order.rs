@@ -6,6 +6,8 @@
 use quark_core::Result;
 
 use crate::operation::QueuedMessage;
+use crate::operation::job::{JobEnd, cancellation, is_remembered};
+use crate::operation::journal::Entries;
 use crate::persist::{Pages, StoreLink};
 use crate::rows::{Rows, is_cancellation};
 use crate::storage::ActorKey;
@@ -21,6 +23,7 @@ pub(super) async fn arrange(
     context: &TypeContext,
     link: &StoreLink,
     actor: &ActorKey,
+    deletes: bool,
     rows: &mut Rows,
 ) -> Result<()> {
     let (own, cancelled) = (Queue::of(actor), rows.changes().iter().rposition(is_cancellation));
@@ -38,13 +41,14 @@ pub(super) async fn arrange(
             }
         }
     }
-    if cancelled.is_some() { cancel_waiting(context, link, actor, rows).await } else { Ok(()) }
+    if cancelled.is_some() { cancel_waiting(context, link, actor, deletes, rows).await } else { Ok(()) }
 }
 
 async fn cancel_waiting(
     context: &TypeContext,
     link: &StoreLink,
     actor: &ActorKey,
+    deletes: bool,
     rows: &mut Rows,
 ) -> Result<()> {
     for summary in link.queues_of(actor, usize::MAX).await? {
@@ -62,6 +66,13 @@ async fn cancel_waiting(
                     // It may be on its way to the actor's jobs.
                     for queue in [queue.clone(), Queue::JOBS] {
                         rows.push(RowChange::Remove { queue, id: message.id() });
+                    }
+                    if is_remembered(context, &message) {
+                        let (job, entries) = (&message, &Entries::default());
+                        let outcome = &Err(cancellation("was cancelled by its actor"));
+                        rows.append(
+                            JobEnd { context, job, history: job.history(), entries, outcome, deletes }.rows(),
+                        );
                     }
                 }
             }

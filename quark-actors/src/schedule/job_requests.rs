@@ -56,7 +56,7 @@ async fn answer_question(dispatcher: &Arc<Dispatcher>, request: &Request) -> Res
         if let Ok(record) = tokio::time::timeout(HOLD.min(request.time_left() / 2), waiter.wait()).await {
             answer = match record.and_then(|record| JobRecord::decode(record).ok()) {
                 Some(record) => Answer { jobs: vec![record.shortened(true)], ..Answer::default() },
-                None => job_book::answer(link, &actor, &Question { is_known: true, ..question }).await?,
+                None => job_book::answer(link, &actor, &Question { is_known: false, ..question }).await?,
             };
         }
     } else if let Some(job) = job.filter(|_| matches!(question.topic(), Topic::Cancel | Topic::Retry)) {
@@ -87,6 +87,7 @@ pub(crate) async fn call(context: Arc<TypeContext>, mut request: Request) {
         );
         let letter = letter.in_scope(RequestScope::of(&request)).seal(None, caller)?;
         // The first silo that has had this call may have started the job.
+        let is_new = key.is_made();
         let job = intake::start(caller, letter, key, Some(request.time_left())).await?;
         if request.is_one_way() {
             return Ok(Bytes::new());
@@ -94,7 +95,7 @@ pub(crate) async fn call(context: Arc<TypeContext>, mut request: Request) {
         let (client, left) = (JobClient::Silos(caller.clone()), request.time_left());
         tokio::select! {
             biased;
-            ended = client.outcome(&job, true, Some(left - (left / 4).min(ANSWER_TIME))) => ended?.outcome(),
+            ended = client.outcome(&job, is_new, Some(left - (left / 4).min(ANSWER_TIME))) => ended?.outcome(),
             () = request.abandoned() => Err(Error::new(ErrorKind::Cancelled, "the caller has given up")),
             () = context.stop_begins() => Err(Error::new(ErrorKind::ConnectionLost, format!("the silo stops, and the job {job} goes on"))),
         }

@@ -163,12 +163,7 @@ impl JournalStore {
 
     /// Has the children cancelled that have not ended.
     pub(super) async fn cancel_children(&self) -> Result<()> {
-        let mut rows = self.job.message().held(None);
-        self.journal.entries(|all| {
-            for child in all.open_children().filter_map(|begun| begun.other().parse().ok()) {
-                rows.push(JobEvent::cancel(&child, "was cancelled with its parent"));
-            }
-        });
+        let rows = self.journal.entries(|all| self.job.message().cancels_children(all));
         if rows.is_empty() { Ok(()) } else { self.commit(rows).await }
     }
 

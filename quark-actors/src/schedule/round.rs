@@ -64,7 +64,7 @@ impl Round<'_> {
             Kind::Jobs if self.courier.active.are_jobs_closed() => Ok(Next::Nothing),
             Kind::Messages => self.run_messages(source, woken).await,
             Kind::Jobs => Box::pin(self.run_job(source, work)).await,
-            Kind::Events => Box::pin(self.take_events()).await,
+            Kind::Events => Box::pin(self.take_events(source)).await,
         };
         if self.courier.is_here() {
             return next.unwrap_or_else(|_| self.after(Progress::Interrupted));
@@ -251,7 +251,10 @@ impl Round<'_> {
 
     // ---- Jobs ----------------------------------------------------------------------------------------------------
 
-    async fn take_events(&self) -> Result<Next> {
+    async fn take_events(&self, source: Source) -> Result<Next> {
+        if let Source::Journal(job) = source {
+            dropped_jobs::cancel_if_dropped(&self.courier, job).await?;
+        }
         let (Courier { caller, actor, alarm, .. }, left) =
             (&self.courier, inbox::take_events(&self.courier).await?);
         if left.is_for_first {

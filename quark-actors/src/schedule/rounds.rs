@@ -39,6 +39,10 @@ impl Source {
             _ => *self = Self::Store,
         }
     }
+
+    fn without_messages(self) -> Self {
+        if let Self::Wakeups(_) = self { Self::Store } else { self }
+    }
 }
 
 /// What follows a round.
@@ -88,8 +92,7 @@ impl Rounds {
             Some(Stage::Later(time)) => {
                 self.later.remove(&(*time, id.clone()));
                 // Only a read finds the time of the retry again.
-                let source = if let Source::Journal(_) = source { source } else { Source::Store };
-                self.make_ready(id, source, Some(now));
+                self.make_ready(id, source.without_messages(), Some(now));
             }
             None if is_full => {
                 // One that only waits for a retry gives way.
@@ -104,7 +107,7 @@ impl Rounds {
 
     fn make_ready(&mut self, id: Text, source: Source, woken: Option<Instant>) {
         // An actor that has to wait keeps no messages, so that their number is bounded.
-        let source = if self.ready.len() < self.free { source } else { Source::Store };
+        let source = if self.ready.len() < self.free { source } else { source.without_messages() };
         self.actors.insert(id.clone(), Stage::Ready(source));
         self.ready.push_back((id, woken));
     }
@@ -140,9 +143,8 @@ impl Rounds {
             (Some(Stage::Running(Some(source))), Next::Nothing) => {
                 self.make_ready(id, source, None);
             }
-            (Some(Stage::Running(Some(_))), _) | (_, Next::Again) => {
-                self.make_ready(id, Source::Store, None);
-            }
+            (Some(Stage::Running(Some(source))), _) => self.make_ready(id, source.without_messages(), None),
+            (_, Next::Again) => self.make_ready(id, Source::Store, None),
             (_, Next::At(time)) => {
                 self.actors.insert(id.clone(), Stage::Later(time));
                 self.later.insert((time, id));
@@ -187,5 +189,18 @@ mod tests {
         assert_eq!(begin(&mut rounds, now).unwrap(), "a");
         end(&mut rounds, "a", Next::Nothing);
         assert_eq!((begin(&mut rounds, now), begin(&mut rounds, later).as_deref()), (None, Some("b")));
+    }
+
+    #[test]
+    fn a_due_journal_is_not_forgotten_while_its_actor_runs_or_waits_for_room() {
+        let (mut rounds, now, due) = (Rounds::new(1), Instant::now(), || Source::Journal(MessageId(7)));
+        rounds.wake("a".into(), Source::Store, now);
+        rounds.begin(now).unwrap();
+        ["a", "b"].into_iter().for_each(|id| rounds.wake(id.into(), due(), now));
+        rounds.ended("a".into(), Next::Again);
+        for _ in ["b", "a"] {
+            rounds.make_room();
+            assert_eq!(rounds.begin(now).unwrap().1, due());
+        }
     }
 }

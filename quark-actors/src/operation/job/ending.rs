@@ -35,12 +35,15 @@ pub(crate) fn is_remembered(context: &TypeContext, job: &QueuedMessage) -> bool 
         || has_hook(context)
 }
 
+/// Returns the changes that cancel the children which have not ended. `how` is that of a [`cancellation`](super::cancellation).
+pub(crate) fn children_cancelled(entries: &Entries, how: &str) -> Vec<RowChange> {
+    let children = entries.open_children().filter_map(|begun| begun.other().parse().ok());
+    children.map(|child| JobEvent::cancel(&child, how)).collect()
+}
+
 /// Returns the changes that cancel the children of a job which has ended, and give up its places.
 pub(crate) fn released(of_journal: &JournalRows, entries: &Entries) -> Vec<RowChange> {
-    let mut changes = Vec::new();
-    for child in entries.open_children().filter_map(|begun| begun.other().parse().ok()) {
-        changes.push(JobEvent::cancel(&child, "was cancelled, because its parent has ended"));
-    }
+    let mut changes = children_cancelled(entries, "was cancelled, because its parent has ended");
     for (asked, is_granted) in entries.places() {
         let (freed, told) = of_journal.freed(asked, is_granted, None);
         changes.push(told);
