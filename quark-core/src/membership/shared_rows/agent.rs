@@ -120,7 +120,7 @@ impl<V: StoreBackend> Agent<V> {
         self.connection.store = Some(store.clone());
         // The following read covers all messages received so far.
         let _ = self.channel_events.take();
-        self.read_initial_rows(&store, deadline).await?;
+        self.read_rows_before_serving(&store, deadline).await?;
         let originals: BTreeSet<_> = originals
             .iter()
             .filter_map(|row| match row {

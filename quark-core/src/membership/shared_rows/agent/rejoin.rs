@@ -20,6 +20,10 @@ impl<V: StoreBackend> Agent<V> {
                 false => self.send_heartbeat().await?,
             }
         }
+        // Otherwise it would take over the work of live silos that have joined during its absence.
+        if let Some(store) = self.connection.store.clone().filter(|_| !self.monitor.detector.is_evicted()) {
+            self.read_rows_before_serving(&store, Instant::now() + self.config.start_timeout).await?;
+        }
         self.apply_actions().await;
         // If the store is unavailable, contact with a quorum is sufficient.
         let is_confirmed = self.connection.store.is_some() || self.monitor.has_quorum(|_| false);
@@ -51,7 +55,7 @@ impl<V: StoreBackend> Agent<V> {
                 self.monitor.rejoined(info.clone());
                 self.local = Some(info);
                 self.replacement = None;
-                self.read_all_rows(&store).await.map(drop)
+                Ok(())
             }
             Err(ClaimError::Store(error)) => Err(error),
             Err(ClaimError::InUse(replacement)) => {

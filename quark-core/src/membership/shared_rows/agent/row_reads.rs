@@ -24,16 +24,17 @@ pub(super) enum RowPresence {
 }
 
 impl<V: StoreBackend> Agent<V> {
-    /// Reads all rows. If Redis has evicted the keys of live silos, suspects these silos and reads again until their
-    /// rows are back: silos that receive the suspicion write their row at once, others with their next heartbeat.
-    pub(super) async fn read_initial_rows(
+    /// Reads all rows. Those of live silos are missing if Redis has evicted keys, or PostgreSQL has restarted. Suspects such silos, unless
+    /// they are members, and reads again until their rows are back: those that receive the suspicion write at once, others with their next heartbeat.
+    pub(super) async fn read_rows_before_serving(
         &mut self,
         store: &V::Store,
         deadline: Instant,
     ) -> Result<(), StoreError> {
         let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
         loop {
-            let evicted = self.read_all_rows(store).await?;
+            let mut evicted = self.read_all_rows(store).await?;
+            evicted.retain(|(id, _)| !self.monitor.detector.is_member(id));
             let Some((first, _)) = evicted.first() else { return Ok(()) };
             let wait = backoff.next_wait();
             if Instant::now() + wait >= deadline {
@@ -45,7 +46,7 @@ impl<V: StoreBackend> Agent<V> {
                 // Clients may lack the permission to publish. They wait for the heartbeats.
                 let _ = store.publish_suspicion(id, *incarnation).await;
             }
-            tokio::time::sleep(wait).await;
+            self.await_store(tokio::time::sleep(wait)).await;
         }
     }
 

@@ -56,6 +56,11 @@ impl SimulatedStore {
         self.lock().data = StoreData::default();
     }
 
+    /// Keeps the index, as a restart of PostgreSQL does.
+    pub(in super::super) fn lose_rows(&self) {
+        self.lock().data.rows.clear();
+    }
+
     pub(in super::super) fn snapshot(&self) -> Snapshot {
         Snapshot(self.lock().data.clone())
     }
