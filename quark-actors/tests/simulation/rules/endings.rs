@@ -90,7 +90,8 @@ pub(super) fn cancelled_for_a_reason(model: &Model, event: &Event) -> Option<Str
     }
     ended(model, write).find_map(|(job, record)| {
         let is_right = match record.status() {
-            JobStatus::Cancelled => may_be_cancelled(model, job),
+            // One that has not reached its actor's jobs ends in the commit that cancels them.
+            JobStatus::Cancelled => may_be_cancelled(model, job) || cancels_jobs(model, write),
             _ => ledger.letters[&job].departure.is_none() || model.has_verdict(job),
         };
         (!is_right).then(|| format!("job {job} ends with {record:?}"))
