@@ -148,6 +148,7 @@ async def test_the_hook_is_told_of_a_job_that_is_cancelled_behind_a_message(quar
         order = silo.actor(kind, "a")
         await order.send()
         job = await quark.last_job(order.price)
+        assert await job.status() == "queued"
         await order.cancel()
         await quark_cluster.advance(1)
         assert (await job.status(), await order.notes(), runs) == ("cancelled", ["cancelled"], [])

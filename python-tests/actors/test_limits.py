@@ -2,6 +2,7 @@
 
 import asyncio
 from datetime import timedelta
+from typing import Any
 
 import pytest
 
@@ -58,7 +59,8 @@ async def test_the_places_of_a_killed_silo_return(quark_cluster):
         await asyncio.gather(*(second.job(job.id).result() for job in jobs))
 
 
-async def test_a_job_that_a_deletion_drops_returns_its_place_while_its_actor_runs_another_job(shop):
+@pytest.mark.parametrize("busy", ["a", "a-2"])
+async def test_a_job_that_a_deletion_drops_returns_its_place_while_another_job_takes_all_room(quark_cluster, busy):
     one = quark.Limit("one", at_once=1)
 
     async def hold():
@@ -73,14 +75,33 @@ async def test_a_job_that_a_deletion_drops_returns_its_place_while_its_actor_run
         while not gate(given).is_set():
             await asyncio.sleep(0.01)
 
-    scripts["a"], order = script, shop.actor(Order, "a")
-    await order.begin()
-    await until("it has the place", lambda: bool(runs))
-    await quark.enqueue(order.run, given="next job")
-    job = await started(shop, lambda self: quark.step("ask", work, "ask").limit(one), "b")
-    await order.remove()
-    await job.result(LIMIT)
-    gate("next job").set()
+    kind: Any = type("Narrow", (Order,), {"max_jobs": 1})
+    async with quark_cluster.silo("a", actors=[Order, kind]) as silo:
+        scripts["a"], order = script, silo.actor(kind, "a")
+        await order.begin()
+        await until("it has the place", lambda: bool(runs))
+        await quark.enqueue(silo.actor(kind, busy).run, given="next job")
+        job = await started(silo, lambda self: quark.step("ask", work, "ask").limit(one), "b")
+        await order.remove()
+        await job.result(LIMIT)
+        gate("next job").set()
+
+
+async def test_a_job_that_fails_just_as_it_gets_a_place_does_not_keep_that_during_its_pause(shop):
+    one = quark.Limit("one", at_once=1)
+
+    async def fail(milliseconds):
+        await asyncio.sleep(milliseconds / 1000)
+        runs.append("failed")
+        raise quark.RetryLater(after=3600)
+
+    async def script(self):
+        await asyncio.gather(quark.step("hold", work, "slow").limit(one), fail(int(self.id[2:])))
+
+    for milliseconds in range(30):
+        await started(shop, script, f"a-{milliseconds}")
+        await until("it has failed", lambda count=milliseconds: runs.count("failed") > count)
+        await (await started(shop, lambda self: quark.step("ask", work, "ask").limit(one), "b")).result(LIMIT)
 
 
 async def test_no_stretch_of_time_has_more_beginnings_than_the_rate(quark_cluster, shop):

@@ -164,6 +164,34 @@ async def test_a_condition_that_times_out_does_not_get_an_old_state_because_the_
         assert await job.result() is False
 
 
+async def test_a_step_that_has_ended_is_stored_although_its_job_fails_while_the_store_refuses_that(
+    quark_cluster: Cluster, database: Database, cluster_name: str
+) -> None:
+    async def pay() -> None:
+        runs.append("pay")
+        await until("the store is in trouble", gate("open").is_set)
+
+    async def fail_once() -> None:
+        if not gate("failed").is_set():
+            await until("the step is refused", lambda: gate("open").is_set() and database.refusals() >= 2)
+            gate("failed").set()
+            raise ValueError("broken")
+
+    class Order(quark.Actor[None]):
+        @quark.job
+        async def fulfil(self) -> None:
+            await asyncio.gather(quark.step("pay", pay), fail_once())
+
+    async with quark_cluster.silo("a", actors=[Order], storage=database.url, cluster=cluster_name) as silo:
+        job = await quark.start(silo.actor(Order, "a").fulfil)
+        await until("it runs", lambda: bool(runs))
+        with database.refusing("message"):
+            gate("open").set()
+            await until("the job has failed", gate("failed").is_set)
+            await time_for_a_mistake()
+        assert (await job.result(), runs) == (None, ["pay"])
+
+
 async def test_a_message_whose_save_fails_is_repeated_after_longer_pauses_and_given_up(
     quark_cluster: Cluster, database: Database, new_silo: Any
 ) -> None:

@@ -413,6 +413,32 @@ async def test_a_job_is_not_retried_while_the_child_of_its_child_is_still_ending
         assert (await job.result(), runs) == ([7, None], ["slow", "done"])
 
 
+async def test_a_job_is_not_retried_again_while_its_child_has_yet_to_take_the_first_retry(quark_cluster, tmp_path):
+    async def check():
+        await until("the child has begun", lambda: "child" in runs)
+        raise ValueError("broken")
+
+    async def parent(self):
+        await asyncio.gather(quark.step("child", self.silo.actor(away, "b").run), quark.step("check", check).retry(quark.Retry(attempts=1)))
+
+    async def child(self):
+        await quark.step("first", work, "child")
+        await quark.sleep("night", DAY)
+
+    away: Any = type("Away", (Order,), {})
+    scripts["b"] = child
+    storage = f"sqlite:{tmp_path}/quark.db"
+    async with quark_cluster.silo("a", actors=[Order], storage=storage, cluster=CLUSTER) as silo:
+        async with quark_cluster.silo("b", actors=[away], storage=storage, cluster=CLUSTER):
+            job = await started(silo, parent)
+            await quark_cluster.settle()
+        await asyncio.to_thread(job._native.retry, None, False)
+        with pytest.raises(quark.JobFailed):
+            await job.result()
+        again = await asyncio.to_thread(run, "jobs", "retry", job.id, "--storage", storage)
+        assert again.returncode != 0 and "cannot be retried yet, because its child Away:b:" in str(again.stderr)
+
+
 async def test_a_failed_child_is_retried_through_its_parent(quark_cluster, shop):
     async def child(self):
         await quark.step("first", work, "first")

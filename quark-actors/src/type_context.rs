@@ -273,6 +273,11 @@ impl TypeContext {
         !self.has_reached(Stage::Draining)
     }
 
+    /// Returns true once nothing waits for the store any longer, because the silo has ended or the time for its stop is over.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.has_reached(Stage::CutOff) || !self.caller().is_some_and(Caller::is_running)
+    }
+
     pub(crate) fn has_reached(&self, stage: Stage) -> bool {
         self.stage.load(Ordering::Acquire) >= stage as u8
     }

@@ -9,7 +9,7 @@ use quark_core::host::{self, RetryAdvice};
 use quark_core::{Delivered, Error, ErrorKind, Request, Result};
 use tokio::sync::watch;
 
-use super::job::{JobEnd, cancellation, is_remembered};
+use super::job::{JobEnd, cancellation, is_remembered, places_freed};
 use super::journal::{Entry, EntryKind, Journal, NEVER, Rest, StepPath, state_digest};
 use super::message::QueuedMessage;
 use super::run::{Context, Ending, Event, Run, State};
@@ -200,10 +200,14 @@ impl Delivery {
             (Ending::Suspended(due), Some(deadline)) => Ending::Suspended(due.min(deadline)),
             (ending, _) => ending,
         };
+        // Others must not wait for the end of its pause.
+        let pausing = self.journal.as_ref().filter(|_| matches!(ending, Ending::Repeat(_)));
+        let freed = pausing.map(|journal| journal.entries(|all| places_freed(&self.message.journal(), all)));
         self.read(|run| {
             let may_be_remembered = run.failure().is_none() && run.history().crashes == 0 && has_used_key;
             let mut rows =
                 self.message.ended(ending, run.history(), if may_be_remembered { REMEMBERED } else { "" });
+            freed.into_iter().flatten().for_each(|change| rows.push(change));
             if let Some(verdict) = verdict.filter(|_| run.history().has_journal) {
                 self.message
                     .journal()

@@ -27,7 +27,7 @@ use crate::persist::StoreLink;
 use crate::rows::Rows;
 use crate::storage::ActorKey;
 use crate::storage::commit::Condition;
-use crate::type_context::{Stage, TypeContext, silo_ended};
+use crate::type_context::{TypeContext, silo_ended};
 
 /// Works for one actor, during one round.
 pub(super) struct Courier<'a> {
@@ -265,10 +265,7 @@ impl Courier<'_> {
                 Ok(is_stored) => return Ok(is_stored),
                 Err(error) => error,
             };
-            if self.context.has_reached(Stage::CutOff)
-                || !self.caller.is_running()
-                || !(delivery.is_job() || self.is_here())
-            {
+            if self.context.is_cut_off() || !(delivery.is_job() || self.is_here()) {
                 return Err(error);
             }
             sleep(pause).await;

@@ -17,7 +17,7 @@ use crate::operation::{History, QueuedMessage};
 use crate::persist::Pages;
 use crate::rows::Rows;
 use crate::storage::commit::{Condition, RowChange};
-use crate::storage::queues::{MessageId, Queue, StoredKey, StoredMessage};
+use crate::storage::queues::{MessageId, Progress, Queue, StoredKey, StoredMessage};
 
 /// What is left after a look into the inbox.
 #[derive(Default)]
@@ -43,8 +43,10 @@ pub(super) async fn take_events(courier: &Courier<'_>) -> Result<Left> {
         .await?;
         for (row, event) in page.iter().zip(&events) {
             let place = jobs.iter().position(|job| Some(job.id()) == event.job());
-            if let Some(place) = place.filter(|_| event.entry().kind() == EntryKind::Verdict) {
-                left.must_look_again |= !cancel_children(courier, &jobs[place]).await?;
+            if let Some(place) = place.filter(|_| event.entry().kind() == EntryKind::Verdict)
+                && pass_on(courier, &jobs[place], row).await?
+            {
+                return Ok(Left { must_look_again: true, ..left });
             }
             let mut rows = match (place.map(|place| &jobs[place]), event.job()) {
                 // The job has been retried already.
@@ -88,15 +90,21 @@ pub(super) async fn take_events(courier: &Courier<'_>) -> Result<Left> {
     Ok(left)
 }
 
-/// Cancels the children of a job that does not run here, because it may have to wait long for that. Returns false if it has changed.
-async fn cancel_children(courier: &Courier<'_>, job: &QueuedMessage) -> Result<bool> {
+/// Cancels the children of a job that does not run here, because it may have to wait long for that. A new version of the verdict's row
+/// says that this is done. Returns true if it has made a commit.
+async fn pass_on(courier: &Courier<'_>, job: &QueuedMessage, verdict: &StoredMessage) -> Result<bool> {
     let Courier { link, actor, active, .. } = courier;
     let runs = active.job(&actor.actor_id).is_some_and(|running| running.message().id() == job.id());
-    if runs || !job.history().has_journal {
-        return Ok(true);
+    if runs || !job.history().has_journal || verdict.progress.version != 0 {
+        return Ok(false);
     }
-    let rows = job.cancels_children(&read_entries(link, actor, job.id()).await?);
-    Ok(rows.is_empty() || courier.commit(rows).await?)
+    let mut rows = job.cancels_children(&read_entries(link, actor, job.id()).await?);
+    if rows.is_empty() {
+        return Ok(false);
+    }
+    let progress = Progress { version: 1, ..verdict.progress.clone() };
+    rows.push(RowChange::Update { queue: Queue::EVENTS, id: verdict.id, progress });
+    courier.commit(rows).await.map(|_| true)
 }
 
 /// Returns true if the first job of an actor runs for this event. Only a verdict ends the pause after a failure.

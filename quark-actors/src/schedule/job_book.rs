@@ -105,7 +105,10 @@ pub(crate) async fn answer(link: &StoreLink, actor: &ActorKey, question: &Questi
         }
         // Before the others, because a job passes from there to them.
         topic => match link.handed_in(actor.clone(), id.message()).await? {
-            Some(_) if topic == Topic::Cancel => {
+            handed
+                if topic == Topic::Cancel
+                    && (handed.is_some() || behind_messages(link, &id).await?.is_some()) =>
+            {
                 let message =
                     format!("the job {id} has not reached its actor yet, so it cannot be cancelled");
                 return Err(Error::new(ErrorKind::Overloaded, message));
@@ -154,7 +157,8 @@ async fn check_children_have_ended(link: &StoreLink, id: &JobId, job: &JobRecord
         entries.forget_failure(&cause);
         let children: Vec<JobId> =
             entries.open_children().filter_map(|begun| begun.other().parse().ok()).collect();
-        let found = join_all(children.iter().map(|child| find(link, child)).collect::<Vec<_>>()).await;
+        let look = async |child| after_retry(link, child, find(link, child).await?).await;
+        let found = join_all(children.iter().map(look).collect::<Vec<_>>()).await;
         for (child, found) in children.into_iter().zip(found) {
             match found {
                 Ok(record) if record.status().has_ended() => to_retry.push((child, record)),
@@ -175,7 +179,7 @@ async fn check_children_have_ended(link: &StoreLink, id: &JobId, job: &JobRecord
 
 /// A job counts as queued from its retry on, although its record stays until its silo takes that event.
 pub(crate) async fn after_retry(link: &StoreLink, id: &JobId, job: JobRecord) -> Result<JobRecord> {
-    if !job.status().has_ended() || job.check_retry(false).is_err() {
+    if !job.status().has_ended() || job.check_retry(true).is_err() {
         return Ok(job);
     }
     if retried_jobs(link, id.actor()).await?.contains(&id.message()) {
@@ -199,9 +203,22 @@ pub(crate) async fn find(link: &StoreLink, id: &JobId) -> Result<JobRecord> {
         if let Some(job) = dropped(link, actor, wanted).await? {
             return Ok(JobRecord::of(&job, job.history(), JobStatus::Queued));
         }
+        if let Some(job) = behind_messages(link, id).await? {
+            return Ok(describe(&job));
+        }
     }
     let problem = "no such job is known: it has ended more than keep_jobs ago, had neither a handle nor steps, was forgotten, or was never committed";
     Err(Error::invalid("id", id.to_string(), problem))
+}
+
+/// Returns the first of the messages that an actor has sent to itself. Its jobs wait among them until the earlier ones are handled.
+async fn own_messages(link: &StoreLink, actor: &ActorKey) -> Result<Vec<QueuedMessage>> {
+    let page = link.read_queue(actor.clone(), Queue::of(actor), None, PAGE.0).await?;
+    Ok(page.into_iter().map(|(_, row)| QueuedMessage::new(actor.clone(), Queue::of(actor), row)).collect())
+}
+
+async fn behind_messages(link: &StoreLink, id: &JobId) -> Result<Option<QueuedMessage>> {
+    Ok(own_messages(link, id.actor()).await?.into_iter().find(|job| job.id() == id.message()))
 }
 
 /// Returns a job that was dropped, and is yet to be cancelled.
@@ -245,9 +262,7 @@ async fn steps(link: &StoreLink, id: &JobId, question: &Question) -> Result<Answ
 
 async fn last(link: &StoreLink, actor: &ActorKey, method: &str) -> Result<Option<JobRecord>> {
     // In the order in which a job passes them: the queue of its own actor's messages, that of the jobs, the records.
-    let own = link.read_queue(actor.clone(), Queue::of(actor), None, PAGE.0).await?;
-    let own =
-        own.into_iter().map(|(_, message)| QueuedMessage::new(actor.clone(), Queue::of(actor), message));
+    let own = own_messages(link, actor).await?;
     let jobs = all_jobs(link, actor, |_| false).await?;
     if let Some(job) = jobs.into_iter().chain(own).rfind(|job| job.method() == method) {
         return Ok(Some(describe(&job).shortened(false)));

@@ -67,7 +67,7 @@ async fn cancel_waiting(
                     for queue in [queue.clone(), Queue::JOBS] {
                         rows.push(RowChange::Remove { queue, id: message.id() });
                     }
-                    if is_remembered(context, &message) {
+                    if is_remembered(context, &message) && !rows.forgets() {
                         let (job, entries) = (&message, &Entries::default());
                         let outcome = &Err(cancellation("was cancelled by its actor"));
                         rows.append(

@@ -168,8 +168,10 @@ impl JournalStore {
     }
 
     /// Commits rows that require the claim, and may be stored twice. A run that has lost the claim is cancelled.
+    ///
+    /// It goes on after the end of the run, whose ending waits for it. Otherwise a step that has ended would run again.
     pub(crate) async fn commit(&self, rows: Rows) -> Result<()> {
-        if !self.until_answered(|| self.send(rows.clone())).await? {
+        if !self.ask_unless(|| self.job.context().is_cut_off(), || self.send(rows.clone())).await? {
             self.job.cancel_dropped();
             return Err(self.job.cancelled_error());
         }
@@ -240,10 +242,19 @@ impl JournalStore {
         stored
     }
 
-    /// Asks the store until it answers, or the run has ended. Only a damaged journal is `HANDLER_FAILED`.
+    /// Asks the store until it answers, or the run has ended.
     async fn until_answered<T, F: Future<Output = Result<T>>>(&self, ask: impl Fn() -> F) -> Result<T> {
+        self.ask_unless(|| self.job.is_cancelled(), ask).await
+    }
+
+    /// Only a damaged journal is `HANDLER_FAILED`.
+    async fn ask_unless<T, F: Future<Output = Result<T>>>(
+        &self,
+        is_over: impl Fn() -> bool,
+        ask: impl Fn() -> F,
+    ) -> Result<T> {
         let mut pause = STORE_PAUSES.0;
-        while !self.job.is_cancelled() {
+        while !is_over() {
             match ask().await {
                 Err(error) if error.kind() != ErrorKind::HandlerFailed => tokio::time::sleep(pause).await,
                 answer => return answer,

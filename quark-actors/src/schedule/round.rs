@@ -109,7 +109,11 @@ impl Round<'_> {
 
     /// Waits for the ending of a run, and stores it.
     async fn finish(&self, begun: Begun, queue: &Queue) -> Progress {
-        match self.courier.finish(begun).await {
+        self.progress(&self.courier.finish(begun).await, queue)
+    }
+
+    fn progress(&self, ending: &Result<Ending>, queue: &Queue) -> Progress {
+        match ending {
             Ok(Ending::Done | Ending::GivenUp(_)) => Progress::Gone,
             Ok(Ending::Repeat(_)) if *queue == Queue::OUTSIDE => Progress::Gone,
             Ok(Ending::Repeat(_) | Ending::Suspended(_) | Ending::Superseded) => Progress::Changed,
@@ -331,14 +335,20 @@ impl Round<'_> {
         if !active.engage(Kind::Jobs, &actor.actor_id) {
             return Ok(Next::Again);
         }
+        let id = job.id();
         // Its holder sends a wake-up when it lets go, and the scanner repeats that.
-        let Some(mut begun) = self.courier.begin(job, arrival, Some(journal)).await? else {
+        let Some(mut begun) = self.courier.begin(job, arrival, Some(journal.clone())).await? else {
             return Ok(Next::Nothing);
         };
         *work = WorkGuard::default();
         self.courier.attend_job(&mut begun, self.make_room).await;
         *work = alarm.work();
-        let progress = self.finish(begun, &Queue::JOBS).await;
+        let ending = self.courier.finish(begun).await;
+        // The next round may have to wait for room, and others for the places of this job.
+        if ending == Ok(Ending::Superseded) && journal.is_used() {
+            dropped_jobs::cancel_if_dropped(&self.courier, id).await?;
+        }
+        let progress = self.progress(&ending, &Queue::JOBS);
         // All jobs behind one that was alone have come with wake-ups.
         Ok(self.after(if arrival == Arrival::JustStored {
             progress

@@ -43,7 +43,13 @@ pub(crate) fn children_cancelled(entries: &Entries, how: &str) -> Vec<RowChange>
 
 /// Returns the changes that cancel the children of a job which has ended, and give up its places.
 pub(crate) fn released(of_journal: &JournalRows, entries: &Entries) -> Vec<RowChange> {
-    let mut changes = children_cancelled(entries, "was cancelled, because its parent has ended");
+    let children = children_cancelled(entries, "was cancelled, because its parent has ended");
+    [children, places_freed(of_journal, entries)].concat()
+}
+
+/// Returns the changes that give up the places which a job has, or has asked for.
+pub(crate) fn places_freed(of_journal: &JournalRows, entries: &Entries) -> Vec<RowChange> {
+    let mut changes = Vec::new();
     for (asked, is_granted) in entries.places() {
         let (freed, told) = of_journal.freed(asked, is_granted, None);
         changes.push(told);

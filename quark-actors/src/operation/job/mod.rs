@@ -13,7 +13,7 @@ mod event;
 mod id;
 mod record;
 
-pub(crate) use self::ending::{JobEnd, children_cancelled, is_remembered, released};
+pub(crate) use self::ending::{JobEnd, children_cancelled, is_remembered, places_freed, released};
 pub(crate) use self::event::{
     EventKind, JobEvent, PlaceEvent, PlaceEventKind, cancel_key, cancellation, marked,
 };

@@ -263,7 +263,12 @@ pub(super) fn only_the_holder_stores_entries(model: &Model, event: &Event) -> Op
         };
         // After a move, the new owner stores the turn of a step.
         let is_turn = matches!(model.journals().step_of(*letter, &entry.path).plan.kind, Kind::Turn { .. });
-        let (silo, sent) = match entry.moment().filter(|_| is_turn) {
+        // And a last turn, whose commit frees the places of its job.
+        let is_of_job = |change: &_| matches!(model.change(*change).effect, Effect::JobTurn { letter: of, .. } if of == *letter);
+        let mut turns = model.offers_of_actor(write.actor).map(|offer| offer.turn);
+        let is_moved_end = entry.frees_place() && write.records.contains_key(job) && claim.silo != model.silo(write.silo).name;
+        let last_turn = turns.rfind(|turn| is_moved_end && model.turn(*turn).changes.iter().any(is_of_job));
+        let (silo, sent) = match entry.moment().filter(|_| is_turn).or(last_turn) {
             Some(turn) => (model.turn(turn).silo, turn),
             None => (write.silo, write.sent),
         };

@@ -68,6 +68,8 @@ pub(super) struct Agent<V: StoreBackend> {
     synced_version: Option<i64>,
     /// A message said that rows have changed.
     has_unread_changes: bool,
+    /// The local silo has joined again, and has not read the rows of the others since.
+    is_newcomer: bool,
     /// When the current batch of channel messages was taken from the buffer. `None` once it has been handled.
     events_taken_at: Option<Instant>,
     /// The earliest moment to handle the next batch of messages.
@@ -102,6 +104,7 @@ impl<V: StoreBackend> Agent<V> {
             connection: StoreConnection::default(),
             synced_version: None,
             has_unread_changes: false,
+            is_newcomer: false,
             events_taken_at: None,
             next_events_at: Instant::now(),
             is_announcement_pending: false,

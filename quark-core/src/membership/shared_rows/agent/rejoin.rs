@@ -23,11 +23,12 @@ impl<V: StoreBackend> Agent<V> {
         // Otherwise it would take over the work of live silos that have joined during its absence.
         if let Some(store) = self.connection.store.clone().filter(|_| !self.monitor.detector.is_evicted()) {
             self.read_rows_before_serving(&store, Instant::now() + self.config.start_timeout).await?;
+            self.is_newcomer = false;
         }
         self.apply_actions().await;
         // If the store is unavailable, contact with a quorum is sufficient.
         let is_confirmed = self.connection.store.is_some() || self.monitor.has_quorum(|_| false);
-        if is_confirmed && !self.monitor.detector.is_evicted() {
+        if is_confirmed && !self.is_newcomer && !self.monitor.detector.is_evicted() {
             self.views.lease().grant();
         }
         Ok(())
@@ -55,6 +56,7 @@ impl<V: StoreBackend> Agent<V> {
                 self.monitor.rejoined(info.clone());
                 self.local = Some(info);
                 self.replacement = None;
+                self.is_newcomer = true;
                 Ok(())
             }
             Err(ClaimError::Store(error)) => Err(error),
