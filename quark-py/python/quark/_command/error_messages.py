@@ -94,7 +94,7 @@ _HINTS: List[Tuple[Type[BaseException], Callable[[Options], str]]] = [
     ),
     (errors.ConnectionLostError, lambda options: "the handler may have run; its silo may have stopped"),
     (errors.QuarkTimeoutError, _timeout),
-    (errors.OverloadedError, lambda options: "a queue of the silo is full; try again later"),
+    (errors.OverloadedError, lambda options: "try again later"),
     (errors.PayloadTooLargeError, lambda options: "silos and clients take 4 MiB unless max_payload says otherwise"),
     (errors.HandlerFailedError, lambda options: "the actor's handler raised this; the log of its silo has more"),
     (errors.NotOwnerError, lambda options: "the cluster is changing; try again"),
