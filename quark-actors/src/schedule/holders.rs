@@ -79,9 +79,13 @@ pub(super) async fn fate(
     if holder.start == host::silo_data::<Start>(caller).0 {
         return Fate::HasLetGo;
     }
-    let view = caller.view();
-    let known = view.silo(&holder.silo).filter(|silo| silo.incarnation == holder.incarnation);
-    let Some(silo) = known.filter(|silo| silo.silo_id != *caller.id()) else {
+    let known =
+        || caller.view().silo(&holder.silo).filter(|silo| silo.incarnation == holder.incarnation).cloned();
+    // It may have joined while this silo was cut off.
+    if known().is_none() && !host::refresh_view(caller).await {
+        return Fate::Holds;
+    }
+    let Some(silo) = known().filter(|silo| silo.silo_id != *caller.id()) else {
         return if has_strangers { Fate::Holds } else { Fate::Died };
     };
     // A silo of a static list stays a member when it has ended.

@@ -68,6 +68,16 @@ impl Order {
     }
 
     #[job]
+    async fn dawdle(&self, job: Beside<Facts>) -> Result<()> {
+        let slowly = || async {
+            self.work(0).await?;
+            tokio::time::sleep(Duration::from_secs(60)).await;
+            Ok(())
+        };
+        step(&job, "slowly", slowly).await
+    }
+
+    #[job]
     async fn go_on(&self, job: Beside<Facts>) -> Result<()> {
         for number in 0.. {
             step(&job, format!("step {number}"), || async { Ok(()) }).await?;
@@ -115,9 +125,13 @@ impl World {
     }
 
     async fn silo(&self, id: &str) -> Silo {
+        self.silo_at(id, &format!("memory://{}", self.name)).await
+    }
+
+    async fn silo_at(&self, id: &str, membership: &str) -> Silo {
         let (store, order) = (Some(Arc::new(self.store.clone()) as Arc<dyn Store>), self.order.clone());
         let options = Options { store, clock: self.clock.clone(), ..Options::default() };
-        let builder = Silo::builder(id).membership(format!("memory://{}", self.name).parse().unwrap());
+        let builder = Silo::builder(id).membership(membership.parse().unwrap());
         builder.network(&self.network).actor_with(options, move |_| order.clone()).start().await.unwrap()
     }
 
@@ -157,6 +171,19 @@ async fn a_job_goes_on_where_it_was_through_waits_and_a_deploy() {
         world.pass(&second, 4 * DAY).await;
         assert_eq!(world.queues().await, 0, "the job is forgotten");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silo_with_an_old_view_does_not_take_over_the_job_of_one_that_has_joined_since() {
+    let mut world = World::new(Clock::default());
+    let _behind = world.silo_at("a", &format!("memory://{}?lag_ms=100000000", world.name)).await;
+    // They cannot reach each other, or the hand-over would tell the first of the second.
+    world.network = LoopbackNetwork::new();
+    let silo = world.silo("b").await;
+    let id = (0..).map(|id: u32| id.to_string()).find(|id| silo.owns("Order", id).unwrap()).unwrap();
+    let job = jobs::start(&silo, Order::to(id).dawdle()).await.unwrap();
+    job.result::<()>(Some(Duration::from_secs(600))).await.unwrap();
+    assert_eq!(*world.order.0.lock().unwrap(), ["slowly 1"]);
 }
 
 #[tokio::test]

@@ -55,10 +55,10 @@ pub use crate::types::names::{check_cluster, name_from_utf8};
 pub use crate::types::trace_context::new_traceparent;
 pub use crate::wakeups::{DeferredWakeups, run as batch, run_foreign as batch_of_foreign};
 
-/// Refreshes the membership, so that the view includes silos that have just joined. On failure the view is unchanged.
-pub async fn refresh_view(caller: &crate::Caller) {
+/// Refreshes the membership, so that the view includes silos that have just joined. Returns false on a failure, which leaves the view unchanged.
+pub async fn refresh_view(caller: &crate::Caller) -> bool {
     // Failures are reported through the health.
-    let _ = caller.0.membership().refresh().await;
+    caller.0.membership().refresh().await.is_ok()
 }
 
 /// Sets or clears an actor type's problem. The problem is reported in the silo's health.
