@@ -82,7 +82,7 @@ pub(super) async fn fate(
     let known =
         || caller.view().silo(&holder.silo).filter(|silo| silo.incarnation == holder.incarnation).cloned();
     // It may have joined while this silo was cut off.
-    if known().is_none() && !host::refresh_view(caller).await {
+    if known().is_none() && !host::try_refresh_view(caller).await {
         return Fate::Holds;
     }
     let Some(silo) = known().filter(|silo| silo.silo_id != *caller.id()) else {

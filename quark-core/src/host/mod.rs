@@ -55,8 +55,13 @@ pub use crate::types::names::{check_cluster, name_from_utf8};
 pub use crate::types::trace_context::new_traceparent;
 pub use crate::wakeups::{DeferredWakeups, run as batch, run_foreign as batch_of_foreign};
 
-/// Refreshes the membership, so that the view includes silos that have just joined. Returns false on a failure, which leaves the view unchanged.
-pub async fn refresh_view(caller: &crate::Caller) -> bool {
+/// Refreshes the membership, so that the view includes silos that have just joined. A failure leaves the view unchanged.
+pub async fn refresh_view(caller: &crate::Caller) {
+    try_refresh_view(caller).await;
+}
+
+/// Same as [`refresh_view`]. Returns false on a failure.
+pub async fn try_refresh_view(caller: &crate::Caller) -> bool {
     // Failures are reported through the health.
     caller.0.membership().refresh().await.is_ok()
 }
