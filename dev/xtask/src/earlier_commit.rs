@@ -55,7 +55,7 @@ impl Earlier {
 
     /// Builds the commit's wheel in the published profile, once, and returns an environment with it installed.
     pub(crate) fn install_wheel(&self) -> Result<Venv> {
-        self.install("", Needs::Tests, &["--profile", "dist"])
+        self.install("", Needs::Bench, &["--profile", "dist"])
     }
 
     /// The same with a debug build, which takes a fraction of the time.

@@ -8,11 +8,14 @@ use super::case::{Case, Program};
 use super::children::{call, serve};
 use super::results::Figures;
 use super::stores::{Fresh, Stores};
+use crate::earlier_commit::Earlier;
 use crate::process::{self, Failure, Result, cargo, root, step, target};
 use crate::python::{Needs, Profile, Venv};
 
 /// The time limit of a measurement, which may have to fill a store first.
 const LIMIT: Duration = Duration::from_secs(240);
+const SCRIPT: &str = "dev/bench/python/bench.py";
+const IN_CPP: &str = "quark-bench-cpp";
 
 /// How the programs are built.
 pub(super) struct Build {
@@ -40,7 +43,7 @@ impl Build {
         self.profile == Profile::Portable
     }
 
-    pub(super) fn binaries(&self) -> PathBuf {
+    fn binaries(&self) -> PathBuf {
         target().join(self.name)
     }
 
@@ -57,7 +60,7 @@ impl Build {
     }
 
     /// Builds the program in Rust, and the library for C if that is wanted.
-    pub(super) fn cargo(&self, with_library: bool) -> Result<()> {
+    fn cargo(&self, with_library: bool) -> Result<()> {
         let mut build = cargo(&["build", "--locked", "-pquark-bench", "--bin=quark-bench"]);
         match self.profile {
             Profile::Debug => build.args(["--features", &process::tokio_of_the_tests()]),
@@ -74,12 +77,16 @@ impl Build {
     }
 }
 
-/// Compiles a program with the headers of a source tree, into the folder of its library.
-pub(super) fn compile_cpp(source: &Path, tree: &Path, program: &Path) -> Result<()> {
-    let library = program.with_file_name("");
+fn is_used(program: Program, cases: &[Case]) -> bool {
+    cases.iter().any(|case| case.program == program)
+}
+
+/// Compiles the benchmark of a source tree into the folder of its library.
+fn compile_cpp(tree: &Path, library: &Path) -> Result<()> {
+    let (source, program) = (tree.join("dev/bench/cpp/quark.cpp"), library.join(IN_CPP));
     let mut compile = process::command(std::env::var_os("CXX").unwrap_or_else(|| "c++".into()));
     compile.args(["-std=c++17", "-O2", "-Wall", "-Wextra", "-I"]).arg(tree.join("include")).arg(source);
-    compile.arg("-o").arg(program).arg("-L").arg(&library).args(["-lquark", "-pthread"]);
+    compile.arg("-o").arg(program).arg("-L").arg(library).args(["-lquark", "-pthread"]);
     step("C++", || process::run(compile.arg(format!("-Wl,-rpath,{}", library.display()))))
 }
 
@@ -87,19 +94,21 @@ pub(super) struct Programs {
     binaries: PathBuf,
     profile: &'static str,
     python: Option<PathBuf>,
+    /// The benchmark in Python.
+    script: PathBuf,
     /// The Python packages that the cases use.
     packages: Vec<&'static str>,
 }
 
 impl Programs {
     pub(super) fn build(build: &Build, cases: &[Case]) -> Result<Self> {
-        let uses = |program| cases.iter().any(|case| case.program == program);
+        let uses = |program| is_used(program, cases);
         let binaries = build.binaries();
         if uses(Program::Rust) || uses(Program::Cpp) {
             build.cargo(uses(Program::Cpp))?;
         }
         if uses(Program::Cpp) {
-            compile_cpp(Path::new("dev/bench/cpp/quark.cpp"), &root(), &binaries.join("quark-bench-cpp"))?;
+            compile_cpp(&root(), &binaries)?;
         }
         let needs_python =
             cases.iter().any(|case| matches!(case.program, Program::Python | Program::Peer(_)));
@@ -108,7 +117,28 @@ impl Programs {
             [("sql", "asyncpg"), ("pgqueuer", "pgqueuer"), ("dbos", "dbos"), ("temporal", "temporalio")];
         let used =
             of_peers.into_iter().filter(|(peer, _)| uses(Program::Peer(peer))).map(|(_, package)| package);
-        Ok(Self { binaries, profile: build.name, python, packages: used.chain(["uvloop"]).collect() })
+        let packages = used.chain(["uvloop"]).collect();
+        Ok(Self { binaries, profile: build.name, python, script: SCRIPT.into(), packages })
+    }
+
+    /// Builds the programs of an earlier commit, in the published profile.
+    pub(super) fn build_earlier(earlier: &Earlier, cases: &[Case]) -> Result<Self> {
+        let (uses, binaries) = (|program| is_used(program, cases), earlier.build.join("dist"));
+        if uses(Program::Rust) || uses(Program::Cpp) {
+            let targets = ["-pquark-bench", "-pquark-ffi", "--bin=quark-bench", "--lib"];
+            earlier.cargo(&[&["build", "--locked", "--profile=dist"], &targets[..]].concat())?;
+        }
+        if uses(Program::Cpp) {
+            compile_cpp(&earlier.tree, &binaries)?;
+        }
+        let venv = uses(Program::Python).then(|| earlier.install_wheel()).transpose()?;
+        let (python, script) = (venv.map(|venv| venv.python()), earlier.tree.join(SCRIPT));
+        Ok(Self { binaries, profile: "dist", python, script, packages: Vec::new() })
+    }
+
+    /// Runs the same benchmark in Python as `other`.
+    pub(super) fn with_script_of(self, other: &Self) -> Self {
+        Self { script: other.script.clone(), ..self }
     }
 
     /// Names the profile and the versions of Python and its packages.
@@ -138,12 +168,12 @@ impl Programs {
     fn command(&self, program: Program, arguments: [&str; 2]) -> Command {
         let python = || {
             let mut python = process::command(self.python.as_ref().expect("found for the cases"));
-            python.arg("dev/bench/python/bench.py");
+            python.arg(&self.script);
             python
         };
         let mut command = match program {
             Program::Rust => process::command(self.binaries.join("quark-bench")),
-            Program::Cpp => process::command(self.binaries.join("quark-bench-cpp")),
+            Program::Cpp => process::command(self.binaries.join(IN_CPP)),
             Program::Python | Program::Peer(_) => python(),
         };
         command.args(arguments);

@@ -6,8 +6,8 @@ use crate::process::{Failure, Result};
 
 /// The figures of a goal are the medians of so many rounds. Other cases are measured once.
 const ROUNDS_OF_GOALS: usize = 3;
-/// Transfers are compared with other software, and use both cores, so they vary most.
-const ROUNDS_OF_TRANSFERS: usize = 7;
+/// Transfers and jobs are compared with other software, and use both cores, so they vary most.
+const ROUNDS_OF_COMPARISONS: usize = 7;
 
 /// The value of `--only`: alternatives between commas, each of words between `+` that must all occur.
 pub(super) struct Selection(Option<String>);
@@ -48,7 +48,9 @@ impl Selection {
                 for case in cases {
                     let is_repeated = matches!(cell, Cell::Goal(..)) && !case.fills_a_store();
                     let rounds = match is_repeated {
-                        true if case.work.starts_with("transfer") => ROUNDS_OF_TRANSFERS,
+                        true if case.work.starts_with("transfer") || case.work == "job" => {
+                            ROUNDS_OF_COMPARISONS
+                        }
                         true => ROUNDS_OF_GOALS,
                         false => 1,
                     };
