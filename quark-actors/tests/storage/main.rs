@@ -13,6 +13,7 @@ mod messages;
 mod postgres;
 mod postgres_answers;
 mod postgres_beside_others;
+mod postgres_entries;
 mod postgres_logins;
 mod redis_answers;
 mod redis_faults;

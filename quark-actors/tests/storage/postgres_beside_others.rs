@@ -203,14 +203,16 @@ async fn live_through(store: &dyn Store, id: &str) {
     commits.queues().unwrap().due_messages(actor.clone(), SystemTime::now(), size).await.unwrap();
     commits.queues().unwrap().read_queue(actor.clone(), queue(), None, 9).await.unwrap();
     commits.queues().unwrap().due_queues(vec![actor.partition()], SystemTime::now(), None, 1).await.unwrap();
+    let claim = Condition::Message { queue: queue(), id, version: 0, is_first: true };
+    for _ in ["head", "entry"] {
+        let entry = rows_of(actor.clone(), vec![letter(&actor, &Queue::journal(id))]);
+        stored(store, vec![Commit { conditions: vec![claim.clone()], ..entry }]).await;
+    }
 
     let mut last = fence(actor, Tag::random());
     last.record =
         last.record.map(|change| RecordChange { expects: Some(tag), state: StateChange::Delete, ..change });
-    last.conditions = vec![
-        Condition::Message { queue: queue(), id, version: 0, is_first: true },
-        Condition::KeyIsFree { name: "key".into(), now: SystemTime::now() },
-    ];
+    last.conditions = vec![claim, Condition::KeyIsFree { name: "key".into(), now: SystemTime::now() }];
     last.rows = vec![
         RowChange::Update { queue: queue(), id, progress: Progress::default() },
         RowChange::Remove { queue: queue(), id },

@@ -1,4 +1,4 @@
-//! Turns commits into the arguments of `quark.commit_7`, and its verdicts into outcomes. `formats/4_commit.sql` declares the types
+//! Turns commits into the arguments of `quark.commit_8`, and its verdicts into outcomes. `formats/4_commit.sql` declares the types
 //! whose fields are listed here. No I/O.
 
 use std::collections::{BTreeMap, HashSet};
@@ -6,13 +6,14 @@ use std::collections::{BTreeMap, HashSet};
 use quark_core::Result;
 use quark_core::postgres::{Parameter, PostgresError, Records, Row};
 
+use super::entries::Entries;
 use super::rows::{field, reminder_body, text};
 use crate::storage::commit::{Commit, Condition, Head, Outcome, RowChange, StateChange, expired};
 use crate::storage::items::{Generation, ItemWrite};
 use crate::storage::queues::{Queue, StoredKey};
 use crate::storage::{ActorKey, ReminderChange, Tag, to_millis};
 
-pub(super) const COMMIT: &str = "SELECT * FROM quark.commit_7($1, $2, $3, $4, $5, $6, $7, $8, $9)";
+pub(super) const COMMIT: &str = "SELECT * FROM quark.commit_8($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)";
 
 /// What of an actor a commit compares or changes.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -86,6 +87,7 @@ pub(super) struct Batch<'a> {
     reminders: Records,
     items: Records,
     queues: Records,
+    entries: Entries,
     /// For each actor, the place of the commit that changes its record.
     commit_of_actor: Vec<Option<usize>>,
     /// For each condition, the place of its commit, and its own place there.
@@ -95,15 +97,18 @@ pub(super) struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
-    /// The commits must be [`decidable`] together.
-    pub(super) fn new(commits: &'a [&'a Commit]) -> Self {
-        let mut batch = Self { commits, ..Self::default() };
+    /// The commits must be [`decidable`] together. `entries` are those of them that take the shorter way.
+    pub(super) fn new(commits: &'a [&'a Commit], entries: Entries) -> Self {
+        let mut batch = Self { commits, entries, ..Self::default() };
         // Sorted, because the server locks actors and queues in their order.
         let mut actors = BTreeMap::<&ActorKey, Locked<'_>>::new();
         let mut queues = BTreeMap::<_, (Records, Vec<usize>)>::new();
         // A statement can set a row only once, so the last key of each name counts.
         let mut keys = BTreeMap::new();
         for (at, commit) in commits.iter().enumerate() {
+            if batch.entries.has(at) {
+                continue;
+            }
             let actor = &commit.actor;
             if !only_sends(commit) {
                 let locked = actors.entry(actor).or_default();
@@ -139,10 +144,10 @@ impl<'a> Batch<'a> {
         batch
     }
 
-    /// Returns the values for [`COMMIT`].
-    pub(super) fn values<'b>(&'b self, cluster: &'b &str, expires: &'b i64) -> [&'b dyn Parameter; 9] {
-        let Self { may_be_new, actors, conditions, keys, reminders, items, queues, .. } = self;
-        [cluster, expires, may_be_new, actors, conditions, keys, reminders, items, queues]
+    /// Returns the values for [`COMMIT`]. Earlier formats take the same without the last.
+    pub(super) fn values<'b>(&'b self, cluster: &'b &str, expires: &'b i64) -> [&'b dyn Parameter; 10] {
+        let Self { may_be_new, actors, conditions, keys, reminders, items, queues, entries, .. } = self;
+        [cluster, expires, may_be_new, actors, conditions, keys, reminders, items, queues, entries.records()]
     }
 
     fn add_actor(&mut self, actor: &ActorKey, locked: &Locked<'_>) {
@@ -240,12 +245,13 @@ impl<'a> Batch<'a> {
         ]);
     }
 
-    /// Returns the outcomes in the order of the batch, of which one at least is there. A commit without one was left out because of
-    /// another, and must be sent again.
+    /// Returns the outcomes in the order of the batch. Without entries, one at least is there. A commit without one was left out, and
+    /// must be sent again.
     pub(super) fn outcomes(&self, verdicts: &[Row]) -> Result<Vec<Option<Outcome>>> {
         let unreadable = || PostgresError::unreadable("verdict");
         let mut outcomes = vec![None; self.commits.len()];
-        let (mut is_behind, mut is_stored) = (vec![false; self.commits.len()], false);
+        let mut is_behind: Vec<_> = (0..self.commits.len()).map(|at| self.entries.has(at)).collect();
+        let (mut is_stored, mut left) = (false, Vec::new());
         for row in verdicts {
             let nth = (field::<Option<i32>>(row, 1)?.unwrap_or(0) as usize).wrapping_sub(1);
             let of_actor = || self.commit_of_actor.get(nth).copied().flatten().ok_or_else(unreadable);
@@ -255,6 +261,7 @@ impl<'a> Batch<'a> {
                     let senders = self.senders_of_queue.get(nth).ok_or_else(unreadable)?;
                     senders.iter().for_each(|at| is_behind[*at] = true);
                 }
+                "left" => left.push(self.entries.commit_of(nth).ok_or_else(unreadable)?),
                 "expired" => return Err(expired()),
                 "stored before" => outcomes[of_actor()?] = Some(Outcome::Stored),
                 "other tag" => outcomes[of_actor()?] = Some(Outcome::OtherTag(head(row)?)),
@@ -267,12 +274,10 @@ impl<'a> Batch<'a> {
             }
         }
         match (is_stored, outcomes.iter().any(Option::is_some)) {
-            (true, false) => Ok(self
-                .commits
-                .iter()
-                .zip(is_behind)
-                .map(|(commit, is_behind)| Some(commit.stored(is_behind)))
-                .collect()),
+            (true, false) => {
+                let outcome = |at| (!left.contains(&at)).then(|| self.commits[at].stored(is_behind[at]));
+                Ok((0..self.commits.len()).map(outcome).collect())
+            }
             (false, true) => Ok(outcomes),
             _ => Err(unreadable().into()),
         }

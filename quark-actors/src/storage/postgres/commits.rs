@@ -9,6 +9,7 @@ use quark_core::{Delivered, Error, ErrorKind, Result};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::batch::{Batch, COMMIT, decidable};
+use super::entries::Entries;
 use super::links::{Links, WRITERS};
 use crate::storage::batches::{MAX_BATCH, MAX_BATCH_BYTES};
 use crate::storage::commit::{Commit, Outcome};
@@ -77,6 +78,7 @@ impl Commits {
     /// Calls the server until each commit has a result. Usually once is enough.
     async fn decide(&self, commits: &[&Commit], expires: i64) -> Vec<Result<Outcome>> {
         let (mut results, mut most) = (vec![None; commits.len()], usize::MAX);
+        let mut is_first = true;
         loop {
             let open: Vec<_> = (0..commits.len()).filter(|at| results[*at].is_none()).take(most).collect();
             let mut sent: Vec<_> = open.iter().map(|at| commits[*at]).collect();
@@ -84,7 +86,10 @@ impl Commits {
             if sent.is_empty() {
                 return results.into_iter().flatten().collect();
             }
-            let (batch, cluster) = (Batch::new(&sent), self.cluster.as_str());
+            // The shorter way may decide nothing, so it is tried once.
+            let entries =
+                if std::mem::take(&mut is_first) { Entries::among(&sent) } else { Entries::default() };
+            let (batch, cluster) = (Batch::new(&sent, entries), self.cluster.as_str());
             let error = match self
                 .links
                 .write(Access::DurableWrite, COMMIT, &batch.values(&cluster, &expires))

@@ -3,6 +3,7 @@
 
 mod batch;
 mod commits;
+mod entries;
 mod links;
 mod lookups;
 mod rows;
@@ -29,7 +30,7 @@ use super::{
     StoreOptions, Tag, single_writes, to_millis,
 };
 
-/// The tables and functions of the store. The files are frozen: a change is a new format. Silos of formats 3 to 6 use the same tables, with
+/// The tables and functions of the store. The files are frozen: a change is a new format. Silos of formats 3 to 7 use the same tables, with
 /// the functions of their own format.
 pub(super) static STORE_PART: PostgresPart = PostgresPart {
     name: "store",
@@ -47,6 +48,7 @@ pub(super) static STORE_PART: PostgresPart = PostgresPart {
             include_str!("formats/6_queries.sql")
         ),
         include_str!("formats/7_commit.sql"),
+        include_str!("formats/8_entries.sql"),
     ],
     oldest: 3,
     oldest_server: 14,

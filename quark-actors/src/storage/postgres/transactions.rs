@@ -6,6 +6,7 @@ use quark_core::postgres::{Access, Parameter, record_literal};
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result};
 
 use super::batch::Batch;
+use super::entries::Entries;
 use super::{PostgresStore, rows};
 use crate::storage::commit::{Commit, TransactionStore};
 use crate::storage::queues::{MessageId, Queue, StoredMessage};
@@ -53,8 +54,9 @@ impl TransactionStore for PostgresStore {
         let text = self.run(move |store| async move {
             let id = store.id.get_or_try_init(|| store.links.prepare()).await?.as_str();
             let (commits, cluster, expires) = ([&commit], store.cluster.as_str(), to_millis(expires));
-            let batch = Batch::new(&commits);
-            Ok(record_literal(&[&[&id as &dyn Parameter][..], &batch.values(&cluster, &expires)].concat()))
+            let batch = Batch::new(&commits, Entries::default());
+            let [values @ .., _entries] = batch.values(&cluster, &expires);
+            Ok(record_literal(&[&[&id as &dyn Parameter][..], &values].concat()))
         });
         Box::pin(async move { with.commit(text.await?).await?.map_or(Ok(true), judged) })
     }
