@@ -171,5 +171,6 @@ async def test_a_step_that_waits_beside_the_last_turn_does_not_hold_up_the_next_
     await quark_cluster.advance(1)
     await order.approve()
     await quark.enqueue(order.price, 1)
-    await quark_cluster.advance(1)
+    # The test clock does not wait for a turn outside of steps. After 10 s, a suspension would end the first job anyway.
+    await asyncio.wait_for(until("the next job runs", lambda: ("price", 1) in runs), 9)
     assert (await job.status(), await order.notes(), runs) == ("done", ["finished"], ["first", ("price", 1)])
