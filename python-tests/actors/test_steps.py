@@ -468,7 +468,8 @@ async def test_a_job_that_returns_ends_the_loops_and_inner_waits_of_its_other_ta
     assert (sorted(runs), beginnings, results) == (["slow ping", "work"], ["a"], [None])
 
 
-async def test_a_thread_whose_step_is_cancelled_keeps_its_result(quark_cluster, silo):
+@pytest.mark.parametrize("cancellations", [1, 3])
+async def test_a_thread_whose_step_is_cancelled_keeps_its_result(quark_cluster, silo, cancellations):
     def pay() -> int:
         runs.append("pay")
         gate("cancelled").wait(30)
@@ -476,17 +477,47 @@ async def test_a_thread_whose_step_is_cancelled_keeps_its_result(quark_cluster, 
 
     async def script(self):
         payment = asyncio.ensure_future(quark.step("pay", pay))
+        if len(beginnings) > 1:
+            return await payment
         await until("it runs", lambda: "pay" in runs)
-        payment.cancel()
+        for _ in range(cancellations):
+            payment.cancel()
+            await asyncio.sleep(0)
         asyncio.get_running_loop().call_later(0.05, gate("cancelled").set)
         await asyncio.wait([payment])
-        if len(beginnings) == 1:
-            raise ValueError("once more")
-        return await payment if not payment.cancelled() else None
+        raise ValueError("once more")
 
     flow = await start(silo, script)
     await quark_cluster.advance(60)
-    assert (runs, len(results), await flow.notes()) == (["pay"], 1, [])
+    assert (runs, results, await flow.notes()) == (["pay"], [7], [])
+
+
+@pytest.mark.parametrize("cancellations", [1, 3])
+@pytest.mark.parametrize("iterations", range(5))
+async def test_a_step_that_is_cancelled_just_after_its_function_has_returned_keeps_its_result(quark_cluster, silo, iterations, cancellations):
+    async def script(self):
+        returned = asyncio.Event()
+
+        async def pay() -> int:
+            runs.append("pay")
+            returned.set()
+            return 7
+
+        payment = asyncio.ensure_future(quark.step("pay", pay))
+        if len(beginnings) > 1:
+            return await payment
+        await returned.wait()
+        for _ in range(iterations):
+            await asyncio.sleep(0)
+        for _ in range(cancellations):
+            payment.cancel()
+            await asyncio.sleep(0)
+        await asyncio.wait([payment])
+        raise ValueError("once more")
+
+    await start(silo, script)
+    await quark_cluster.advance(60)
+    assert (runs, results) == (["pay"], [7])
 
 
 async def test_a_cancelled_error_of_the_function_itself_is_a_failure_of_its_step(quark_cluster, silo):

@@ -120,6 +120,8 @@ pub(crate) struct Bridge {
     /// [`HOLD_WAKEUPS_FROM`] events.
     held_wakeups: DeferredWakeups,
     holds_wakeups: AtomicBool,
+    /// Set if the last events have come several at once.
+    is_crowded: AtomicBool,
     /// Set if the loop drives the runtime while it waits. It then sends all held wake-ups before it waits.
     loop_wait: OnceLock<LoopWait<LoopEvent>>,
     /// Set while handler tasks may not have taken their first step. Later requests must not overtake them.
@@ -166,6 +168,7 @@ impl Bridge {
             busy: AtomicBool::new(false),
             held_wakeups: DeferredWakeups::default(),
             holds_wakeups: AtomicBool::new(false),
+            is_crowded: AtomicBool::new(false),
             loop_wait: OnceLock::new(),
             has_unstarted_tasks: AtomicBool::new(false),
             notifies_when_started: AtomicBool::new(false),
@@ -203,6 +206,9 @@ impl Bridge {
         if let Some(loop_wait) = this.loop_wait.get().filter(|_| count > 0) {
             loop_wait.note_message();
         }
+        if count > 0 {
+            this.is_crowded.store(count > 1, Ordering::Relaxed);
+        }
         let has_handler_starts = items.iter().any(LoopEvent::is_handler_start);
         let eagerly = has_handler_starts && !this.may_have_unstarted_tasks();
         // In a batch, each thread is woken once, at the end. If a slow handler holds up the batch,
@@ -216,13 +222,8 @@ impl Bridge {
         };
         drop(busy);
         let ran = if has_handler_starts && !eagerly { ran.and(Self::notify_when_started(slf)) } else { ran };
-        if count >= HOLD_WAKEUPS_FROM
-            && this.loop_wait.get().is_none()
-            && !this.holds_wakeups.swap(true, Ordering::Relaxed)
-        {
-            // Runs after the tasks that this batch has resumed.
-            let release = slf.getattr(intern!(slf.py(), "release_wakeups"))?;
-            this.event_loop(slf.py())?.call_method1(slf.py(), intern!(slf.py(), "call_soon"), (release,))?;
+        if count >= HOLD_WAKEUPS_FROM {
+            Self::hold_wakeups(slf)?;
         }
         ran
     }
@@ -283,6 +284,33 @@ impl Bridge {
         call_python(slf.get().process_events.bind(py), (items, slf, eagerly)).map(drop)
     }
 
+    /// Holds wake-ups back until the tasks that are ready have run.
+    fn hold_wakeups(slf: &Bound<'_, Self>) -> PyResult<()> {
+        let (this, py) = (slf.get(), slf.py());
+        if this.loop_wait.get().is_none() && !this.holds_wakeups.swap(true, Ordering::Relaxed) {
+            let release = slf.getattr(intern!(py, "release_wakeups"))?;
+            this.event_loop(py)?.call_method1(py, intern!(py, "call_soon"), (release,))?;
+        }
+        Ok(())
+    }
+
+    /// Runs `work` on the loop's thread, as a part of the batch whose wake-ups are held back, if there is one.
+    fn in_batch<T>(&self, work: impl FnOnce() -> T) -> T {
+        match self.loop_wait.get() {
+            Some(loop_wait) => loop_wait.run(work),
+            None if self.holds_wakeups.load(Ordering::Relaxed) => self.held_wakeups.run(work),
+            None => host::batch(work),
+        }
+    }
+
+    /// The same for work that comes some iterations of the loop after its event, and so after the end of that batch.
+    pub(crate) fn in_later_batch<T>(slf: &Bound<'_, Self>, work: impl FnOnce() -> T) -> PyResult<T> {
+        if slf.get().is_crowded.load(Ordering::Relaxed) {
+            Self::hold_wakeups(slf)?;
+        }
+        Ok(slf.get().in_batch(work))
+    }
+
     fn may_have_unstarted_tasks(&self) -> bool {
         self.has_unstarted_tasks.load(Ordering::Relaxed) || self.notifies_when_started.load(Ordering::Relaxed)
     }
@@ -331,12 +359,7 @@ impl Bridge {
             });
             (done, ran)
         };
-        let this = slf.get();
-        match this.loop_wait.get() {
-            Some(loop_wait) => loop_wait.run(batch),
-            None if this.holds_wakeups.load(Ordering::Relaxed) => this.held_wakeups.run(batch),
-            None => host::batch(batch),
-        }
+        slf.get().in_batch(batch)
     }
 
     /// Rejects the queued requests of calls on which the loop's thread is blocking, because they would deadlock.

@@ -8,9 +8,9 @@ use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use quark_actors::host::{self, Next, Report, StepKind, StepPlan};
 use quark_actors::steps::Limit;
-use quark_core::{BoxFuture, Error, ErrorKind};
+use quark_core::{Error, ErrorKind};
 
-use crate::async_or_blocking::{ReturnValue, run};
+use crate::async_or_blocking::{ResultSink, ReturnValue, run};
 use crate::asyncio_bridge::Bridge;
 use crate::call_envelopes::CallArguments;
 use crate::errors::OrRaise as _;
@@ -148,35 +148,36 @@ pub(crate) struct OpenStep(pub(crate) host::Step);
 
 #[pymethods]
 impl OpenStep {
-    /// Returns what to do next: `("run", None)`, `("look", state)`, `("convert", result)` or `("done", value)`. Without a bridge, it blocks.
-    #[pyo3(signature = (bridge, report))]
-    fn next<'py>(
-        &self,
-        py: Python<'py>,
-        bridge: Option<&Bound<'py, Bridge>>,
-        report: Reported<'py>,
-    ) -> PyResult<Bound<'py, PyAny>> {
-        told(py, bridge, self.0.next(report.convert()?))
+    /// Returns what to do next: `("run", None)`, `("look", state)`, `("convert", result)` or `("done", value)`.
+    fn next_blocking<'py>(&self, py: Python<'py>, report: Reported<'py>) -> PyResult<Bound<'py, PyAny>> {
+        let next = self.0.next(report.convert()?);
+        run(py, None, async { next.await.map(returned) })
     }
 
-    /// The first `next` on an event loop. Returns `None` for an attempt that begins at once, which saves two changes of threads.
-    fn first<'py>(
-        &self,
-        py: Python<'py>,
-        bridge: &Bound<'py, Bridge>,
-    ) -> PyResult<Option<Bound<'py, PyAny>>> {
-        let mut next = self.0.next(Report::Nothing);
-        let polled = {
-            let _runtime = quark_core::host::handle().or_raise(py)?.enter();
-            next.as_mut().poll(&mut Context::from_waker(Waker::noop()))
-        };
-        match polled {
-            Poll::Ready(Ok(Next::Run)) => return Ok(None),
-            // A long row of stored steps must let the loop run.
-            Poll::Ready(known) => next = Box::pin(std::future::ready(known)),
-            Poll::Pending => {}
-        }
-        told(py, Some(bridge), next).map(Some)
+    /// The same on an event loop. Returns a future, which `end` completes, or `None` if the first attempt begins at once.
+    ///
+    /// What needs no wait is done on this thread. That saves changes of threads, and an outcome is on its way to the store before
+    /// another task can cancel the step.
+    fn next(&self, bridge: &Bound<'_, Bridge>, report: Reported<'_>) -> PyResult<Option<Py<PyAny>>> {
+        let (py, report) = (bridge.py(), report.convert()?);
+        let (runtime, has_report) =
+            (quark_core::host::handle().or_raise(py)?, !matches!(report, Report::Nothing));
+        let mut next = self.0.next(report);
+        Bridge::in_later_batch(bridge, || {
+            let _runtime = runtime.enter();
+            let polled = next.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+            // A long row of failures or of stored steps must let the loop run.
+            if matches!(polled, Poll::Ready(Ok(Next::Run))) && !has_report {
+                return Ok(None);
+            }
+            let future = bridge.get().create_future(py)?;
+            let sink = ResultSink::Future(bridge.get().mailbox(), future.clone_ref(py));
+            match polled {
+                Poll::Ready(known) => sink.complete(known.map(returned)),
+                Poll::Pending => self.0.spawn(async { sink.complete(next.await.map(returned)) }),
+            }
+            Ok(Some(future))
+        })?
     }
 
     #[getter]
@@ -215,12 +216,8 @@ impl OpenStep {
     }
 }
 
-fn told<'py>(
-    py: Python<'py>,
-    bridge: Option<&Bound<'py, Bridge>>,
-    next: BoxFuture<'static, quark_core::Result<Next>>,
-) -> PyResult<Bound<'py, PyAny>> {
-    run(py, bridge, async { next.await.map(|next| ReturnValue::Other(Box::new(|py| to_python(py, next)))) })
+fn returned(next: Next) -> ReturnValue {
+    ReturnValue::Other(Box::new(|py| to_python(py, next)))
 }
 
 fn to_python(py: Python<'_>, next: Next) -> PyResult<Py<PyAny>> {

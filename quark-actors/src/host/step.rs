@@ -120,6 +120,11 @@ impl Step {
         })
     }
 
+    /// Runs the rest of a [`next`](Self::next) on the silo's runtime, from any thread.
+    pub fn spawn(&self, rest: impl Future<Output = ()> + Send + 'static) {
+        self.0.job().context().spawn(rest);
+    }
+
     /// Returns the name of the step, behind those of its outer steps: `agent/ask`.
     #[must_use]
     pub fn name(&self) -> String {

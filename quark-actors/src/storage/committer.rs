@@ -5,8 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
+use quark_core::host::Spawner;
 use quark_core::metrics::Durations;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
@@ -242,7 +244,8 @@ impl Shared {
     }
 
     fn start_sender(self: &Arc<Self>, lane: u64, at_once: usize) {
-        tokio::spawn(self.clone().send_waiting(lane, at_once));
+        // A host's thread may be about to add further commits.
+        Spawner::new(Handle::current()).spawn(Box::pin(self.clone().send_waiting(lane, at_once)));
     }
 
     async fn send_waiting(self: Arc<Self>, lane: u64, at_once: usize) {

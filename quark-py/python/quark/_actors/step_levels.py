@@ -2,7 +2,7 @@
 
 import contextlib
 import time
-from typing import TYPE_CHECKING, Any, Awaitable, Dict, Iterator, List, NamedTuple, Optional, Set, TypeVar
+from typing import TYPE_CHECKING, Any, Awaitable, Dict, List, NamedTuple, Optional, Set, TypeVar
 
 from .. import _quark
 from .._runtime.owner import running, running_step
@@ -39,8 +39,10 @@ class Level:
         #: When the attempt has begun; None while it waits for a thread.
         self.began: Optional[float] = time.monotonic()
         self._is_finishing = False
-        #: The tasks that are in one of its steps or waits, each with the end of that.
-        self._tasks: "Dict[asyncio.Task[Any], asyncio.Future[None]]" = {}
+        #: The tasks that are in one of its steps or waits, in their order.
+        self._tasks: "Dict[asyncio.Task[Any], None]" = {}
+        #: Exists once its end has waited for those.
+        self._all_left: "Optional[asyncio.Event]" = None
         #: The tasks that are in a wait, also of an inner step.
         self._waiting: "Set[asyncio.Task[Any]]" = set()
         #: The names of the steps that were made and have not begun, by identity.
@@ -58,31 +60,31 @@ class Level:
         """Whether the code of this level, or of one around it, has ended."""
         return any(level._is_finishing for level in [self, *self._chain])
 
-    @contextlib.contextmanager
-    def entered(self, is_wait: bool) -> Iterator[None]:
-        """Surrounds a step or a wait of the current task."""
-        import asyncio
-
+    def enter(self, task: "asyncio.Task[Any]", is_wait: bool) -> None:
+        """Notes that a task is in a step or a wait, until it leaves."""
         if self.is_within_finished if is_wait else self._is_finishing:
+            import asyncio
+
             raise asyncio.CancelledError("the job or the step that has created this task has ended")
-        task: Any = asyncio.current_task()
-        ended = self._tasks[task] = task.get_loop().create_future()
-        around = [self, *self._chain] if is_wait else []
-        for level in around:
+        self._tasks[task] = None
+        for level in [self, *self._chain] if is_wait else ():
             level._waiting.add(task)
-        try:
-            yield
-        finally:
-            for level in around:
-                level._waiting.discard(task)
-            del self._tasks[task]
+
+    def leave(self, task: "asyncio.Task[Any]", is_wait: bool) -> None:
+        for level in [self, *self._chain] if is_wait else ():
+            level._waiting.discard(task)
+        self._tasks.pop(task, None)
+        if self._all_left is not None and not self._tasks:
             with contextlib.suppress(RuntimeError):  # The loop may be closed.
-                ended.set_result(None)
+                self._all_left.set()
 
     async def finish(self, has_succeeded: bool) -> None:
         """Ends the steps that other tasks are in, and lets them begin no more. After a success, only waits are cancelled, so that no
         work is lost.
         """
+        if not (self.unawaited or self._tasks or self._waiting):
+            self._is_finishing = True
+            return
         import asyncio
 
         if self.unawaited:
@@ -92,7 +94,8 @@ class Level:
             task.cancel()
         try:
             if self._tasks:
-                await asyncio.wait(self._tasks.values())
+                self._all_left = self._all_left or asyncio.Event()
+                await self._all_left.wait()
         except asyncio.CancelledError:
             if has_succeeded:
                 await self.finish(False)

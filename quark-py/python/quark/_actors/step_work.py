@@ -32,6 +32,9 @@ from .messages import Letter, letter_for
 from .proxies import Target, target_of
 from .step_options import Undo
 
+_YIELDS = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
+_NOTHING_AROUND = contextlib.nullcontext()
+
 
 class Unstorable(TypeError):
     """A result cannot be stored, so no further attempt would help."""
@@ -50,7 +53,7 @@ class Results:
     """Converts the results of one annotation for the journals of an actor class."""
 
     def __init__(self, kind: Any, annotation: Any) -> None:
-        self._annotation, codec = annotation, CODECS["json" if kind.encoding == "raw" else kind.encoding]
+        self.annotation, codec = annotation, CODECS["json" if kind.encoding == "raw" else kind.encoding]
         try:
             self._converter = Converter(annotation, codec, Role.STATE, kind, f"{kind.type_name}: the result of a step")
             self._converter.check_types()
@@ -64,8 +67,10 @@ class Results:
         except Exception as error:
             shown = "" if self._converter.has_secrets else f" {shortened(result)}"
             raise Unstorable(f"the result{shown} cannot be stored: {problem(error)}") from error
+        if self.annotation is not Any:
+            return data
         with contextlib.suppress(Exception):  # Not all values can be compared.
-            if self._annotation is Any and stored != result:
+            if stored != result:
                 text = "the result of the step %r, a %s, comes back as plain data; annotate its function, or name the type with .returns(…)"
                 warn_once(f"{type(result)} {re.sub('[0-9]', '', name)}", text, name, type(result).__name__)
         return data
@@ -74,7 +79,7 @@ class Results:
         try:
             return self._converter.read(data) if data else None
         except Exception as error:
-            text = f"the stored result of the step {name!r} is no {name_of(self._annotation)}: {problem(error)}"
+            text = f"the stored result of the step {name!r} is no {name_of(self.annotation)}: {problem(error)}"
             raise TypeError(f"{text}; let the type take it, or give the step a new name to run it again") from error
 
 
@@ -144,35 +149,37 @@ class Work:
         step.begins()
         return self._function(*self._values, **self._names)
 
-    async def run(self, step: _quark.OpenStep, annotation: Any) -> bytes:
+    async def run(self, step: _quark.OpenStep, results: Results) -> bytes:
         """Makes an attempt, and returns the encoded result."""
-
-        def call() -> Any:
+        if _is_async(self._function):
             with self._around(step):
-                return self._call(step)
-
-        is_async = _is_async(self._function)
-        with self._around(step) if is_async else contextlib.nullcontext():
-            result = self._call(step) if is_async else await _on_thread(self._view, call)
+                result = self._call(step)
+                result = await result if inspect.isawaitable(result) else result
+        else:
+            result = await _on_thread(self._view, functools.partial(self._call_surrounded, step))
             result = await result if inspect.isawaitable(result) else result
-        return self.encoded(step, result, annotation)
+        return self.encoded(step, result, results)
 
-    def run_blocking(self, step: _quark.OpenStep, annotation: Any, timeout: Optional[float]) -> bytes:
+    def _call_surrounded(self, step: _quark.OpenStep) -> Any:
+        with self._around(step):
+            return self._call(step)
+
+    def run_blocking(self, step: _quark.OpenStep, results: Results, timeout: Optional[float]) -> bytes:
         with self._around(step):
             result = self._awaited(self._call(step), timeout)
-        return self.encoded(step, result, annotation)
+        return self.encoded(step, result, results)
 
     def _around(self, step: _quark.OpenStep) -> ContextManager[None]:
         """Returns the silo's ``around`` for an attempt. A call has it in the actor that is called."""
         actor = self._view.actor
         around: Optional[Surroundings] = actor._quark_runner.around
         if around is None or isinstance(self, CallWork):
-            return contextlib.nullcontext()
+            return _NOTHING_AROUND
         return around.of(Run("step", actor.type_name, actor.id, step.name, self._view.job.request))
 
-    def encoded(self, step: _quark.OpenStep, result: Any, annotation: Any) -> bytes:
+    def encoded(self, step: _quark.OpenStep, result: Any, results: Results) -> bytes:
         """Returns the result to store, and gives the step its undo."""
-        name, results = step.name, results_of(type(self._view.actor), annotation)
+        name = step.name
         data = results.write(name, result)
         if self.undo is not None:
             try:
@@ -203,19 +210,19 @@ class TurnWork(Work):
         super().__init__(view, function, values, names)
         self._method = method
 
-    async def run(self, step: _quark.OpenStep, annotation: Any) -> bytes:
+    async def run(self, step: _quark.OpenStep, results: Results) -> bytes:
         async with Turn(self._view.actor, method=self._method):
             turn = self._view.actor._quark_turn
             turn.store_step(step, b"")
-            result = await super().run(step, annotation)
+            result = await super().run(step, results)
             turn.store_step(step, result)
         return result
 
-    def run_blocking(self, step: _quark.OpenStep, annotation: Any, timeout: Optional[float]) -> bytes:
+    def run_blocking(self, step: _quark.OpenStep, results: Results, timeout: Optional[float]) -> bytes:
         with Turn(self._view.actor, method=self._method):
             turn = self._view.actor._quark_turn
             turn.store_step(step, b"")
-            result = super().run_blocking(step, annotation, timeout)
+            result = super().run_blocking(step, results, timeout)
             turn.store_step(step, result)
         return result
 
@@ -246,16 +253,16 @@ class CallWork(Work):
         options = {"timeout": target.timeout, "encoding": target.encoding, "idempotency_key": step.attempt[1]}
         return target.caller.call(target.actor_type, target.actor_id, target.name, self._payload, **options)
 
-    async def run(self, step: _quark.OpenStep, annotation: Any) -> bytes:
+    async def run(self, step: _quark.OpenStep, results: Results) -> bytes:
         call = functools.partial(self._call, step)
-        return self.encoded(step, await (call() if is_async(self._target.caller) else _on_thread(self._view, call)), annotation)
+        return self.encoded(step, await (call() if is_async(self._target.caller) else _on_thread(self._view, call)), results)
 
-    def encoded(self, step: _quark.OpenStep, result: Any, annotation: Any) -> bytes:
-        target = self._target
+    def encoded(self, step: _quark.OpenStep, result: Any, results: Results) -> bytes:
+        target, annotation = self._target, results.annotation
         if annotation is type(None) or not (result or target.encoding == "raw"):
-            return super().encoded(step, None, annotation)
+            return super().encoded(step, None, results)
         decode = checked(f"{target.actor_type}.{target.name}", result_converter(annotation, target.encoding))
-        return super().encoded(step, decode(result), annotation)
+        return super().encoded(step, decode(result), results)
 
 
 class ChildWork(CallWork):
@@ -270,6 +277,8 @@ class ChildWork(CallWork):
 
 def work_of(view: View, function: Any, values: Tuple[Any, ...], names: Dict[str, Any]) -> Work:
     """Finds out what kind of step a function is."""
+    if type(function) is types.FunctionType and not function.__code__.co_flags & _YIELDS:
+        return Work(view, function, values, names)
     while type(function) is functools.partial:
         function, values, names = function.func, (*function.args, *values), {**function.keywords, **names}
     target = target_of(function)
@@ -295,6 +304,8 @@ def work_of(view: View, function: Any, values: Tuple[Any, ...], names: Dict[str,
 
 
 def _is_async(function: Any) -> bool:
+    if type(function) is types.FunctionType and function.__code__.co_flags & inspect.CO_COROUTINE:
+        return True
     return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
 
 

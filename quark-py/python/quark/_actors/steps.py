@@ -8,7 +8,7 @@ import inspect
 import sys
 import time
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Awaitable, Callable, Coroutine, Generator, Iterator, NoReturn, Optional, Tuple, Type, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Awaitable, Callable, Coroutine, Generator, NoReturn, Optional, Tuple, Type, TypeVar, overload
 
 from .. import _quark
 from .._runtime import logging, requests
@@ -53,8 +53,33 @@ class _Plan:
     origin: Any = None
 
 
+@functools.lru_cache(maxsize=None)
+def _asynchronous() -> "Tuple[Any, Callable[[], _quark.Bridge]]":
+    """Imports what only programs with an event loop need. An ``import`` in each step would take a twentieth of its time."""
+    import asyncio
+
+    from .._runtime.event_loop import bridge
+
+    return asyncio, bridge
+
+
+def _cancellation(error: CallCancelledError) -> BaseException:
+    import asyncio
+
+    return asyncio.CancelledError(error.message)
+
+
+def _end_of(task: "asyncio.Task[Any]") -> "asyncio.Future[None]":
+    """Does what ``asyncio.wait`` does for one task, at a fraction of its cost."""
+    ended = task.get_loop().create_future()
+    task.add_done_callback(lambda _: ended.done() or ended.set_result(None))
+    return ended
+
+
 class _Entry(Coroutine[Any, Any, _Result]):
     """A coroutine that begins when it is first awaited, so that options can be chained to it."""
+
+    _is_wait = False
 
     def __init__(self, level: Level, plan: _Plan) -> None:
         self._level, self._plan, self._annotation = level, plan, EMPTY
@@ -66,42 +91,48 @@ class _Entry(Coroutine[Any, Any, _Result]):
         self._take()
         if has_running_loop():
             raise RuntimeError(f"{self._plan.name!r}: blocking() would block the event loop; use await")
-        with self._begun(holds_thread=True) as step:
-            what, given = step.next(None, False)
-            while what != "done":
-                what, given = step.next(None, self._do_blocking(step, given))
+        try:
+            step = self._begin(holds_thread=True)
+            try:
+                what, given = step.next_blocking(False)
+                while what != "done":
+                    what, given = step.next_blocking(self._do_blocking(step, given))
+            finally:
+                step.end()
+        except CallCancelledError as error:
+            raise _cancellation(error) from None
         return self._result(given)
 
     async def _run(self) -> _Result:
-        from .._runtime.event_loop import bridge, wait_for
-
-        with self._begun(holds_thread=False) as step, self._level.entered(isinstance(self, Wait)):
-            first = step.first(bridge())
-            given: Any
-            what, given = ("run", None) if first is None else await wait_for(first)
-            while what != "done":
-                report = await self._do(step, given)
-                what, given = await wait_for(step.next(bridge(), report))
+        asyncio, bridge = _asynchronous()
+        to_loop = bridge()
+        task: Any = asyncio.current_task(to_loop.loop())
+        try:
+            step = self._begin(holds_thread=False)
+            try:
+                self._level.enter(task, self._is_wait)
+                report: _Report = False
+                while True:
+                    waiting = step.next(to_loop, report)
+                    what, given = ("run", None) if waiting is None else await waiting
+                    if what == "done":
+                        break
+                    report = await self._do(step, given, task.get_loop())
+            finally:
+                self._level.leave(task, self._is_wait)
+                step.end()
+        except CallCancelledError as error:
+            raise _cancellation(error) from None
         return self._result(given)
 
-    @contextlib.contextmanager
-    def _begun(self, holds_thread: bool) -> Iterator[_quark.OpenStep]:
+    def _begin(self, holds_thread: bool) -> _quark.OpenStep:
         # It belongs to the step that awaits it, which need not be the one that has made it.
         level = self._level = current_level(f"the step {self._plan.name!r}")
         level.check_awaited(is_over=False)
         if self._annotation is EMPTY:
             self._annotation = self._declared()
         self._results = results_of(type(level.view.actor), self._annotation)
-        try:
-            step = level.steps.begin(self._plan, holds_thread, self._arguments() if level.steps.compares_arguments else b"")
-            try:
-                yield step
-            finally:
-                step.end()
-        except CallCancelledError as error:
-            import asyncio
-
-            raise asyncio.CancelledError(error.message) from None
+        return level.steps.begin(self._plan, holds_thread, self._arguments() if level.steps.compares_arguments else b"")
 
     def _result(self, data: bytes) -> _Result:
         result: _Result = self._results.read(self._plan.name, data)
@@ -116,7 +147,7 @@ class _Entry(Coroutine[Any, Any, _Result]):
     def _do_blocking(self, step: _quark.OpenStep, given: Any) -> _Report:
         raise NotImplementedError
 
-    async def _do(self, step: _quark.OpenStep, given: Any) -> _Report:
+    async def _do(self, step: _quark.OpenStep, given: Any, loop: "asyncio.AbstractEventLoop") -> _Report:
         return self._do_blocking(step, given)
 
     def _take(self) -> None:
@@ -219,8 +250,8 @@ class Step(_Entry[_Result]):
         token = running_step.set(level)
         try:
             if self._work.child:
-                return self._work.encoded(step, given, self._annotation)
-            result = self._work.run_blocking(step, self._annotation, self._plan.timeout)
+                return self._work.encoded(step, given, self._results)
+            result = self._work.run_blocking(step, self._results, self._plan.timeout)
             level.check_awaited(is_over=True)
             return result
         except Exception as error:
@@ -228,36 +259,40 @@ class Step(_Entry[_Result]):
         finally:
             running_step.reset(token)
 
-    async def _do(self, step: _quark.OpenStep, given: Any) -> _Report:
-        import asyncio
-
+    async def _do(self, step: _quark.OpenStep, given: Any, loop: "asyncio.AbstractEventLoop") -> _Report:
+        asyncio, bridge = _asynchronous()
         if self._work.child:
             return self._do_blocking(step, given)
         # In a task of its own, so that a cancellation from outside is told from one that the function raises.
         level = self._level_of_attempt(step)
-        attempt = asyncio.create_task(self._attempt(step, level))
+        attempt = loop.create_task(self._attempt(step, level))
         try:
-            if not await self._ends_in_time(attempt, level):
+            if self._plan.timeout is None:
+                await _end_of(attempt)
+            elif not await self._ends_in_time(attempt, level):
                 attempt.cancel()
                 await asyncio.wait([attempt])
                 # The effect of a thread could not be undone without its late result.
                 late = None if attempt.cancelled() or not self._plan.has_undo else attempt.result()
                 return late if isinstance(late, bytes) else True
         except asyncio.CancelledError:
-            from .._runtime.event_loop import bridge, wait_for
-
             # A step with an undo goes on, because only its outcome tells whether it has taken effect.
             while self._plan.has_undo and not attempt.done() and not level.view.job.is_cancelled:
                 with contextlib.suppress(asyncio.CancelledError):
                     if not await self._ends_in_time(attempt, level):
                         break
             attempt.cancel()
-            await asyncio.wait([attempt])
-            # What has run to its end nevertheless must not do so again.
+            # What runs to its end nevertheless must not do so again, however often the job's own code cancels it.
+            while not attempt.done():
+                try:
+                    await _end_of(attempt)
+                except asyncio.CancelledError:
+                    if level.view.job.is_cancelled and not attempt.done():
+                        raise
             report = None if attempt.cancelled() else attempt.result()
             if isinstance(report, bytes) or report and report[2]:
                 with contextlib.suppress(HandlerFailedError):
-                    await wait_for(step.next(bridge(), report))
+                    await step.next(bridge(), report)
             raise
         if attempt.cancelled() and not (level.view.job.is_cancelled or self._level.is_within_finished):
             return self._failed(level, RuntimeError("the function has raised CancelledError, although its step was not cancelled"))
@@ -283,7 +318,7 @@ class Step(_Entry[_Result]):
         token = running_step.set(level)
         try:
             try:
-                result = await self._work.run(step, self._annotation)
+                result = await self._work.run(step, self._results)
                 has_succeeded = True
             finally:
                 await level.finish(has_succeeded)
@@ -313,6 +348,8 @@ class Step(_Entry[_Result]):
 
 class Wait(_Entry[_Result]):
     """A wait that begins when it is awaited. Returned by :func:`sleep` and :func:`until`."""
+
+    _is_wait = True
 
     def __init__(self, level: Level, plan: _Plan, condition: Optional[Callable[[], Any]] = None) -> None:
         caller = sys._getframe(2)
