@@ -256,19 +256,19 @@ async fn idle_reads_cost_a_silo_no_more_rows_or_memory_with_many_sleeping_jobs_a
 
     let (began, before, mut peak) = (Instant::now(), HEAP.load(Relaxed), 0);
     let (silo, watched) = world.silo("morning", Clock::default(), 2 * DAY).await;
-    let (mut woken, mut last_progress) = (0, Instant::now());
+    let (mut woken, mut last_progress, mut tenths) = (0, Instant::now(), Vec::new());
     while woken < jobs {
         tokio::time::sleep(Duration::from_millis(200)).await;
         peak = peak.max(HEAP.load(Relaxed) - before);
         if std::mem::replace(&mut woken, RUNS[1].load(Relaxed)) < woken {
             last_progress = Instant::now();
         }
+        tenths.resize(woken * 10 / jobs, began.elapsed());
         assert!(last_progress.elapsed() < Duration::from_secs(120), "only {woken} of {jobs} jobs have woken");
     }
     let rows = watched.rows.load(Relaxed);
     println!(
-        "{jobs} jobs have woken in {:.1?}, with {rows} rows read and up to {peak} bytes",
-        began.elapsed()
+        "{jobs} jobs have woken, a tenth each after {tenths:.1?}, with {rows} rows read and up to {peak} bytes"
     );
     silo.stop(Duration::from_secs(30)).await;
     assert_eq!(RUNS.each_ref().map(|runs| runs.load(Relaxed)), [1, jobs]);
