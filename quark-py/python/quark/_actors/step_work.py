@@ -53,7 +53,8 @@ class Results:
     """Converts the results of one annotation for the journals of an actor class."""
 
     def __init__(self, kind: Any, annotation: Any) -> None:
-        self.annotation, codec = annotation, CODECS["json" if kind.encoding == "raw" else kind.encoding]
+        self.annotation: Any = annotation
+        codec = CODECS["json" if kind.encoding == "raw" else kind.encoding]
         try:
             self._converter = Converter(annotation, codec, Role.STATE, kind, f"{kind.type_name}: the result of a step")
             self._converter.check_types()

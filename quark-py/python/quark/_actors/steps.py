@@ -37,6 +37,7 @@ _Other = TypeVar("_Other")
 
 #: A value; an error with its data, whether it is a refusal, and its advice; True after a timeout; or False for nothing.
 _Report = Any
+_RUN: Tuple[str, Any] = ("run", None)
 
 
 @dataclasses.dataclass
@@ -72,7 +73,7 @@ def _cancellation(error: CallCancelledError) -> BaseException:
 def _end_of(task: "asyncio.Task[Any]") -> "asyncio.Future[None]":
     """Does what ``asyncio.wait`` does for one task, at a fraction of its cost."""
     ended = task.get_loop().create_future()
-    task.add_done_callback(lambda _: ended.done() or ended.set_result(None))
+    task.add_done_callback(lambda _: None if ended.done() else ended.set_result(None))
     return ended
 
 
@@ -114,7 +115,7 @@ class _Entry(Coroutine[Any, Any, _Result]):
                 report: _Report = False
                 while True:
                     waiting = step.next(to_loop, report)
-                    what, given = ("run", None) if waiting is None else await waiting
+                    what, given = _RUN if waiting is None else await waiting
                     if what == "done":
                         break
                     report = await self._do(step, given, task.get_loop())
