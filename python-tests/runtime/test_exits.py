@@ -63,6 +63,44 @@ sys.exit(7)
     )
 
 
+@pytest.mark.parametrize(
+    ("function", "call"),
+    [
+        ("current_bridge", 'call("T", "1", "")'),
+        ("error_from_core", 'call("T", "1", "", timeout=0.01)'),
+        ("<genexpr>", 'call_many(("T", id, "") for id in "ab")'),
+    ],
+)
+def test_row_26_the_interpreter_may_exit_while_a_call_runs_python_code(function: str, call: str):
+    ends(
+        f"""
+entered = threading.Event()
+
+def stay(frame, event, argument):
+    while event == "call" and frame.f_code.co_name == "{function}":
+        entered.set()
+        time.sleep(0.001)
+
+def call():
+    sys.setprofile(stay)
+    silo.{call}
+
+class SlowEnd:
+    def __del__(self, sleep=time.sleep):
+        sleep(0.05)  # The thread wakes while the interpreter is finalized.
+
+sys.modules["slow_end"] = SlowEnd()
+silo = blocking.Silo("a", membership=url, handler=lambda request: time.sleep(60))
+silo.start()
+threading.Thread(target=call, daemon=True).start()
+entered.wait()
+sys.exit(7)
+""",
+        7,
+        times=1,
+    )
+
+
 # CPython 3.10 crashes in the same way without Quark if the program's own threads are busy.
 @pytest.mark.skipif(sys.version_info[:2] == (3, 10), reason="CPython 3.10 crashes when it exits beside busy threads")
 @pytest.mark.parametrize(

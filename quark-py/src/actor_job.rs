@@ -22,6 +22,7 @@ use crate::call_envelopes::CallArguments;
 use crate::collections::{Collections, to_python};
 use crate::errors::OrRaise as _;
 use crate::inherited_context::{self, CallOrigin, Scope};
+use crate::interpreter_state::call_python;
 use crate::operations::{self, Receipt};
 use crate::request::Request;
 use crate::retry_policy;
@@ -434,7 +435,7 @@ impl Job {
 
     /// Calls `encode` for the result of a `quark.job`, if that is remembered.
     fn keep_result(&self, encode: &Bound<'_, PyAny>) {
-        let encoded = || encode.call0().and_then(|result| args::payload("result", &result));
+        let encoded = || call_python(encode, ()).and_then(|result| args::payload("result", &result));
         if let Some(result) = self.with(CoreJob::job_result).flatten() {
             result.keep(|| encoded().map_err(|error| error.to_string().into()));
         }
@@ -474,7 +475,7 @@ impl Job {
                 .into_iter()
                 .for_each(|sender| sender.send(Ok(())));
         })?;
-        prepare.call1((wake,))?;
+        call_python(prepare, (wake,))?;
         self.ask_turn(ticket);
         py.detach(|| waiter.wait()).or_raise(py)
     }

@@ -9,16 +9,27 @@ use pyo3::exceptions::PyTypeError;
 use pyo3::ffi;
 use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyDelta, PyDict, PyInt, PyString};
+use pyo3::types::{PyBool, PyDelta, PyDict, PyInt, PyList, PyString};
 use quark_core::{Error, ErrorKind};
 
 use crate::buffer;
 use crate::errors::raise;
+use crate::interpreter_state::call_python;
 
 /// Creates a `TypeError`.
 pub(crate) fn wrong_type(name: &str, value: &Bound<'_, PyAny>, wanted: &str) -> PyErr {
     let shown = value.repr().map_or_else(|_| "?".to_owned(), |repr| repr.to_string_lossy().into_owned());
     type_error(name, &shown, value, wanted)
+}
+
+/// Returns the items of an iterable. A generator runs the program's code, so it must go through [`call_python`].
+pub(crate) fn items<'py>(
+    name: &str,
+    value: &Bound<'py, PyAny>,
+    wanted: &str,
+) -> PyResult<Bound<'py, PyList>> {
+    let iterator = value.try_iter().map_err(|_| wrong_type(name, value, wanted))?;
+    Ok(call_python(&value.py().get_type::<PyList>(), (iterator,))?.cast_into()?)
 }
 
 /// Like [`wrong_type`], but hides the value, which may be a key or password.

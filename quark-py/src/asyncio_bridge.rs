@@ -289,7 +289,7 @@ impl Bridge {
         let (this, py) = (slf.get(), slf.py());
         if this.loop_wait.get().is_none() && !this.holds_wakeups.swap(true, Ordering::Relaxed) {
             let release = slf.getattr(intern!(py, "release_wakeups"))?;
-            this.event_loop(py)?.call_method1(py, intern!(py, "call_soon"), (release,))?;
+            this.call_soon(&release)?;
         }
         Ok(())
     }
@@ -328,7 +328,7 @@ impl Bridge {
         this.has_unstarted_tasks.store(false, Ordering::Relaxed);
         // `call_soon` keeps the order, so this runs after the first steps of the new tasks.
         let tasks_started = slf.getattr(intern!(py, "tasks_started"))?;
-        this.event_loop(py)?.call_method1(py, intern!(py, "call_soon"), (tasks_started,)).map(drop)
+        this.call_soon(&tasks_started)
     }
 
     /// Runs `work` on the loop's thread, then immediately processes the resulting events that match `is_wanted`, which saves
@@ -387,7 +387,14 @@ impl Bridge {
     }
 
     pub(crate) fn create_future(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
-        self.event_loop(py)?.call_method0(py, intern!(py, "create_future"))
+        let create = self.event_loop(py)?.into_bound(py).getattr(intern!(py, "create_future"))?;
+        call_python(&create, ()).map(Bound::unbind)
+    }
+
+    fn call_soon(&self, callback: &Bound<'_, PyAny>) -> PyResult<()> {
+        let py = callback.py();
+        let call_soon = self.event_loop(py)?.into_bound(py).getattr(intern!(py, "call_soon"))?;
+        call_python(&call_soon, (callback,)).map(drop)
     }
 
     pub(crate) fn mailbox(&self) -> Arc<Mailbox<LoopEvent>> {
@@ -408,7 +415,8 @@ impl Drop for Bridge {
 
 /// Returns the bridge of the event loop running on this thread, if any.
 pub(crate) fn current_bridge(py: Python<'_>) -> PyResult<Option<Bound<'_, Bridge>>> {
-    py.import("quark._runtime.process")?.call_method0("current_bridge")?.extract().map_err(Into::into)
+    let find = py.import("quark._runtime.process")?.getattr("current_bridge")?;
+    call_python(&find, ())?.extract().map_err(Into::into)
 }
 
 /// Cancels an operation.

@@ -36,11 +36,11 @@ pub(crate) fn each(name: &str, values: &Bound<'_, PyAny>, mut take: impl FnMut(&
 }
 
 fn of_iterable(name: &str, values: &Bound<'_, PyAny>, mut take: impl FnMut(&[&str])) -> PyResult<()> {
-    let wrong = |_| args::wrong_type(name, values, "an iterable of strings");
+    let wanted = "an iterable of strings";
     if values.is_instance_of::<PyString>() {
-        return Err(wrong(()));
+        return Err(args::wrong_type(name, values, wanted));
     }
-    let values: Vec<_> = values.try_iter().map_err(|_| wrong(()))?.collect::<PyResult<_>>()?;
+    let values: Vec<_> = args::items(name, values, wanted)?.iter().collect();
     let mut texts = Vec::with_capacity(values.len());
     for value in &values {
         let text = args::borrowed_text("", value);

@@ -5,6 +5,8 @@ use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyDict};
 use quark_core::{Error, ErrorKind};
 
+use crate::interpreter_state::call_python;
+
 /// `quark._actors.refusals.error_from_core`.
 static ERROR_FROM_CORE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
 
@@ -22,7 +24,7 @@ pub(crate) fn exception<'py>(py: Python<'py>, error: &Error) -> PyResult<Bound<'
     let data = (!error.data().is_empty()).then(|| PyBytes::new(py, error.data()));
     let arguments =
         (error.kind().number(), error.message(), delivered, retryable, error.view_version(), data);
-    let exception = make.bind(py).call1(arguments)?;
+    let exception = call_python(make.bind(py), arguments)?;
     if error.is_explicit_refusal() {
         exception.getattr("__dict__")?.set_item("_quark_is_refusal", true)?;
     }

@@ -280,10 +280,8 @@ impl Request {
         let due = self.1.get().and_then(|purpose| purpose.due.as_ref());
         let Some(DueCall { reminder, due, missed }) = due else { return Ok(None) };
         let due = due.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-        py.import("quark._runtime.types")?
-            .getattr("_reminder")?
-            .call1((reminder.as_str(), due, missed))
-            .map(Some)
+        let make = py.import("quark._runtime.types")?.getattr("_reminder")?;
+        call_python(&make, (reminder.as_str(), due, missed)).map(Some)
     }
 
     /// Sends a part of the answer, before the reply: ``await request.send_part(data)``, or without ``await``
@@ -292,7 +290,7 @@ impl Request {
     /// Raises :class:`quark.CallCancelledError` if the caller has stopped reading, and
     /// :class:`quark.InvalidArgumentError` if it expects a single reply.
     fn send_part<'py>(slf: Bound<'py, Self>, part: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
-        slf.py().import("quark._runtime.parts")?.getattr("send_part")?.call1((slf, part))
+        call_python(&slf.py().import("quark._runtime.parts")?.getattr("send_part")?, (slf, part))
     }
 
     /// Raises an error if the caller expects a single reply.

@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use crate::async_or_blocking::{ReturnValue, run};
 use crate::asyncio_bridge::Bridge;
+use crate::interpreter_state::call_python;
 
 /// Creates a `quark.SiloInfo`.
 pub(crate) fn silo_info(py: Python<'_>, info: &SiloInfo) -> PyResult<Py<PyAny>> {
@@ -26,7 +27,7 @@ pub(crate) fn silo_info(py: Python<'_>, info: &SiloInfo) -> PyResult<Py<PyAny>> 
         info.actors.iter().filter(|name| !name.starts_with("quark.")).cloned().collect::<Vec<_>>(),
     );
     let make = py.import("quark._runtime.types")?.getattr("_silo_info")?;
-    Ok(make.call1(arguments)?.unbind())
+    Ok(call_python(&make, arguments)?.unbind())
 }
 
 /// Creates `quark.SiloInfo` objects.
