@@ -14,6 +14,7 @@ mod postgres;
 mod postgres_answers;
 mod postgres_beside_others;
 mod postgres_entries;
+mod postgres_keys;
 mod postgres_logins;
 mod redis_answers;
 mod redis_faults;

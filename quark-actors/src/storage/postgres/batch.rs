@@ -13,7 +13,8 @@ use crate::storage::items::{Generation, ItemWrite};
 use crate::storage::queues::{Queue, StoredKey};
 use crate::storage::{ActorKey, ReminderChange, Tag, to_millis};
 
-pub(super) const COMMIT: &str = "SELECT * FROM quark.commit_8($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)";
+pub(super) const COMMIT: &str =
+    "SELECT * FROM quark.commit_8($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13)";
 
 /// What of an actor a commit compares or changes.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -68,6 +69,25 @@ fn only_sends(commit: &Commit) -> bool {
         && commit.rows.iter().all(|row| matches!(row, RowChange::Append { .. }))
 }
 
+/// Returns true for a condition that the server usually need not look up: a time, or that a key which the commit adds is free.
+fn is_implied(commit: &Commit, condition: &Condition) -> bool {
+    match condition {
+        Condition::Before(_) => true,
+        Condition::KeyIsFree { name, .. } => {
+            commit.rows.iter().any(|row| matches!(row, RowChange::Key(key) if key.name == *name))
+        }
+        Condition::ReminderDue { .. } | Condition::Message { .. } => false,
+    }
+}
+
+/// Returns true if a key that the commit adds must be free, and so is usually new.
+fn is_new(commit: &Commit, key: &StoredKey) -> bool {
+    commit
+        .conditions
+        .iter()
+        .any(|condition| matches!(condition, Condition::KeyIsFree { name, .. } if *name == key.name))
+}
+
 /// An actor that a batch locks. Of commits that are [`decidable`] together, one at most changes its record or its generation.
 #[derive(Default)]
 struct Locked<'a> {
@@ -88,6 +108,12 @@ pub(super) struct Batch<'a> {
     items: Records,
     queues: Records,
     entries: Entries,
+    /// The number of leading conditions that are not [implied](is_implied).
+    to_look_up: i32,
+    /// The number of leading keys that are [new](is_new).
+    new_keys: i32,
+    /// The earliest time among the conditions.
+    before: Option<i64>,
     /// For each actor, the place of the commit that changes its record.
     commit_of_actor: Vec<Option<usize>>,
     /// For each condition, the place of its commit, and its own place there.
@@ -103,8 +129,9 @@ impl<'a> Batch<'a> {
         // Sorted, because the server locks actors and queues in their order.
         let mut actors = BTreeMap::<&ActorKey, Locked<'_>>::new();
         let mut queues = BTreeMap::<_, (Records, Vec<usize>)>::new();
-        // A statement can set a row only once, so the last key of each name counts.
+        // A statement can set a row only once, so the last key of each name counts. The new ones come first.
         let mut keys = BTreeMap::new();
+        let mut implied = Vec::new();
         for (at, commit) in commits.iter().enumerate() {
             if batch.entries.has(at) {
                 continue;
@@ -115,12 +142,15 @@ impl<'a> Batch<'a> {
                 locked.commit = commit.record.as_ref().map(|_| at).or(locked.commit);
             }
             for (place, condition) in commit.conditions.iter().enumerate() {
-                batch.add_condition(actor, condition);
-                batch.origin_of_condition.push((at, place));
+                if is_implied(commit, condition) {
+                    implied.push((at, place));
+                } else {
+                    batch.add_condition(at, place);
+                }
             }
             for row in &commit.rows {
                 match row {
-                    RowChange::Key(key) => drop(keys.insert((actor, &key.name), key)),
+                    RowChange::Key(key) => drop(keys.insert((!is_new(commit, key), actor, &key.name), key)),
                     RowChange::Reminder(change) => batch.add_reminder(actor, change),
                     RowChange::Items(write) => {
                         actors.entry(actor).or_default().generation = Some(&write.generation);
@@ -135,8 +165,11 @@ impl<'a> Batch<'a> {
                 }
             }
         }
+        batch.to_look_up = batch.origin_of_condition.len() as i32;
+        implied.into_iter().for_each(|(at, place)| batch.add_condition(at, place));
         actors.into_iter().for_each(|(actor, locked)| batch.add_actor(actor, &locked));
-        keys.into_iter().for_each(|((actor, _), key)| batch.add_key(actor, key));
+        batch.new_keys = keys.keys().filter(|(is_old, ..)| !is_old).count() as i32;
+        keys.into_iter().for_each(|((_, actor, _), key)| batch.add_key(actor, key));
         for ((actor, queue), (changes, senders)) in queues {
             batch.senders_of_queue.push(senders);
             batch.add_queue(actor, queue, &changes);
@@ -144,10 +177,23 @@ impl<'a> Batch<'a> {
         batch
     }
 
-    /// Returns the values for [`COMMIT`]. Earlier formats take the same without the last.
-    pub(super) fn values<'b>(&'b self, cluster: &'b &str, expires: &'b i64) -> [&'b dyn Parameter; 10] {
-        let Self { may_be_new, actors, conditions, keys, reminders, items, queues, entries, .. } = self;
-        [cluster, expires, may_be_new, actors, conditions, keys, reminders, items, queues, entries.records()]
+    /// Returns the values for [`COMMIT`]. Earlier formats take the same without the last four.
+    pub(super) fn values<'b>(&'b self, cluster: &'b &str, expires: &'b i64) -> [&'b dyn Parameter; 13] {
+        [
+            cluster,
+            expires,
+            &self.may_be_new,
+            &self.actors,
+            &self.conditions,
+            &self.keys,
+            &self.reminders,
+            &self.items,
+            &self.queues,
+            self.entries.records(),
+            &self.to_look_up,
+            &self.new_keys,
+            &self.before,
+        ]
     }
 
     fn add_actor(&mut self, actor: &ActorKey, locked: &Locked<'_>) {
@@ -177,7 +223,12 @@ impl<'a> Batch<'a> {
         ]);
     }
 
-    fn add_condition(&mut self, actor: &ActorKey, condition: &Condition) {
+    fn add_condition(&mut self, commit: usize, place: usize) {
+        let (actor, condition) = (&self.commits[commit].actor, &self.commits[commit].conditions[place]);
+        self.origin_of_condition.push((commit, place));
+        if let Condition::Before(end) = condition {
+            self.before = self.before.into_iter().chain([to_millis(*end)]).min();
+        }
         let (kind, name, at, message) = match condition {
             Condition::Before(end) => ("before", "", Some(*end), None),
             Condition::ReminderDue { name, due } => ("reminder is due", name.as_str(), Some(*due), None),
@@ -265,10 +316,12 @@ impl<'a> Batch<'a> {
                 "expired" => return Err(expired()),
                 "stored before" => outcomes[of_actor()?] = Some(Outcome::Stored),
                 "other tag" => outcomes[of_actor()?] = Some(Outcome::OtherTag(head(row)?)),
-                // These come after the verdicts about tags, which count more.
+                // These come after the verdicts about tags, which count more. Of a commit's conditions, the first counts.
                 "unmet" => {
-                    let (at, place) = self.origin_of_condition.get(nth).ok_or_else(unreadable)?;
-                    outcomes[*at].get_or_insert(Outcome::Unmet(*place));
+                    let (at, place) = *self.origin_of_condition.get(nth).ok_or_else(unreadable)?;
+                    if let Outcome::Unmet(first) = outcomes[at].get_or_insert(Outcome::Unmet(place)) {
+                        *first = place.min(*first);
+                    }
                 }
                 _ => return Err(unreadable().into()),
             }

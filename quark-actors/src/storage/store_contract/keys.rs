@@ -29,6 +29,7 @@ impl CheckCommits<'_> {
     pub(super) async fn keys(&self, store: &dyn QueueStore) -> Checked {
         self.a_key_is_taken_until_its_end(store).await?;
         self.a_late_attempt_changes_nothing(store).await?;
+        self.the_first_unmet_condition_is_named().await?;
         self.keys_outlive_a_deletion(store).await?;
         self.the_names_of_keys_are_kept_apart(store).await
     }
@@ -64,6 +65,19 @@ impl CheckCommits<'_> {
         let timely = attempt(self.now + MINUTES);
         self.decides(&[(&timely, Outcome::Stored), (&timely, Outcome::Stored)], "an attempt in time").await?;
         has(store, &actor, &key, "after an attempt in time").await
+    }
+
+    async fn the_first_unmet_condition_is_named(&self) -> Checked {
+        let actor = self.check.key("-key", "first");
+        let [one, two, new] = ["pay\n1", "pay\n2", "pay\n3"]
+            .map(|name| claim(&actor, &key(name, self.now + MINUTES, ""), self.now));
+        self.decides(&[(&one, Outcome::Stored), (&two, Outcome::Stored)], "commits with two keys").await?;
+        for (mut refused, place) in [(one, 0), (new, 1)] {
+            refused.conditions.extend(two.conditions.clone());
+            self.decides(&[(&refused, Outcome::Unmet(place))], "a commit that also requires another key")
+                .await?;
+        }
+        Ok(())
     }
 
     async fn keys_outlive_a_deletion(&self, store: &dyn QueueStore) -> Checked {
