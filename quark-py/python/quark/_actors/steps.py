@@ -54,14 +54,16 @@ class _Plan:
     origin: Any = None
 
 
-@functools.lru_cache(maxsize=None)
-def _asynchronous() -> "Tuple[Any, Callable[[], _quark.Bridge]]":
+def _import_for_loops() -> "Tuple[Any, Callable[[], _quark.Bridge]]":
     """Imports what only programs with an event loop need. An ``import`` in each step would take a twentieth of its time."""
     import asyncio
 
     from .._runtime.event_loop import bridge
 
     return asyncio, bridge
+
+
+_asynchronous: "Callable[[], Tuple[Any, Callable[[], _quark.Bridge]]]" = functools.lru_cache(maxsize=None)(_import_for_loops)
 
 
 def _cancellation(error: CallCancelledError) -> BaseException:
