@@ -107,3 +107,13 @@ async def test_the_timeout_applies_to_each_call_separately(cluster_name: str) ->
     ended = await silo.call_many([("T", "quick", ""), ("T", "slow", "")], timeout=0.1, return_exceptions=True)
     assert ended[0] == b"x" and isinstance(ended[1], quark.QuarkTimeoutError)
     await silo.stop(0.0)
+
+
+def test_a_generator_may_use_one_buffer_for_all_payloads():
+    def calls():
+        buffer = bytearray(1)
+        for buffer[0] in b"abc":
+            yield "T", "1", "", buffer
+
+    with blocking.Silo("a", membership="memory://one-buffer", handler=lambda request: request.payload) as silo:
+        assert silo.call_many(calls()) == [b"a", b"b", b"c"]

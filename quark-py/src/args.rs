@@ -5,11 +5,11 @@ use std::ffi::c_char;
 use std::time::Duration;
 
 use bytes::Bytes;
-use pyo3::exceptions::PyTypeError;
+use pyo3::exceptions::{PyStopIteration, PyTypeError};
 use pyo3::ffi;
 use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyDelta, PyDict, PyInt, PyList, PyString};
+use pyo3::types::{PyBool, PyDelta, PyDict, PyInt, PyString};
 use quark_core::{Error, ErrorKind};
 
 use crate::buffer;
@@ -22,14 +22,19 @@ pub(crate) fn wrong_type(name: &str, value: &Bound<'_, PyAny>, wanted: &str) -> 
     type_error(name, &shown, value, wanted)
 }
 
-/// Returns the items of an iterable. A generator runs the program's code, so it must go through [`call_python`].
+/// Returns the items of an iterable one at a time, because a generator may use an object again. It runs the program's code, so it must
+/// go through [`call_python`].
 pub(crate) fn items<'py>(
     name: &str,
     value: &Bound<'py, PyAny>,
     wanted: &str,
-) -> PyResult<Bound<'py, PyList>> {
+) -> PyResult<impl Iterator<Item = PyResult<Bound<'py, PyAny>>> + use<'py>> {
     let iterator = value.try_iter().map_err(|_| wrong_type(name, value, wanted))?;
-    Ok(call_python(&value.py().get_type::<PyList>(), (iterator,))?.cast_into()?)
+    let next = iterator.getattr(intern!(value.py(), "__next__"))?;
+    Ok(std::iter::from_fn(move || match call_python(&next, ()) {
+        Err(end) if end.is_instance_of::<PyStopIteration>(next.py()) => None,
+        item => Some(item),
+    }))
 }
 
 /// Like [`wrong_type`], but hides the value, which may be a key or password.

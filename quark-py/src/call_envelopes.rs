@@ -44,10 +44,10 @@ pub(crate) fn envelope(message: CallArguments<'_>, context: Option<&RequestScope
 /// Creates the envelopes of several calls, which are tuples of actor type, actor id, method and optionally
 /// payload. The error for a wrong type names the index of the call.
 pub(crate) fn envelopes(calls: &Bound<'_, PyAny>, context: Option<&RequestScope>) -> PyResult<Vec<Envelope>> {
-    let calls = args::items("calls", calls, "an iterable of tuples")?;
-    let mut envelopes = Vec::with_capacity(calls.len());
+    let mut envelopes = Vec::with_capacity(calls.len().unwrap_or(0));
     let empty = PyBytes::new(calls.py(), b"").into_any();
-    for (index, call) in calls.iter().enumerate() {
+    for (index, call) in args::items("calls", calls, "an iterable of tuples")?.enumerate() {
+        let call = call?;
         let shape_error = || {
             let wanted = "a tuple (actor_type, actor_id, method) or (actor_type, actor_id, method, payload)";
             match call.cast::<PyTuple>() {

@@ -40,7 +40,7 @@ fn of_iterable(name: &str, values: &Bound<'_, PyAny>, mut take: impl FnMut(&[&st
     if values.is_instance_of::<PyString>() {
         return Err(args::wrong_type(name, values, wanted));
     }
-    let values: Vec<_> = args::items(name, values, wanted)?.iter().collect();
+    let values: Vec<_> = args::items(name, values, wanted)?.collect::<PyResult<_>>()?;
     let mut texts = Vec::with_capacity(values.len());
     for value in &values {
         let text = args::borrowed_text("", value);

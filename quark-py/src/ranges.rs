@@ -32,11 +32,11 @@ impl HashRanges {
         let Some(ranges) = ranges else { return Ok(Self(quark_core::HashRanges::new())) };
         let wanted = "an iterable of pairs of int";
         let wrong = |_| args::wrong_type("ranges", ranges, wanted);
-        let range = |pair: Bound<'_, PyAny>| {
-            let (first, last) = pair.extract::<(Bound<'_, PyAny>, Bound<'_, PyAny>)>().map_err(wrong)?;
+        let range = |pair: PyResult<Bound<'_, PyAny>>| {
+            let (first, last) = pair?.extract::<(Bound<'_, PyAny>, Bound<'_, PyAny>)>().map_err(wrong)?;
             Ok(HashRange { first: args::number("first", &first)?, last: args::number("last", &last)? })
         };
-        args::items("ranges", ranges, wanted)?.iter().map(range).collect::<PyResult<_>>().map(Self)
+        args::items("ranges", ranges, wanted)?.map(range).collect::<PyResult<_>>().map(Self)
     }
 
     /// Returns whether an actor's position is in the set.
