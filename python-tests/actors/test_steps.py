@@ -2,10 +2,12 @@
 
 import asyncio
 import functools
+import gc
 import sys
 import threading
 import time
 import uuid
+import weakref
 from typing import Any, List
 
 import pytest
@@ -561,3 +563,17 @@ async def test_a_result_that_changes_its_type_and_a_condition_on_a_copy_are_warn
     await quark_cluster.settle()
     assert "the result of the step 'untyped receipt', a Receipt, comes back as plain data" in caplog.text
     assert "the condition of 'copy'" in caplog.text
+
+
+async def test_a_job_with_steps_lets_go_of_what_it_has_read_without_a_garbage_collection(quark_cluster, silo):
+    async def script(self):
+        runs.append(weakref.ref(self.state))
+        await quark.step("function", work, "function")
+
+    gc.disable()
+    try:
+        await start(silo, script)
+        await quark_cluster.settle()
+        await until("its copy of the state is freed", lambda: runs[0]() is None)
+    finally:
+        gc.enable()

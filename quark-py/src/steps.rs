@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use pyo3::prelude::*;
-use pyo3::types::PyBytes;
+use pyo3::types::{PyBool, PyBytes};
 use quark_actors::host::{self, Next, Report, StepKind, StepPlan};
 use quark_actors::steps::Limit;
 use quark_core::{Error, ErrorKind};
@@ -108,38 +108,26 @@ impl Steps {
     }
 }
 
-/// How an attempt or a look has gone.
-#[derive(FromPyObject)]
-enum Reported<'py> {
-    Value(Bound<'py, PyBytes>),
-    /// Message, data, whether it is a refusal, the advice for the next attempt, and the code of an error that is its turn's own.
-    Error(String, Option<Bound<'py, PyBytes>>, bool, Option<Bound<'py, PyAny>>, Option<i32>),
-    TimedOut(bool),
-}
+/// Message, data, whether it is a refusal, the advice for the next attempt, and the code of an error that is its turn's own.
+type Failure<'py> = (String, Option<Bound<'py, PyBytes>>, bool, Option<Bound<'py, PyAny>>, Option<i32>);
 
-impl Reported<'_> {
-    fn convert(self) -> PyResult<Report> {
-        Ok(match self {
-            Self::Value(value) => Report::Value(Bytes::copy_from_slice(value.as_bytes())),
-            Self::TimedOut(is_timed_out) => {
-                if is_timed_out {
-                    Report::TimedOut
-                } else {
-                    Report::Nothing
-                }
-            }
-            Self::Error(message, data, is_refusal, advice, code) => {
-                let data = data.map(|data| data.as_bytes().to_vec()).unwrap_or_default();
-                let kind = code.and_then(ErrorKind::from_number).unwrap_or(ErrorKind::HandlerFailed);
-                let error = Error::new(kind, message).with_data(data);
-                match advice.as_ref().map(retry_policy::advice).transpose()?.flatten() {
-                    _ if is_refusal => Report::Refused(error),
-                    Some(advice) => Report::Failed(error.with_retry_advice(advice)),
-                    None => Report::Failed(error),
-                }
-            }
-        })
+/// Reads how an attempt or a look has gone: a value, a [`Failure`], or whether it has timed out.
+fn reported(report: &Bound<'_, PyAny>) -> PyResult<Report> {
+    if let Ok(value) = report.cast::<PyBytes>() {
+        return Ok(Report::Value(Bytes::copy_from_slice(value.as_bytes())));
     }
+    if let Ok(is_timed_out) = report.cast::<PyBool>() {
+        return Ok(if is_timed_out.is_true() { Report::TimedOut } else { Report::Nothing });
+    }
+    let (message, data, is_refusal, advice, code): Failure<'_> = report.extract()?;
+    let data = data.map(|data| data.as_bytes().to_vec()).unwrap_or_default();
+    let kind = code.and_then(ErrorKind::from_number).unwrap_or(ErrorKind::HandlerFailed);
+    let error = Error::new(kind, message).with_data(data);
+    Ok(match advice.as_ref().map(retry_policy::advice).transpose()?.flatten() {
+        _ if is_refusal => Report::Refused(error),
+        Some(advice) => Report::Failed(error.with_retry_advice(advice)),
+        None => Report::Failed(error),
+    })
 }
 
 /// A step or a wait that has begun.
@@ -149,8 +137,8 @@ pub(crate) struct OpenStep(pub(crate) host::Step);
 #[pymethods]
 impl OpenStep {
     /// Returns what to do next: `("run", None)`, `("look", state)`, `("convert", result)` or `("done", value)`.
-    fn next_blocking<'py>(&self, py: Python<'py>, report: Reported<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let next = self.0.next(report.convert()?);
+    fn next_blocking<'py>(&self, py: Python<'py>, report: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+        let next = self.0.next(reported(report)?);
         run(py, None, async { next.await.map(returned) })
     }
 
@@ -158,8 +146,8 @@ impl OpenStep {
     ///
     /// What needs no wait is done on this thread. That saves changes of threads, and an outcome is on its way to the store before
     /// another task can cancel the step.
-    fn next(&self, bridge: &Bound<'_, Bridge>, report: Reported<'_>) -> PyResult<Option<Py<PyAny>>> {
-        let (py, report) = (bridge.py(), report.convert()?);
+    fn next(&self, bridge: &Bound<'_, Bridge>, report: &Bound<'_, PyAny>) -> PyResult<Option<Py<PyAny>>> {
+        let (py, report) = (bridge.py(), reported(report)?);
         let (runtime, has_report) =
             (quark_core::host::handle().or_raise(py)?, !matches!(report, Report::Nothing));
         let mut next = self.0.next(report);

@@ -222,7 +222,7 @@ def _trace_steps(tracer: Tracer) -> None:
 
     @contextlib.contextmanager
     def span_of(step: Any, of_core: Any) -> Iterator[None]:
-        (name, _, number), job = of_core.attempt, step._level.view.job
+        (name, _, number), job = of_core.attempt, step._level.job
         attributes = {"quark.step.name": name, "quark.step.attempt": number}
         # The steps of a loop share a name.
         title = f"step {re.sub('[0-9]+', '#', name)}"
@@ -249,7 +249,7 @@ def _trace_steps(tracer: Tracer) -> None:
 
     def failed_traced(self: Any, level: Any, error: BaseException) -> Any:
         span, step = _attempted.get()
-        if span is not None and step is self and not _is_interruption(level.view.job, error):
+        if span is not None and step is self and not _is_interruption(level.job, error):
             _fail(span, error)
         return failed(self, level, error)
 

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use prost::Message;
-use quark_core::{Error, Result};
+use quark_core::{Error, Result, Text};
 
 use crate::letter::{OutgoingMessage, StoredError};
 use crate::operation::history::History;
@@ -17,7 +17,7 @@ const MAX_NAME: usize = 1_024;
 
 /// The name of a step behind those of its outer steps, a line for each. The default stands for the job itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct StepPath(String);
+pub(crate) struct StepPath(Text);
 
 impl StepPath {
     /// Returns the path of an inner step.
@@ -29,12 +29,12 @@ impl StepPath {
             let problem = format!("must have 1 to {MAX_NAME} bytes, and no control characters");
             return Err(Error::invalid("name", name, &problem));
         }
-        Ok(Self(if self.0.is_empty() { name.to_owned() } else { format!("{}\n{name}", self.0) }))
+        Ok(Self(if self.0.is_empty() { name.into() } else { format!("{}\n{name}", self.0).into() }))
     }
 
     /// Reverses [`as_str`](Self::as_str).
     pub(crate) fn stored(path: String) -> Self {
-        Self(path)
+        Self(path.into())
     }
 
     pub(crate) fn as_str(&self) -> &str {
@@ -42,12 +42,12 @@ impl StepPath {
     }
 
     fn outer_paths(&self) -> impl Iterator<Item = Self> {
-        self.0.match_indices('\n').map(|(end, _)| Self(self.0[..end].to_owned()))
+        self.0.match_indices('\n').map(|(end, _)| Self(self.0[..end].into()))
     }
 
     /// Returns true for this step itself, and for those within it.
     fn contains(&self, other: &Self) -> bool {
-        other.0.strip_prefix(&self.0).is_some_and(|rest| rest.is_empty() || rest.starts_with('\n'))
+        other.0.strip_prefix(self.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('\n'))
     }
 }
 
@@ -118,7 +118,12 @@ pub(crate) struct Entry {
 
 impl Entry {
     pub(crate) fn new(path: &StepPath, kind: EntryKind, time: Option<SystemTime>) -> Self {
-        Self { path: path.0.clone(), kind: kind as i32, time: time.map(to_millis), ..Self::default() }
+        Self {
+            path: path.as_str().to_owned(),
+            kind: kind as i32,
+            time: time.map(to_millis),
+            ..Self::default()
+        }
     }
 
     pub(crate) fn with_outcome(path: &StepPath, kind: EntryKind, outcome: Result<Bytes>) -> Self {
@@ -158,7 +163,7 @@ impl Entry {
     }
 
     pub(crate) fn path(&self) -> StepPath {
-        StepPath(self.path.clone())
+        StepPath(self.path.as_str().into())
     }
 
     pub(crate) fn due(&self) -> Option<SystemTime> {

@@ -55,6 +55,8 @@ impl Records {
     /// Adds an element. Its fields have the order and the types of the declaration.
     pub fn push(&mut self, fields: &[&dyn Parameter]) {
         self.count += 1;
+        // Most elements fit, and many arrays have only one.
+        self.elements.reserve(512);
         write_with_length(&mut self.elements, |out| {
             out.put_i32(fields.len() as i32);
             for field in fields {

@@ -11,6 +11,8 @@ from .interleaving import View
 if TYPE_CHECKING:
     import asyncio
 
+    from .._host.lifecycle import Job
+
 _Result = TypeVar("_Result")
 
 
@@ -28,8 +30,12 @@ class CurrentStep(NamedTuple):
 class Level:
     """One run of a job, or one attempt of a step."""
 
-    def __init__(self, view: View, steps: _quark.Steps, step: Optional[CurrentStep] = None, outer: "Optional[Level]" = None) -> None:
-        self.view: View = view
+    def __init__(
+        self, job: "Job", actor: Any, steps: _quark.Steps, step: Optional[CurrentStep] = None, outer: "Optional[Level]" = None
+    ) -> None:
+        # Not the view, which has the level: such a cycle would keep the job's arguments and results until the next garbage collection.
+        self.job: "Job" = job
+        self.actor: Any = actor
         self.steps: _quark.Steps = steps
         self.step: Optional[CurrentStep] = step
         #: The levels around it.
@@ -133,9 +139,9 @@ def current_level(what: str) -> Level:
         advice = "not within a turn; end the turn first" if is_in_turn else "and this code is none; give the method @quark.job, and enqueue it"
         raise RuntimeError(f"{what} works only in a job, {advice}")
     if view.level is None:
-        view.level = Level(view, view.job.steps())
+        view.level = Level(view.job, view.actor, view.job.steps())
     level: Optional[Level] = running_step.get()
-    return level if level is not None and level.view is view else view.level
+    return level if level is not None and level.job is view.job else view.level
 
 
 async def with_all_steps(view: View, job: Awaitable[_Result]) -> _Result:

@@ -27,9 +27,10 @@ from .._values.converter import Converter, Role
 from .._values.messages import name_of, problem, shortened
 from .encoding import EMPTY, checked, is_hashable, own_method, result_converter
 from .functions import functions_of
-from .interleaving import Turn, View
+from .interleaving import Turn
 from .messages import Letter, letter_for
 from .proxies import Target, target_of
+from .step_levels import Level
 from .step_options import Undo
 
 _YIELDS = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
@@ -132,8 +133,8 @@ class Work:
     undo: Optional[Undo] = None
     child: Optional[Letter] = None
 
-    def __init__(self, view: View, function: Callable[..., Any], values: Sequence[Any], names: Mapping[str, Any]) -> None:
-        self._view, self._function, self._values, self._names = view, function, values, names
+    def __init__(self, level: Level, function: Callable[..., Any], values: Sequence[Any], names: Mapping[str, Any]) -> None:
+        self._level, self._function, self._values, self._names = level, function, values, names
 
     def annotation(self) -> Any:
         return returned_by(self._function)
@@ -157,7 +158,7 @@ class Work:
                 result = self._call(step)
                 result = await result if inspect.isawaitable(result) else result
         else:
-            result = await _on_thread(self._view, functools.partial(self._call_surrounded, step))
+            result = await _on_thread(self._level, functools.partial(self._call_surrounded, step))
             result = await result if inspect.isawaitable(result) else result
         return self.encoded(step, result, results)
 
@@ -172,11 +173,11 @@ class Work:
 
     def _around(self, step: _quark.OpenStep) -> ContextManager[None]:
         """Returns the silo's ``around`` for an attempt. A call has it in the actor that is called."""
-        actor = self._view.actor
+        actor = self._level.actor
         around: Optional[Surroundings] = actor._quark_runner.around
         if around is None or isinstance(self, CallWork):
             return _NOTHING_AROUND
-        return around.of(Run("step", actor.type_name, actor.id, step.name, self._view.job.request))
+        return around.of(Run("step", actor.type_name, actor.id, step.name, self._level.job.request))
 
     def encoded(self, step: _quark.OpenStep, result: Any, results: Results) -> bytes:
         """Returns the result to store, and gives the step its undo."""
@@ -193,7 +194,7 @@ class Work:
         """Has the silo's event loop await what a `def` job has got."""
         if not inspect.isawaitable(result):
             return result
-        loop = getattr(self._view.actor.silo, "_loop", None)
+        loop = getattr(self._level.actor.silo, "_loop", None)
         if loop is None:
             getattr(result, "close", lambda: None)()
             raise Unstorable(f"{shortened(self._function)} returns an awaitable, which needs an event loop: use quark.Silo")
@@ -207,21 +208,21 @@ class TurnWork(Work):
 
     kind = "turn"
 
-    def __init__(self, view: View, function: Callable[..., Any], values: Sequence[Any], names: Mapping[str, Any], method: str) -> None:
-        super().__init__(view, function, values, names)
+    def __init__(self, level: Level, function: Callable[..., Any], values: Sequence[Any], names: Mapping[str, Any], method: str) -> None:
+        super().__init__(level, function, values, names)
         self._method = method
 
     async def run(self, step: _quark.OpenStep, results: Results) -> bytes:
-        async with Turn(self._view.actor, method=self._method):
-            turn = self._view.actor._quark_turn
+        async with Turn(self._level.actor, method=self._method):
+            turn = self._level.actor._quark_turn
             turn.store_step(step, b"")
             result = await super().run(step, results)
             turn.store_step(step, result)
         return result
 
     def run_blocking(self, step: _quark.OpenStep, results: Results, timeout: Optional[float]) -> bytes:
-        with Turn(self._view.actor, method=self._method):
-            turn = self._view.actor._quark_turn
+        with Turn(self._level.actor, method=self._method):
+            turn = self._level.actor._quark_turn
             turn.store_step(step, b"")
             result = super().run_blocking(step, results, timeout)
             turn.store_step(step, result)
@@ -233,8 +234,8 @@ class CallWork(Work):
 
     kind = "call"
 
-    def __init__(self, view: View, target: Target, values: Sequence[Any], names: Mapping[str, Any]) -> None:
-        super().__init__(view, target.caller.call, values, names)
+    def __init__(self, level: Level, target: Target, values: Sequence[Any], names: Mapping[str, Any]) -> None:
+        super().__init__(level, target.caller.call, values, names)
         self._target, self._payload = target, target.encode(values, names)
         if target.key is not None:
             raise InvalidArgumentError(f"idempotency_key={shortened(target.key)}: the call of a step has the step's id as its key")
@@ -256,7 +257,7 @@ class CallWork(Work):
 
     async def run(self, step: _quark.OpenStep, results: Results) -> bytes:
         call = functools.partial(self._call, step)
-        return self.encoded(step, await (call() if is_async(self._target.caller) else _on_thread(self._view, call)), results)
+        return self.encoded(step, await (call() if is_async(self._target.caller) else _on_thread(self._level, call)), results)
 
     def encoded(self, step: _quark.OpenStep, result: Any, results: Results) -> bytes:
         target, annotation = self._target, results.annotation
@@ -271,27 +272,27 @@ class ChildWork(CallWork):
 
     kind = "child"
 
-    def __init__(self, view: View, target: Target, values: Sequence[Any], names: Mapping[str, Any]) -> None:
-        super().__init__(view, target, values, names)
+    def __init__(self, level: Level, target: Target, values: Sequence[Any], names: Mapping[str, Any]) -> None:
+        super().__init__(level, target, values, names)
         self.child = letter_for(target, values, names)
 
 
-def work_of(view: View, function: Any, values: Tuple[Any, ...], names: Dict[str, Any]) -> Work:
+def work_of(level: Level, function: Any, values: Tuple[Any, ...], names: Dict[str, Any]) -> Work:
     """Finds out what kind of step a function is."""
     if type(function) is types.FunctionType and not function.__code__.co_flags & _YIELDS:
-        return Work(view, function, values, names)
+        return Work(level, function, values, names)
     while type(function) is functools.partial:
         function, values, names = function.func, (*function.args, *values), {**function.keywords, **names}
     target = target_of(function)
     if target is not None:
-        return (ChildWork if target.method and target.method.is_job else CallWork)(view, target, values, names)
+        return (ChildWork if target.method and target.method.is_job else CallWork)(level, target, values, names)
     if not callable(function):
         if inspect.iscoroutine(function):
             function.close()
         raise TypeError(f"function={shortened(function)}: must be a function or a method; do not call it")
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise TypeError(f"function={shortened(function)}: yields, but a step has one result; collect the items in a function of your own")
-    actor, kind = view.actor, type(view.actor)
+    actor, kind = level.actor, type(level.actor)
     if getattr(function, "__self__", None) is actor:
         name = getattr(function, "__name__", "")
         if getattr(actor, name, None) != function:  # A decorator may have renamed it.
@@ -300,8 +301,8 @@ def work_of(view: View, function: Any, values: Tuple[Any, ...], names: Dict[str,
         if method.is_job:
             raise ReentrantError(f"function={method.full_name!r}: is a job of this actor, which runs one at a time; enqueue it in a turn")
         if not method.is_interleaved:
-            return TurnWork(view, function, values, names, name)
-    return Work(view, function, values, names)
+            return TurnWork(level, function, values, names, name)
+    return Work(level, function, values, names)
 
 
 def _is_async(function: Any) -> bool:
@@ -310,7 +311,7 @@ def _is_async(function: Any) -> bool:
     return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
 
 
-async def _on_thread(view: View, call: Callable[[], Any]) -> Any:
+async def _on_thread(outer: Level, call: Callable[[], Any]) -> Any:
     """Runs a function on a thread of the job's class. It cannot be interrupted, so once it has begun, a cancellation only waits for it."""
     import asyncio
     from concurrent.futures import Future
@@ -327,7 +328,7 @@ async def _on_thread(view: View, call: Callable[[], Any]) -> Any:
             except BaseException as error:
                 result.set_exception(error)
 
-    view.job.on_thread(run)
+    outer.job.on_thread(run)
     waited: Awaitable[Any] = asyncio.wrap_future(result)
     try:
         return await asyncio.shield(waited)

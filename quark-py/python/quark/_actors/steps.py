@@ -134,7 +134,7 @@ class _Entry(Coroutine[Any, Any, _Result]):
         level.check_awaited(is_over=False)
         if self._annotation is EMPTY:
             self._annotation = self._declared()
-        self._results = results_of(type(level.view.actor), self._annotation)
+        self._results = results_of(type(level.actor), self._annotation)
         return level.steps.begin(self._plan, holds_thread, self._arguments() if level.steps.compares_arguments else b"")
 
     def _result(self, data: bytes) -> _Result:
@@ -227,7 +227,7 @@ class Step(_Entry[_Result]):
         self._check_is_new()
         if self._plan.has_undo:
             raise InvalidArgumentError(f"method={shortened(method)}: the step {self._plan.name!r} has an undo already")
-        self._work.undo = Undo(self._level.steps, self._level.view.actor, method, values, names)
+        self._work.undo = Undo(self._level.steps, self._level.actor, method, values, names)
         self._plan.has_undo = True
         return self
 
@@ -280,7 +280,7 @@ class Step(_Entry[_Result]):
                 return late if isinstance(late, bytes) else True
         except asyncio.CancelledError:
             # A step with an undo goes on, because only its outcome tells whether it has taken effect.
-            while self._plan.has_undo and not attempt.done() and not level.view.job.is_cancelled:
+            while self._plan.has_undo and not attempt.done() and not level.job.is_cancelled:
                 with contextlib.suppress(asyncio.CancelledError):
                     if not await self._ends_in_time(attempt, level):
                         break
@@ -290,14 +290,14 @@ class Step(_Entry[_Result]):
                 try:
                     await _end_of(attempt)
                 except asyncio.CancelledError:
-                    if level.view.job.is_cancelled and not attempt.done():
+                    if level.job.is_cancelled and not attempt.done():
                         raise
             report = None if attempt.cancelled() else attempt.result()
             if isinstance(report, bytes) or report and report[2]:
                 with contextlib.suppress(HandlerFailedError):
                     await step.next(bridge(), report)
             raise
-        if attempt.cancelled() and not (level.view.job.is_cancelled or self._level.is_within_finished):
+        if attempt.cancelled() and not (level.job.is_cancelled or self._level.is_within_finished):
             return self._failed(level, RuntimeError("the function has raised CancelledError, although its step was not cancelled"))
         return attempt.result()
 
@@ -312,7 +312,7 @@ class Step(_Entry[_Result]):
         return True
 
     def _level_of_attempt(self, step: _quark.OpenStep) -> Level:
-        level = Level(self._level.view, step.steps(), CurrentStep(*step.attempt), self._level)
+        level = Level(self._level.job, self._level.actor, step.steps(), CurrentStep(*step.attempt), self._level)
         level.takes_steps = not (self._plan.timeout or self._plan.has_undo or self._plan.limit)
         return level
 
@@ -334,7 +334,7 @@ class Step(_Entry[_Result]):
                 running_step.reset(token)
 
     def _failed(self, level: Level, raised: BaseException) -> _Report:
-        error, runner = sole_member(first_verdict(raised)), level.view.actor._quark_runner
+        error, runner = sole_member(first_verdict(raised)), level.actor._quark_runner
         message, data, is_refusal = failure(error)
         if is_refusal or isinstance(error, RetryLater):
             return message, data, is_refusal, None if is_refusal else getattr(error, "after"), None
@@ -342,9 +342,9 @@ class Step(_Entry[_Result]):
             return message, data, False, None, error.code
         if isinstance(error, Unstorable):
             message = requests.describe(TypeError(str(error)))
-        if not level.view.job.is_cancelled:
+        if not level.job.is_cancelled:
             name = level.step and level.step.name
-            logging.log_failure("quark.handler", runner.actor_type, raised, "the step %r of %r failed", name, level.view.job.request)
+            logging.log_failure("quark.handler", runner.actor_type, raised, "the step %r of %r failed", name, level.job.request)
         is_over = isinstance(error, Unstorable) or is_final(self._plan.retry or runner.retry_policy, error, runner.actor_type)
         return message, data, False, "never" if is_over else None, None
 
@@ -388,9 +388,8 @@ class Wait(_Entry[_Result]):
             return requests.describe(TypeError(str(error))), None, False, "never", None
 
     def _look(self, state: Optional[Tuple[int, bytes]]) -> Any:
-        view = self._level.view
-        seen: Any = _Seen(view.job, state)
-        running.set(View(seen, view.actor))
+        seen: Any = _Seen(self._level.job, state)
+        running.set(View(seen, self._level.actor))
         value = self._condition and self._condition()
         if not value and not seen.was_read:
             text = "the condition of %r at %s does not read self.state, so no change of that ends its wait; a copy from before stays as it was"
@@ -434,7 +433,7 @@ def step(name: str, function: Callable[..., Any], /, *values: Any, **names: Any)
     raises :class:`StepFailed` when that ends. In a ``def`` job, end the chain with :meth:`Step.blocking`.
     """
     level = current_level("quark.step")
-    return Step(level, _checked(name), work_of(level.view, function, values, names))
+    return Step(level, _checked(name), work_of(level, function, values, names))
 
 
 def sleep(name: str, seconds: Optional[Seconds] = None, *, until: Optional[datetime] = None) -> Wait[None]:

@@ -94,7 +94,7 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
     async def wrap_run(self, ctx: RunContext[AgentDepsT], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
         if not in_job():
             return await handler()
-        if asyncio.get_running_loop() is not getattr(current_level("QuarkDurability").view.actor.silo, "_loop", None):
+        if asyncio.get_running_loop() is not getattr(current_level("QuarkDurability").actor.silo, "_loop", None):
             # A suspension would not reach the tasks of another loop.
             raise UserError(f"the agent {self.name!r} runs in an event loop of its own; in a job, use `async def` and `await agent.run(…)`")
         # Each event for a handler is a step, so the results of parallel tools must come in one order in each run of the job.

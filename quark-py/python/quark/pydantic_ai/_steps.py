@@ -122,7 +122,7 @@ class _AsStep(_Bound):
 
     async def _step(self, name: str, params: Any, options: Options) -> Tuple[Any, bool]:
         """Returns the result as plain data, and whether the operation has run for it."""
-        actor = current_level("QuarkDurability").view.actor
+        actor = current_level("QuarkDurability").actor
         runner = actor._quark_runner
         failures, has_run = Failures(options.retry or runner.retry_policy, runner.actor_type), False
         call = ModelCall.of(actor, name, params.messages) if self._is_request else None
