@@ -110,8 +110,6 @@ pub mod membership;
 pub mod transport;
 
 mod actor_host;
-#[cfg(any(test, not(debug_assertions)))]
-mod allocator;
 mod boundary;
 mod call_completion;
 mod callbacks_and_finalizers;
@@ -120,3 +118,7 @@ mod pointer;
 mod process_exit;
 mod stop_and_free;
 mod turn_collections;
+
+#[cfg(not(debug_assertions))]
+#[global_allocator]
+static ALLOCATOR: quark_core::host::CachingAllocator = quark_core::host::CachingAllocator;

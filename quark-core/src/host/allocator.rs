@@ -1,4 +1,4 @@
-//! The allocator of the library: the system allocator with a per-thread cache of small free blocks.
+//! The allocator of the C library and the Python module: the system allocator with a per-thread cache of small free blocks.
 //!
 //! Calls are processed in batches that allocate hundreds of blocks of one size and then free them. glibc
 //! caches 7 blocks per size and thread; further allocations take several times as long. This cache raises the
@@ -9,11 +9,6 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::ptr;
 
-// Debug builds use the system allocator, so that tests find leaks and uses after free.
-#[cfg(not(debug_assertions))]
-#[global_allocator]
-static ALLOCATOR: CachingAllocator = CachingAllocator;
-
 /// The smallest size class, in bytes. The classes match glibc's, so rounding up to them wastes nothing.
 const SMALLEST_CLASS: usize = 24;
 /// The step between size classes, in bytes. Also the alignment of cached blocks.
@@ -23,8 +18,10 @@ const SIZE_CLASSES: usize = 8;
 /// Maximum number of cached blocks per size class and thread. All classes together hold at most 160 KiB.
 const MAX_FREE_BLOCKS: usize = 256;
 
-/// The system allocator with a per-thread cache of small free blocks.
-pub(crate) struct CachingAllocator;
+/// The system allocator with a per-thread cache of small free blocks. Not a stable interface.
+///
+/// Debug builds do without it, so that tests find leaks and uses after free.
+pub struct CachingAllocator;
 
 /// Header written into a free block.
 struct FreeBlock {
@@ -133,9 +130,12 @@ impl ThreadCache {
     }
 }
 
+// Inlined at each allocation, these functions would make a library a seventh larger.
+//
 // SAFETY: all memory comes from the system. Small blocks are allocated and freed with the layout of their
 // size class, which fits every layout of the class. Cached blocks are unused until they are handed out.
 unsafe impl GlobalAlloc for CachingAllocator {
+    #[inline(never)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let cached = size_class(layout).map(|size| (size, CACHE.with(|cache| cache.free_lists[size].pop())));
         // SAFETY: required of the caller; the layout of a size class is never empty.
@@ -148,6 +148,7 @@ unsafe impl GlobalAlloc for CachingAllocator {
         }
     }
 
+    #[inline(never)]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         let Some(size) = size_class(layout) else {
             // SAFETY: required of the caller.
@@ -163,6 +164,7 @@ unsafe impl GlobalAlloc for CachingAllocator {
         });
     }
 
+    #[inline(never)]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         // SAFETY: required of the caller. Cached blocks hold old data and must be cleared.
         unsafe {
@@ -177,6 +179,7 @@ unsafe impl GlobalAlloc for CachingAllocator {
         }
     }
 
+    #[inline(never)]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
         // SAFETY: required of the caller, including a new size that is valid for the alignment.
         unsafe {
