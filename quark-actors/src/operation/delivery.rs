@@ -279,7 +279,12 @@ impl Delivery {
             self.rehearsal().inspect(|(rehearsal, course)| rehearsal.begin_run(*course));
         }
         self.report(if self.is_outdated() { Event::Cancelled } else { Event::Begun });
-        self.read(|run| *run.state() == State::Running)
+        let may_begin = self.read(|run| *run.state() == State::Running);
+        if !may_begin {
+            // A job that was cancelled in this very moment would wait for the end of its method.
+            self.report(Event::Abandoned);
+        }
+        may_begin
     }
 
     // ---- The turn of a message -----------------------------------------------------------------------------------
