@@ -313,6 +313,37 @@ async def test_a_deletion_whose_answer_is_lost_ends_the_turns_of_older_methods(q
         assert await user.texts() == ["new"] and isinstance(ended, quark.QuarkError)
 
 
+class Starter(quark.Actor[None]):
+    @quark.job
+    async def run(self, text: str) -> None:
+        runs.append(text)
+
+    @quark.job(timeout=3600)
+    async def hurry(self, text: str) -> None:
+        runs.append(text)
+
+
+@pytest.mark.parametrize("method", ["run", "hurry"])
+async def test_a_job_whose_start_has_lost_its_answer_runs_once_and_loses_none_of_its_timeout(
+    quark_cluster: Cluster, redis_url: str, cluster_name: str, method: str
+) -> None:
+    relay = Relay(redis_url)
+    async with relay.running() as url, quark_cluster.silo("a", actors=[Starter], storage=url, cluster=cluster_name) as silo:
+        await silo.actor(Starter, "other").run("other")
+        relay.trigger = b"in the commit"
+        starting = asyncio.ensure_future(quark.start(getattr(silo.actor(Starter, "ann"), method), "in the commit"))
+        await until("its answer is lost", lambda: relay.loses_answers)
+        await time_for_a_mistake()
+        lost_at = datetime.now(timezone.utc)
+        await time_for_a_mistake()
+        relay.loses_answers = False
+        job = await starting
+        await job.result()
+        info = await job.info()
+        assert (runs, info.attempts) == (["other", "in the commit"], 0)
+        assert method == "run" or info.began > lost_at
+
+
 # ---- Two clusters on one file ----
 
 FIRST_PROCESS = """

@@ -256,6 +256,7 @@ async fn take_in<H: Host>(directory: Arc<Directory<Hosted<H>>>, mut request: Req
             context.link()?,
             context.operations(),
             |body| context.queue_for(body),
+            |to, job| dispatcher.offer(&to.actor_id, job),
             |name| _ = hosted.key_reader().take(request.actor_id(), name),
             |to, wakeup| match wakeup {
                 Wakeup::OnlyJob(_) => dispatcher.wake(to.actor_id, wakeup),

@@ -171,6 +171,15 @@ impl QueuedMessage {
             .collect()
     }
 
+    /// Returns the changes that add a new job with its claim. Behind other jobs it is as if it had never had one.
+    pub(crate) fn appended_with_claim(&self) -> [RowChange; 2] {
+        let (to, message) = (self.actor.clone(), self.stored.clone());
+        [
+            RowChange::Append { to, queue: Queue::JOBS, message },
+            RowChange::UpdateIfBehind { queue: Queue::JOBS, id: self.id(), progress: Progress::default() },
+        ]
+    }
+
     /// Returns the rows that store an ending. `remark` follows the error of a message that is set aside.
     pub(crate) fn ended(&self, ending: &Ending, history: &History, remark: &str) -> Rows {
         self.rows(match ending {

@@ -13,6 +13,7 @@ use super::attendant::Attendant;
 use super::failed_jobs;
 use super::holders::{self, Fate};
 use super::journal_store::{JournalStore, STORE_PAUSES};
+use super::new_job::NewJob;
 use super::suspects::{LATE, Suspects};
 use super::waiters::Waiters;
 use super::wakeup::Receivers;
@@ -43,13 +44,14 @@ pub(super) struct Courier<'a> {
 }
 
 /// How work has come to its round.
-#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Arrival {
     InTime,
     /// It may have been running in a crash.
     Late,
     /// It is a job that this silo has just stored, and has not read.
     JustStored,
+    /// It is a job that is to be stored with its claim.
+    New(NewJob),
 }
 
 impl Arrival {
@@ -57,6 +59,15 @@ impl Arrival {
     pub(super) fn of(message: &QueuedMessage, woken: Option<SystemTime>) -> Self {
         let is_late = woken.is_some_and(|woken| message.sent().max(message.due()) + LATE <= woken);
         if is_late { Self::Late } else { Self::InTime }
+    }
+
+    pub(super) fn is_late(&self) -> bool {
+        matches!(self, Self::Late)
+    }
+
+    /// Returns true if its claim shows that a job is the only one of its actor, and has no events.
+    pub(super) fn is_fresh(&self) -> bool {
+        matches!(self, Self::JustStored | Self::New(_))
     }
 }
 
@@ -88,15 +99,16 @@ impl Courier<'_> {
             && self.caller.owns(&self.actor.actor_type, &self.actor.actor_id).unwrap_or(false)
     }
 
-    /// Begins the run of the first message of a queue. Returns `None` while another silo holds it.
+    /// Begins the run of the first message of a queue. Returns `None` while another silo holds it, and for a new job that
+    /// has not got its claim.
     pub(super) async fn begin(
         &self,
         mut message: QueuedMessage,
-        arrival: Arrival,
+        arrival: &Arrival,
         journal: Option<Arc<Journal>>,
     ) -> Result<Option<Begun>> {
         let (kind, id) = (message.kind(), &self.actor.actor_id);
-        let (is_job, is_late) = (kind == OperationKind::Job, arrival == Arrival::Late);
+        let (is_job, is_late) = (kind == OperationKind::Job, arrival.is_late());
         let fate = match &message.history().claim {
             Some(holder) => {
                 Box::pin(holders::fate(self.caller, holder, &self.actor, is_job, self.link.has_strangers()))
@@ -115,12 +127,18 @@ impl Courier<'_> {
         if *run.state() == State::Claiming {
             permit = host::silo_data::<Suspects>(self.caller).admit(run.history().crashes, is_job).await?;
             let (mut rows, claimed) = message.claimed(run.history());
-            if arrival == Arrival::JustStored {
-                // This spares it the look into its inbox.
-                let is_wanted = Condition::KeyIsFree { name: cancel_key(message.id()), now: cx.now };
-                rows.append(Rows::new(vec![is_wanted], Vec::new()));
-            }
-            let mut is_claimed = !self.reading.is_outdated() && self.commit(rows).await?;
+            let mut is_claimed = match arrival {
+                _ if self.reading.is_outdated() => false,
+                Arrival::New(job) if Box::pin(job.store(self.link, &claimed)).await? => true,
+                Arrival::New(_) => return Ok(None),
+                Arrival::JustStored => {
+                    // This spares it the look into its inbox.
+                    let is_wanted = Condition::KeyIsFree { name: cancel_key(message.id()), now: cx.now };
+                    rows.append(Rows::new(vec![is_wanted], Vec::new()));
+                    self.commit(rows).await?
+                }
+                Arrival::InTime | Arrival::Late => self.commit(rows).await?,
+            };
             if is_claimed && is_job && message.history().claim.is_some() && !message.history().has_journal {
                 is_claimed = !Box::pin(self.restore_journal(&claimed)).await?;
             }
@@ -131,7 +149,7 @@ impl Courier<'_> {
         if let Some(store) = JournalStore::of(&delivery) {
             self.active.set_job(id, delivery.clone());
             self.active.after_cancellation(id).await;
-            let may_have_events = arrival != Arrival::JustStored || self.active.has_events(id);
+            let may_have_events = !arrival.is_fresh() || self.active.has_events(id);
             if !matches!(delivery.read(|run| run.state().clone()), State::Over(_))
                 && let Err(error) = Box::pin(store.prepare(may_have_events)).await
             {

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Once, Weak};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use prost::Message as _;
 use quark_core::metrics::{JobCause, JobTrouble};
 use quark_core::{Delivered, Request, Result, Text, host};
@@ -13,6 +14,7 @@ use super::active_rounds::ActiveRounds;
 use super::courier::Courier;
 use super::growth::{Growth, PATIENCE};
 use super::holders::{Answer, Question};
+use super::new_job::NewJob;
 use super::round::Round;
 use super::rounds::{Kind, Next, Rounds, Source};
 use super::waiters::Waiters;
@@ -129,43 +131,64 @@ impl Dispatcher {
                 return rounds.next_due().into_iter().for_each(|due| self.alarm.set(due));
             };
             drop(rounds);
-            let (this, reading, work) = (self.clone(), self.active.add(kind, &id), self.work());
-            self.context.spawn(async move {
-                let (context, mailboxes, mut work) = (&this.context, this.mailboxes.upgrade(), work);
-                let room = Once::new();
-                let make_room = || room.call_once(|| this.rounds(kind).make_room());
-                let (Some(caller), Ok(link), Some(mailboxes)) =
-                    (context.caller(), context.link(), mailboxes.as_deref())
-                else {
-                    make_room();
-                    return this.end_round(kind, id, Next::Nothing);
-                };
-                let (active, alarm, actor) = (&this.active, &this.alarm, context.key(&id));
-                let courier = Courier {
-                    context,
-                    caller,
-                    link,
-                    mailboxes,
-                    active,
-                    waiters: &this.waiters,
-                    alarm,
-                    actor,
-                    reading,
-                };
-                let step_aside = || {
-                    make_room();
-                    this.begin_rounds(kind);
-                };
-                let round = Round {
-                    courier,
-                    newest_read: &this.newest_read,
-                    places: &this.places,
-                    make_room: &step_aside,
-                };
-                let next = round.run(kind, source, woken, &mut work).await;
+            self.context.spawn(self.round(kind, id, source, woken));
+        }
+    }
+
+    /// Has a new job stored with its claim, if its round comes that far without any wait.
+    pub(crate) fn offer(self: &Arc<Self>, id: &Text, job: &NewJob) {
+        if !self.places.are_all_taken() && self.rounds(Kind::Jobs).begin_at_once(id) {
+            let mut round = Box::pin(self.round(Kind::Jobs, id.clone(), Source::New(job.clone()), None));
+            if round.as_mut().now_or_never().is_none() {
+                self.context.spawn(round);
+            }
+        }
+    }
+
+    /// Returns the task of a round that has begun.
+    fn round(
+        self: &Arc<Self>,
+        kind: Kind,
+        id: Text,
+        source: Source,
+        woken: Option<Instant>,
+    ) -> impl Future<Output = ()> + Send + use<> {
+        let (this, reading, work) = (self.clone(), self.active.add(kind, &id), self.work());
+        async move {
+            let (context, mailboxes, mut work) = (&this.context, this.mailboxes.upgrade(), work);
+            let room = Once::new();
+            let make_room = || room.call_once(|| this.rounds(kind).make_room());
+            let (Some(caller), Ok(link), Some(mailboxes)) =
+                (context.caller(), context.link(), mailboxes.as_deref())
+            else {
                 make_room();
-                this.end_round(kind, id, next);
-            });
+                return this.end_round(kind, id, Next::Nothing);
+            };
+            let (active, alarm, actor) = (&this.active, &this.alarm, context.key(&id));
+            let courier = Courier {
+                context,
+                caller,
+                link,
+                mailboxes,
+                active,
+                waiters: &this.waiters,
+                alarm,
+                actor,
+                reading,
+            };
+            let step_aside = || {
+                make_room();
+                this.begin_rounds(kind);
+            };
+            let round = Round {
+                courier,
+                newest_read: &this.newest_read,
+                places: &this.places,
+                make_room: &step_aside,
+            };
+            let next = round.run(kind, source, woken, &mut work).await;
+            make_room();
+            this.end_round(kind, id, next);
         }
     }
 

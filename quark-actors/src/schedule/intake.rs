@@ -12,6 +12,7 @@ use quark_core::{Caller, Delivered, Error, ErrorKind, Request, Result};
 
 use super::job_client::too_old;
 use super::journals::knows_no_steps;
+use super::new_job::NewJob;
 use super::wakeup::{Wakeup, is_unknown};
 use crate::letter::{Body, OutgoingMessage};
 use crate::operation::job::JobId;
@@ -112,12 +113,14 @@ pub(crate) fn check_has_results(caller: &Caller, actor_type: &str) -> Result<()>
     if is_old { Err(too_old(actor_type)) } else { Ok(()) }
 }
 
-/// Handles [`ENQUEUE`] and [`START`], and returns the reply. `queue_for` checks the message, and chooses its queue. `uses_key` gets the name of its key once that may be stored.
+/// Handles [`ENQUEUE`] and [`START`], and returns the reply. `queue_for` checks the message, and chooses its queue. `offer` may begin
+/// to store a job. `uses_key` gets the name of its key once that may be stored.
 pub(crate) async fn take_in(
     request: &Request,
     link: &StoreLink,
     options: &OperationOptions,
     queue_for: impl FnOnce(&Body) -> Result<Queue>,
+    offer: impl FnOnce(&ActorKey, &NewJob),
     uses_key: impl FnOnce(&str),
     wake: impl FnOnce(ActorKey, Wakeup),
 ) -> Result<Bytes> {
@@ -150,13 +153,24 @@ pub(crate) async fn take_in(
         time_left: request.time_left(),
         may_take: Duration::ZERO,
     };
-    let attempt = KeyedAttempt::new(key, &usage, link.now().await?);
-    let mut rows = Rows::default();
+    let now = link.now().await?;
+    let (attempt, mut rows) = (KeyedAttempt::new(key, &usage, now), Rows::default());
     let id = rows.enqueue(&letter, Queue::OUTSIDE, queue.clone())?;
     let mut reply = Ok(if body.is_tracked { id.to_string().into() } else { Bytes::new() });
-    rows.append(attempt.remember(&reply));
-    let job = rows.appended(|queue| *queue == Queue::JOBS);
-    let decision = link.decide_rows(to.clone(), rows).await;
+    let (job, key) = (rows.appended(|queue| *queue == Queue::JOBS), attempt.remember(&reply));
+    let job = job.map(|job| StoredMessage { sent: now.shown, ..job });
+    let by_round = match job.clone().filter(|_| !options.job_timeouts.contains_key(body.method.as_str())) {
+        Some(job) => NewJob::through(|job| offer(&to, job), job, key.clone()).await,
+        None => None,
+    };
+    let has_round = by_round.is_some();
+    let decision = match by_round {
+        Some(decision) => decision,
+        None => {
+            rows.append(key);
+            link.decide_rows(to.clone(), rows).await
+        }
+    };
     if !attempt.key().is_made() {
         uses_key(attempt.name());
     }
@@ -170,6 +184,7 @@ pub(crate) async fn take_in(
         link.commit_rows(to.clone(), again).await?;
     }
     match job.filter(|_| outcome == Outcome::StoredAtFront) {
+        Some(_) if has_round => {}
         Some(job) => wake(to, Wakeup::OnlyJob(StoredMessage { sent, ..job })),
         None => wake(to, Wakeup::of(&queue)),
     }

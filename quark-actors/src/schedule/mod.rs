@@ -29,6 +29,7 @@ pub(crate) mod job_requests;
 mod journal_store;
 mod journals;
 pub(crate) mod limits;
+mod new_job;
 mod notice;
 mod reminder_calls;
 mod reminder_jobs;

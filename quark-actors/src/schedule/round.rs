@@ -200,9 +200,8 @@ impl Round<'_> {
             let message = QueuedMessage::new(courier.actor.clone(), queue.clone(), message);
             let arrival = Arrival::of(&message, woken.take());
             // After a crash, each message is stored before the next runs, so that one which ends its silo soon is the first.
-            may_overlap &= arrival != Arrival::Late
-                && message.history().claim.is_none()
-                && message.history().crashes == 0;
+            may_overlap &=
+                !arrival.is_late() && message.history().claim.is_none() && message.history().crashes == 0;
             let is_job = courier.context.operations().is_job(message.method());
             let overlaps = may_overlap && message.is_fresh() && !is_job;
             let mut progress =
@@ -211,7 +210,7 @@ impl Round<'_> {
                 progress = match courier.reading.is_outdated() || !courier.is_here() {
                     true => Progress::Changed,
                     false if is_job => self.move_to_jobs(&message).await,
-                    false => match courier.begin(message, arrival, None).await {
+                    false => match courier.begin(message, &arrival, None).await {
                         Ok(Some(begun)) => {
                             let goes_on = overlaps && begun.has_succeeded().await;
                             under_way.push(begun);
@@ -280,12 +279,15 @@ impl Round<'_> {
 
     async fn run_job(&self, source: Source, work: &mut WorkGuard) -> Result<Next> {
         let Courier { link, actor, .. } = &self.courier;
-        // The claim finds out whether it is still as it was stored.
-        if let Source::Wakeups(jobs) = &source
-            && let [job] = &jobs[..]
-        {
+        let known = match &source {
+            Source::New(job) => Some((job.message(), Arrival::New(job.clone()))),
+            // The claim finds out whether it is still as it was stored.
+            Source::Wakeups(jobs) if jobs.len() == 1 => Some((&jobs[0], Arrival::JustStored)),
+            _ => None,
+        };
+        if let Some((job, arrival)) = known {
             let job = QueuedMessage::new(actor.clone(), Queue::JOBS, job.clone());
-            return self.run_due_job(job, Arrival::JustStored, work).await;
+            return self.run_due_job(job, &arrival, work).await;
         }
         let job = journals::first_job(link, actor).await?;
         if let Source::Journal(id) = source
@@ -303,18 +305,17 @@ impl Round<'_> {
         if due > now && !(job.follows_journal() && inbox::has_event_for(&self.courier, &job).await?) {
             return Ok(self.at(due, now));
         }
-        self.run_due_job(job, Arrival::InTime, work).await
+        self.run_due_job(job, &Arrival::InTime, work).await
     }
 
-    async fn run_due_job(&self, job: QueuedMessage, arrival: Arrival, work: &mut WorkGuard) -> Result<Next> {
+    async fn run_due_job(&self, job: QueuedMessage, arrival: &Arrival, work: &mut WorkGuard) -> Result<Next> {
         let Courier { caller, actor, alarm, waiters, .. } = &self.courier;
         if job.history().claim.is_none() {
             self.outwait_last_owner(work).await;
         }
         let journal = Journal::new(self.places.clone(), job.history().has_journal).await;
         // After those waits, because the job may have been cancelled, and only its claim shows that.
-        let _witness =
-            (arrival == Arrival::JustStored).then(|| waiters.add_witness((actor.actor_id.clone(), job.id())));
+        let _witness = arrival.is_fresh().then(|| waiters.add_witness((actor.actor_id.clone(), job.id())));
         let next = self.run_with_place(job, arrival, journal.clone(), work).await;
         // A job without a journal leaves the event that has cancelled it.
         if journal.verdict().is_some() {
@@ -327,7 +328,7 @@ impl Round<'_> {
     async fn run_with_place(
         &self,
         job: QueuedMessage,
-        arrival: Arrival,
+        arrival: &Arrival,
         journal: Arc<Journal>,
         work: &mut WorkGuard,
     ) -> Result<Next> {
@@ -336,7 +337,7 @@ impl Round<'_> {
             return Ok(Next::Again);
         }
         let id = job.id();
-        // Its holder sends a wake-up when it lets go, and the scanner repeats that.
+        // Its holder sends a wake-up when it lets go, or its sender when it is stored. The scanner repeats that.
         let Some(mut begun) = self.courier.begin(job, arrival, Some(journal.clone())).await? else {
             return Ok(Next::Nothing);
         };
@@ -350,10 +351,6 @@ impl Round<'_> {
         }
         let progress = self.progress(&ending, &Queue::JOBS);
         // All jobs behind one that was alone have come with wake-ups.
-        Ok(self.after(if arrival == Arrival::JustStored {
-            progress
-        } else {
-            progress.max(Progress::Changed)
-        }))
+        Ok(self.after(if arrival.is_fresh() { progress } else { progress.max(Progress::Changed) }))
     }
 }

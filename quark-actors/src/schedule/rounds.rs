@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use quark_core::Text;
 use tokio::time::Instant;
 
+use super::new_job::NewJob;
 use crate::storage::queues::{MessageId, StoredMessage};
 
 /// Beyond this many actors, wake-ups are dropped. The scanner of their partition repeats them.
@@ -21,13 +22,14 @@ pub(super) enum Kind {
 }
 
 /// Where a round finds its messages.
-#[derive(Debug, PartialEq, Eq)]
 pub(super) enum Source {
     Store,
     /// They have come with wake-ups, and each is the first of its queue.
     Wakeups(Vec<StoredMessage>),
     /// The store, in which the journal of this job is due.
     Journal(MessageId),
+    /// Only for a round that [begins at once](Rounds::begin_at_once).
+    New(NewJob),
 }
 
 impl Source {
@@ -132,6 +134,16 @@ impl Rounds {
         Some((id, source, woken))
     }
 
+    /// Begins a round without a wake-up. Returns false if the actor has one already, or would have to wait for room.
+    pub(super) fn begin_at_once(&mut self, id: &Text) -> bool {
+        let may_begin = self.ready.len() < self.free && !self.actors.contains_key(id);
+        if may_begin {
+            self.free -= 1;
+            self.actors.insert(id.clone(), Stage::Running(None));
+        }
+        may_begin
+    }
+
     /// Lets one more round begin, because one has ended or only waits.
     pub(super) fn make_room(&mut self) {
         (self.free, self.full_since) = (self.free + 1, None);
@@ -192,6 +204,17 @@ mod tests {
     }
 
     #[test]
+    fn a_round_that_begins_at_once_passes_no_other_and_misses_no_wake_up() {
+        let (mut rounds, now) = (Rounds::new(2), Instant::now());
+        assert!(rounds.begin_at_once(&"a".into()) && !rounds.begin_at_once(&"a".into()));
+        ["a", "b"].into_iter().for_each(|id| rounds.wake(id.into(), Source::Store, now));
+        assert!(!rounds.begin_at_once(&"c".into()));
+        rounds.make_room();
+        rounds.ended("a".into(), Next::Nothing);
+        assert_eq!([(); 2].map(|()| rounds.begin(now).unwrap().0), ["b", "a"]);
+    }
+
+    #[test]
     fn a_due_journal_is_not_forgotten_while_its_actor_runs_or_waits_for_room() {
         let (mut rounds, now, due) = (Rounds::new(1), Instant::now(), || Source::Journal(MessageId(7)));
         rounds.wake("a".into(), Source::Store, now);
@@ -200,7 +223,7 @@ mod tests {
         rounds.ended("a".into(), Next::Again);
         for _ in ["b", "a"] {
             rounds.make_room();
-            assert_eq!(rounds.begin(now).unwrap().1, due());
+            assert!(matches!(rounds.begin(now).unwrap().1, Source::Journal(MessageId(7))));
         }
     }
 }

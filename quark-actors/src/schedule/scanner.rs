@@ -289,9 +289,8 @@ impl Handler for ScannerHandler {
                 runtime.spawn(async move {
                     let (link, options) = (&shared.link, OperationOptions::default());
                     let wake = |to, wakeup: Wakeup| wakeup.send(&caller, to, shared.alarm.work());
-                    match intake::take_in(&request, link, &options, |_| Ok(Queue::OUTSIDE), |_| (), wake)
-                        .await
-                    {
+                    let outside = |_: &_| Ok(Queue::OUTSIDE);
+                    match intake::take_in(&request, link, &options, outside, |_, _| (), |_| (), wake).await {
                         Ok(reply) => drop(request.reply(reply)),
                         Err(error) => request.refuse(error),
                     }

@@ -182,6 +182,15 @@ pub enum RowChange {
         /// Its new progress.
         progress: Progress,
     },
+    /// The same for the only message that this commit has appended, unless the outcome is [`Outcome::StoredAtFront`].
+    UpdateIfBehind {
+        /// The queue, which is one of this actor.
+        queue: Queue,
+        /// The message.
+        id: MessageId,
+        /// Its progress behind other messages.
+        progress: Progress,
+    },
     /// Removes a message from any place in a queue, if it is there.
     Remove {
         /// The queue.

@@ -14,7 +14,7 @@ use crate::messages::poll;
 use crate::support::eventually;
 use crate::{kept_collections, kept_messages, refusal, store};
 
-const NEWEST: &str = "format-8.postgres.sql";
+const NEWEST: &str = "format-9.postgres.sql";
 const HAND_IN: &str = "SELECT quark.start('Cart', 'ann', 'add', '[7]', 'a key', 'intake')";
 
 fn store_of_records(server: &Postgres) -> std::sync::Arc<dyn Store> {
@@ -76,13 +76,18 @@ async fn a_database_of_format_7_is_read_as_it_is_and_updated_by_its_first_writer
 }
 
 #[tokio::test]
-async fn silos_of_formats_3_to_7_find_their_number_and_all_their_definitions_in_a_new_database() {
+async fn a_database_of_format_8_is_read_as_it_is_and_updated_by_its_first_writer() {
+    goes_on("format-8.postgres.sql", false).await;
+}
+
+#[tokio::test]
+async fn silos_of_formats_3_to_8_find_their_number_and_all_their_definitions_in_a_new_database() {
     let server = Postgres::start("").unwrap();
     server.sql(&postgres_schema()).unwrap();
     let formats = "SELECT part, format FROM quark.format WHERE part IN ('membership', 'store') ORDER BY part";
     assert_eq!(server.sql(formats).unwrap(), "membership|1\nstore|3");
     let new = definitions(&server.dump().unwrap()).join("\n");
-    for dump in (3..=7).map(|format| format!("format-{format}.postgres.sql")) {
+    for dump in (3..=8).map(|format| format!("format-{format}.postgres.sql")) {
         // Through the same server, because versions differ in how they print a view.
         server.sql("DROP SCHEMA quark CASCADE").unwrap();
         server.sql(&std::fs::read_to_string(testdata(&dump)).unwrap()).unwrap();
@@ -103,14 +108,14 @@ async fn a_later_format_is_used_unless_it_needs_a_later_release() {
     let set = |part, format| {
         server.sql(&format!("UPDATE quark.format SET format = {format} WHERE part = '{part}'"))
     };
-    server.sql("CREATE FUNCTION quark.store_format_9() RETURNS void LANGUAGE sql AS ''").unwrap();
-    set("store", 8).unwrap();
+    server.sql("CREATE FUNCTION quark.store_format_10() RETURNS void LANGUAGE sql AS ''").unwrap();
+    set("store", 9).unwrap();
     let before = server.dump().unwrap();
     server.sql(&postgres_schema()).unwrap();
     assert_eq!(server.dump().unwrap(), before);
     formats::write_records(&*store_of_records(&server)).await;
-    set("store", 9).unwrap();
-    assert!(refusal(&*store_of_records(&server)).await.contains("the format 9 of a later release"));
+    set("store", 10).unwrap();
+    assert!(refusal(&*store_of_records(&server)).await.contains("the format 10 of a later release"));
 }
 
 #[tokio::test]
@@ -120,6 +125,7 @@ async fn an_update_needs_the_owner_and_changes_no_row_that_replication_would_cop
     is_updated_by_its_owner("format-5.postgres.sql").await;
     is_updated_by_its_owner("format-6.postgres.sql").await;
     is_updated_by_its_owner("format-7.postgres.sql").await;
+    is_updated_by_its_owner("format-8.postgres.sql").await;
 }
 
 async fn is_updated_by_its_owner(dump: &str) {
@@ -152,7 +158,7 @@ async fn a_command_creates_a_store_but_updates_none() {
     server.sql(&std::fs::read_to_string(testdata("format-3.postgres.sql")).unwrap()).unwrap();
     let before = server.dump().unwrap();
     assert!(!command().list(None, None, 10).await.unwrap().is_empty());
-    assert!(refusal(&*command()).await.contains("has the format 3, and this command writes 8"));
+    assert!(refusal(&*command()).await.contains("has the format 3, and this command writes 9"));
     let error = crate::commit(&*command(), vec![crate::postgres::someone()]).await.remove(0).unwrap_err();
     assert!(error.message().contains("commands update no schema"), "{error}");
     assert_eq!(server.dump().unwrap(), before);

@@ -132,8 +132,8 @@ async fn a_server_in_trouble_is_named_and_loses_nothing() {
             "ALTER ROLE ann VALID UNTIL 'infinity'",
         ),
         (
-            "UPDATE quark.format SET format = 9 WHERE part = 'store'",
-            "the format 9 of a later release",
+            "UPDATE quark.format SET format = 10 WHERE part = 'store'",
+            "the format 10 of a later release",
             "UPDATE quark.format SET format = 3 WHERE part = 'store'",
         ),
         (

@@ -178,7 +178,8 @@ async fn a_running_vacuum_is_not_taken_for_what_holds_vacuum_back() {
 /// Returns the blocks that the statements with this text have touched since the last call.
 pub(crate) fn blocks(server: &Postgres, text: &str) -> u64 {
     let sum = format!(
-        "SELECT sum(shared_blks_hit + shared_blks_read) FROM pg_stat_statements WHERE query LIKE 'SELECT answer%{text}%'"
+        "SELECT sum(shared_blks_hit + shared_blks_read) FROM pg_stat_statements
+        WHERE query ~ '^SELECT (answer|quark.commit_)' AND query LIKE '%{text}%'"
     );
     let blocks = server.sql(&sum).unwrap().parse().unwrap();
     server.sql("SELECT pg_stat_statements_reset()").unwrap();

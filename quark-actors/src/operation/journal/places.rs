@@ -56,10 +56,14 @@ impl Places {
         self.usage.waiting.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn are_all_taken(&self) -> bool {
+        self.free.available_permits() == 0
+    }
+
     /// While all are taken, returns the time at which the last one was.
     pub(crate) fn full_since(&self) -> Option<Instant> {
         let last_taken = *self.usage.last_taken.lock().expect("no panic while locked");
-        last_taken.filter(|_| self.free.available_permits() == 0)
+        last_taken.filter(|_| self.are_all_taken())
     }
 
     pub(super) fn alarm(&self) -> &Arc<Alarm> {

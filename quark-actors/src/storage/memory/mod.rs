@@ -75,7 +75,11 @@ impl Tables {
                 RowChange::Append { to, queue, message } => {
                     is_behind |= !self.queues.append(&to, &queue, message);
                 }
-                RowChange::Update { queue, id, progress } => self.queues.update(actor, &queue, id, progress),
+                RowChange::UpdateIfBehind { .. } if !is_behind => {}
+                RowChange::Update { queue, id, progress }
+                | RowChange::UpdateIfBehind { queue, id, progress } => {
+                    self.queues.update(actor, &queue, id, progress);
+                }
                 RowChange::Remove { queue, id } => self.queues.remove(actor, &queue, id),
                 RowChange::Clear { queue, sender } => self.queues.clear(actor, &queue, sender.as_ref()),
                 RowChange::Key(key) => self.queues.set_key(actor, key),

@@ -1,4 +1,4 @@
-//! Turns commits into the arguments of `quark.commit_8`, and its verdicts into outcomes. `formats/4_commit.sql` declares the types
+//! Turns commits into the arguments of `quark.commit_9`, and its verdicts into outcomes. `formats/4_commit.sql` declares the types
 //! whose fields are listed here. No I/O.
 
 use std::collections::{BTreeMap, HashSet};
@@ -7,14 +7,13 @@ use quark_core::Result;
 use quark_core::postgres::{Parameter, PostgresError, Records, Row};
 
 use super::entries::Entries;
-use super::rows::{field, reminder_body, text};
+use super::rows::{field, reminder_body};
 use crate::storage::commit::{Commit, Condition, Head, Outcome, RowChange, StateChange, expired};
 use crate::storage::items::{Generation, ItemWrite};
 use crate::storage::queues::{Queue, StoredKey};
 use crate::storage::{ActorKey, ReminderChange, Tag, to_millis};
 
-pub(super) const COMMIT: &str =
-    "SELECT * FROM quark.commit_8($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13)";
+pub(super) const COMMIT: &str = "quark.commit_9($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)";
 
 /// What of an actor a commit compares or changes.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -57,6 +56,7 @@ fn queue_of<'a>(commit: &'a Commit, row: &'a RowChange) -> Option<(&'a ActorKey,
     match row {
         RowChange::Append { to, queue, .. } => Some((to, queue)),
         RowChange::Update { queue, .. }
+        | RowChange::UpdateIfBehind { queue, .. }
         | RowChange::Remove { queue, .. }
         | RowChange::Clear { queue, .. } => Some((&commit.actor, queue)),
         _ => None,
@@ -96,6 +96,21 @@ struct Locked<'a> {
     generation: Option<&'a Generation>,
 }
 
+/// What a batch does to one queue.
+#[derive(Default)]
+struct QueueChanges<'a> {
+    rows: Vec<&'a RowChange>,
+    /// The places of the commits that append.
+    senders: Vec<usize>,
+}
+
+impl<'a> QueueChanges<'a> {
+    fn add(&mut self, commit: usize, row: &'a RowChange) {
+        self.rows.push(row);
+        self.senders.extend(matches!(row, RowChange::Append { .. }).then_some(commit));
+    }
+}
+
 /// Commits for one call.
 #[derive(Default)]
 pub(super) struct Batch<'a> {
@@ -107,6 +122,8 @@ pub(super) struct Batch<'a> {
     reminders: Records,
     items: Records,
     queues: Records,
+    /// The updates that apply if their queue is behind.
+    if_behind: Records,
     entries: Entries,
     /// The number of leading conditions that are not [implied](is_implied).
     to_look_up: i32,
@@ -128,7 +145,7 @@ impl<'a> Batch<'a> {
         let mut batch = Self { commits, entries, ..Self::default() };
         // Sorted, because the server locks actors and queues in their order.
         let mut actors = BTreeMap::<&ActorKey, Locked<'_>>::new();
-        let mut queues = BTreeMap::<_, (Records, Vec<usize>)>::new();
+        let mut queues = BTreeMap::<_, QueueChanges<'_>>::new();
         // A statement can set a row only once, so the last key of each name counts. The new ones come first.
         let mut keys = BTreeMap::new();
         let mut implied = Vec::new();
@@ -159,9 +176,7 @@ impl<'a> Batch<'a> {
                     _ => {}
                 }
                 if let Some(queue) = queue_of(commit, row) {
-                    let (changes, senders) = queues.entry(queue).or_default();
-                    add_message_change(changes, row);
-                    senders.extend(matches!(row, RowChange::Append { .. }).then_some(at));
+                    queues.entry(queue).or_default().add(at, row);
                 }
             }
         }
@@ -170,15 +185,12 @@ impl<'a> Batch<'a> {
         actors.into_iter().for_each(|(actor, locked)| batch.add_actor(actor, &locked));
         batch.new_keys = keys.keys().filter(|(is_old, ..)| !is_old).count() as i32;
         keys.into_iter().for_each(|((_, actor, _), key)| batch.add_key(actor, key));
-        for ((actor, queue), (changes, senders)) in queues {
-            batch.senders_of_queue.push(senders);
-            batch.add_queue(actor, queue, &changes);
-        }
+        queues.into_iter().for_each(|((actor, queue), changes)| batch.add_queue(actor, queue, changes));
         batch
     }
 
-    /// Returns the values for [`COMMIT`]. Earlier formats take the same without the last four.
-    pub(super) fn values<'b>(&'b self, cluster: &'b &str, expires: &'b i64) -> [&'b dyn Parameter; 13] {
+    /// Returns the values for [`COMMIT`]. Earlier formats take the same without the last five.
+    pub(super) fn values<'b>(&'b self, cluster: &'b &str, expires: &'b i64) -> [&'b dyn Parameter; 14] {
         [
             cluster,
             expires,
@@ -193,6 +205,7 @@ impl<'a> Batch<'a> {
             &self.to_look_up,
             &self.new_keys,
             &self.before,
+            &self.if_behind,
         ]
     }
 
@@ -284,29 +297,45 @@ impl<'a> Batch<'a> {
         }
     }
 
-    fn add_queue(&mut self, actor: &ActorKey, queue: &Queue, changes: &Records) {
-        self.queues.push(&[
-            &(self.senders_of_queue.len() as i32),
-            &actor.actor_type.as_str(),
-            &actor.actor_id.as_str(),
-            &i32::from(actor.partition()),
-            &queue.name().as_bytes(),
-            &queue.is_for_turns(),
-            changes,
-        ]);
+    fn add_queue(&mut self, actor: &ActorKey, queue: &Queue, changes: QueueChanges<'_>) {
+        self.senders_of_queue.push(changes.senders);
+        let nth = self.senders_of_queue.len() as i32;
+        let add = |queues: &mut Records, rows: &[&RowChange]| {
+            let mut changes = Records::default();
+            rows.iter().for_each(|row| add_message_change(&mut changes, row));
+            queues.push(&[
+                &nth,
+                &actor.actor_type.as_str(),
+                &actor.actor_id.as_str(),
+                &i32::from(actor.partition()),
+                &queue.name().as_bytes(),
+                &queue.is_for_turns(),
+                &changes,
+            ]);
+        };
+        match changes.rows[..] {
+            [append, update @ RowChange::UpdateIfBehind { .. }] => {
+                add(&mut self.queues, &[append]);
+                add(&mut self.if_behind, &[update]);
+            }
+            // The server calls each queue with several changes behind.
+            _ => add(&mut self.queues, &changes.rows),
+        }
     }
 
     /// Returns the outcomes in the order of the batch. Without entries, one at least is there. A commit without one was left out, and
     /// must be sent again.
-    pub(super) fn outcomes(&self, verdicts: &[Row]) -> Result<Vec<Option<Outcome>>> {
+    pub(super) fn outcomes(&self, answer: &[Row]) -> Result<Vec<Option<Outcome>>> {
         let unreadable = || PostgresError::unreadable("verdict");
         let mut outcomes = vec![None; self.commits.len()];
         let mut is_behind: Vec<_> = (0..self.commits.len()).map(|at| self.entries.has(at)).collect();
         let (mut is_stored, mut left) = (false, Vec::new());
-        for row in verdicts {
-            let nth = (field::<Option<i32>>(row, 1)?.unwrap_or(0) as usize).wrapping_sub(1);
+        for verdict in field::<Vec<&str>>(answer.first().ok_or_else(unreadable)?, 0)? {
+            let mut fields = verdict.splitn(3, ',');
+            let (verdict, nth, found) = (fields.next(), fields.next(), fields.next());
+            let nth = nth.and_then(|nth| nth.parse().ok()).unwrap_or(0_usize).wrapping_sub(1);
             let of_actor = || self.commit_of_actor.get(nth).copied().flatten().ok_or_else(unreadable);
-            match field(row, 0)? {
+            match verdict.unwrap_or_default() {
                 "stored" => is_stored = true,
                 "behind" => {
                     let senders = self.senders_of_queue.get(nth).ok_or_else(unreadable)?;
@@ -315,7 +344,10 @@ impl<'a> Batch<'a> {
                 "left" => left.push(self.entries.commit_of(nth).ok_or_else(unreadable)?),
                 "expired" => return Err(expired()),
                 "stored before" => outcomes[of_actor()?] = Some(Outcome::Stored),
-                "other tag" => outcomes[of_actor()?] = Some(Outcome::OtherTag(head(row)?)),
+                "other tag" => {
+                    let head = found.map(|found| head(found).ok_or_else(unreadable)).transpose()?;
+                    outcomes[of_actor()?] = Some(Outcome::OtherTag(head));
+                }
                 // These come after the verdicts about tags, which count more. Of a commit's conditions, the first counts.
                 "unmet" => {
                     let (at, place) = *self.origin_of_condition.get(nth).ok_or_else(unreadable)?;
@@ -342,7 +374,9 @@ fn add_message_change(changes: &mut Records, row: &RowChange) {
         RowChange::Append { message, .. } => {
             ("append", Some(message.id), Some(&message.sender), Some(&message.progress), Some(message))
         }
-        RowChange::Update { id, progress, .. } => ("update", Some(*id), None, Some(progress), None),
+        RowChange::Update { id, progress, .. } | RowChange::UpdateIfBehind { id, progress, .. } => {
+            ("update", Some(*id), None, Some(progress), None)
+        }
         RowChange::Remove { id, .. } => ("remove", Some(*id), None, None, None),
         RowChange::Clear { sender, .. } => ("clear", None, sender.as_ref(), None, None),
         RowChange::Key(_) | RowChange::Reminder(_) | RowChange::Items(_) => return,
@@ -359,8 +393,13 @@ fn add_message_change(changes: &mut Records, row: &RowChange) {
     ]);
 }
 
-/// Reads the columns `found_tag, found_silo, has_state` of a verdict.
-fn head(row: &Row) -> Result<Option<Head>> {
-    let Some(tag) = field::<Option<i64>>(row, 2)? else { return Ok(None) };
-    Ok(Some(Head { tag: Tag(tag.cast_unsigned()), silo: text(row, 3)?, has_state: field(row, 4)? }))
+/// Reads `found_tag,has_state,found_silo` of a verdict.
+fn head(found: &str) -> Option<Head> {
+    let (tag, rest) = found.split_once(',')?;
+    let (has_state, silo) = rest.split_once(',')?;
+    Some(Head {
+        tag: Tag(tag.parse::<i64>().ok()?.cast_unsigned()),
+        silo: silo.into(),
+        has_state: has_state == "t",
+    })
 }

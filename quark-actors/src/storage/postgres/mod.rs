@@ -30,7 +30,7 @@ use super::{
     StoreOptions, Tag, single_writes, to_millis,
 };
 
-/// The tables and functions of the store. The files are frozen: a change is a new format. Silos of formats 3 to 7 use the same tables, with
+/// The tables and functions of the store. The files are frozen: a change is a new format. Silos of formats 3 to 8 use the same tables, with
 /// the functions of their own format.
 pub(super) static STORE_PART: PostgresPart = PostgresPart {
     name: "store",
@@ -49,6 +49,7 @@ pub(super) static STORE_PART: PostgresPart = PostgresPart {
         ),
         include_str!("formats/7_commit.sql"),
         include_str!("formats/8_entries.sql"),
+        include_str!("formats/9_commit.sql"),
     ],
     oldest: 3,
     oldest_server: 14,

@@ -55,7 +55,7 @@ impl TransactionStore for PostgresStore {
             let id = store.id.get_or_try_init(|| store.links.prepare()).await?.as_str();
             let (commits, cluster, expires) = ([&commit], store.cluster.as_str(), to_millis(expires));
             let batch = Batch::new(&commits, Entries::default());
-            let [values @ .., _, _, _, _] = batch.values(&cluster, &expires);
+            let [values @ .., _, _, _, _, _] = batch.values(&cluster, &expires);
             Ok(record_literal(&[&[&id as &dyn Parameter][..], &values].concat()))
         });
         Box::pin(async move { with.commit(text.await?).await?.map_or(Ok(true), judged) })

@@ -13,7 +13,7 @@ use crate::storage::commit::{
     Commit, Condition, Head, Outcome, RecordChange, RowChange, StateChange, TOMBSTONE_LIFETIME, expired,
 };
 use crate::storage::items::ItemWrite;
-use crate::storage::queues::{Queue, StoredMessage};
+use crate::storage::queues::{MessageId, Progress, Queue, StoredMessage};
 use crate::storage::{ActorKey, ReminderChange, to_millis};
 
 /// The commit of most turns, which replaces a record and nothing else. Returns 0 if [`in_full`] must decide. It is short, because
@@ -153,8 +153,10 @@ impl Steps<'_> {
             }
             RowChange::Append { to, queue, message } => append(&mut self.script, to, queue, message),
             RowChange::Update { queue, id, progress } => {
-                let row = [text(id), millis(progress.due), mail_format::progress(progress).into()];
-                self.on_queue(Part::Update, "update", queue, &row);
+                self.on_queue(Part::Update, "update", queue, &updated(*id, progress));
+            }
+            RowChange::UpdateIfBehind { queue, id, progress } => {
+                self.on_queue(Part::Behind, "update_if_behind", queue, &updated(*id, progress));
             }
             RowChange::Remove { queue, id } => self.on_queue(Part::Message, "remove", queue, &[text(id)]),
             RowChange::Clear { queue, sender } => {
@@ -209,6 +211,10 @@ pub(super) fn append(script: &mut Script<'_>, to: &ActorKey, queue: &Queue, mess
         message.body.clone(),
     ];
     script.step(Part::Append, "append", arguments);
+}
+
+fn updated(id: MessageId, progress: &Progress) -> [Bytes; 3] {
+    [text(id), millis(progress.due), mail_format::progress(progress).into()]
 }
 
 fn millis(time: SystemTime) -> Bytes {

@@ -44,6 +44,7 @@ parts! {
     Front: "front" needs Queue;
     Message: "message" needs Front;
     Update: "update" needs Front;
+    Behind: "behind" needs Update;
     Clear: "clear" needs Front;
     Post: "post";
     Confirm: "confirm";

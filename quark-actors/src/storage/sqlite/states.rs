@@ -60,7 +60,10 @@ pub(super) fn commit(
         match row {
             RowChange::Reminder(change) => reminders::change(connection, cluster, actor, change)?,
             RowChange::Append { to, queue, message } => is_behind |= !messages(to, queue).append(message)?,
-            RowChange::Update { queue, id, progress } => messages(actor, queue).update(*id, progress)?,
+            RowChange::UpdateIfBehind { .. } if !is_behind => {}
+            RowChange::Update { queue, id, progress } | RowChange::UpdateIfBehind { queue, id, progress } => {
+                messages(actor, queue).update(*id, progress)?;
+            }
             RowChange::Remove { queue, id } => messages(actor, queue).remove(*id)?,
             RowChange::Clear { queue, sender } => messages(actor, queue).clear(sender.as_ref())?,
             RowChange::Key(key) => keys::set(connection, cluster, actor, key)?,

@@ -21,6 +21,7 @@ impl CheckCommits<'_> {
         let check = CheckQueues { commits: self, store };
         check.messages_arrive_with_their_commit_once_and_in_order().await?;
         check.a_message_behind_another_is_not_at_the_front().await?;
+        check.only_a_message_at_the_front_keeps_its_claim().await?;
         check.a_condition_sees_place_and_version().await?;
         check.one_refused_turn_leaves_the_others_of_its_batch_alone().await?;
         check.an_entry_is_added_once_and_only_under_the_claim_of_its_job().await?;
@@ -233,6 +234,37 @@ impl CheckQueues<'_> {
         }
         self.arrive(5).await?;
         self.change(&bob, [one, two, three].iter().map(|queue| clear(queue, None)).collect()).await
+    }
+
+    async fn only_a_message_at_the_front_keeps_its_claim(&self) -> Checked {
+        let ([ann, bob], jobs) = (["claims", "claims too"].map(|id| self.actor(id)), Queue::JOBS);
+        let claim = Progress { version: 7, note: "claim".into(), ..Progress::default() };
+        let claimed = |job: &StoredMessage| StoredMessage { progress: claim.clone(), ..job.clone() };
+        let starts = |actor, job: &StoredMessage| {
+            let update =
+                RowChange::UpdateIfBehind { queue: Queue::JOBS, id: job.id, progress: job.progress.clone() };
+            rows(actor, Vec::new(), vec![append(actor, &jobs, &claimed(job)), update])
+        };
+        let [one, two, three, four, five, other] = [(); 6].map(|()| message(&Queue::OUTSIDE, "job"));
+        self.commits.decides(&[(&starts(&ann, &one), Outcome::StoredAtFront)], "a first job").await?;
+        let batch = [(&starts(&ann, &two), Outcome::Stored), (&starts(&bob, &other), Outcome::StoredAtFront)];
+        self.commits.decides(&batch, "a second job beside a first").await?;
+        let batch = [(&starts(&ann, &three), Outcome::Stored), (&starts(&ann, &four), Outcome::Stored)];
+        self.commits.decides(&batch, "two jobs in one batch").await?;
+
+        // A store may take another way for a key that replaces one whose time is over.
+        let (name, now) = ("quark.test\nclaims", self.commits.now);
+        let key = |until| RowChange::Key(StoredKey { name: name.into(), until, body: Bytes::new() });
+        self.change(&ann, vec![key(now + MINUTES)]).await?;
+        let mut with_key = starts(&ann, &five);
+        with_key.conditions.push(Condition::KeyIsFree { name: name.into(), now: now + 2 * MINUTES });
+        with_key.rows.push(key(now + 3 * MINUTES));
+        self.commits.decides(&[(&with_key, Outcome::Stored)], "a job with an old key").await?;
+
+        self.holds(&ann, &jobs, &[&claimed(&one), &two, &three, &four, &five], "after new jobs").await?;
+        self.holds(&bob, &jobs, &[&claimed(&other)], "after a new job").await?;
+        self.change(&ann, vec![clear(&jobs, None), RowChange::Key(StoredKey::removed(name.into()))]).await?;
+        self.change(&bob, vec![clear(&jobs, None)]).await
     }
 
     async fn a_condition_sees_place_and_version(&self) -> Checked {

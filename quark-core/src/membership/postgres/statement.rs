@@ -14,7 +14,8 @@ use tokio_postgres::{Client, Row, SimpleQueryMessage};
 use super::error::{Cause, PostgresError};
 use super::parameter::{Encoded, Parameter};
 
-/// A `SELECT` with its values.
+/// A `SELECT` with its values. The bare call of a function in the schema `quark` stands for the `SELECT` of its one value, which
+/// costs the server half as much as one with rows.
 pub(super) struct Statement {
     sql: String,
     values: Vec<(Encoded, Type)>,
@@ -24,9 +25,12 @@ pub(super) struct Statement {
 impl Statement {
     pub(super) fn new(select: &str, values: &[&dyn Parameter]) -> Self {
         let (receipt, place) = (fastrand::i64(0..), values.len() + 1);
-        let sql = format!(
-            "SELECT answer.*, ${place} FROM (SELECT) one LEFT JOIN (SELECT *, true FROM ({select}) asked) answer ON true"
-        );
+        let sql = match select.starts_with("quark.") {
+            true => format!("SELECT {select}, true, ${place}"),
+            false => format!(
+                "SELECT answer.*, ${place} FROM (SELECT) one LEFT JOIN (SELECT *, true FROM ({select}) asked) answer ON true"
+            ),
+        };
         let mut buffer = BytesMut::with_capacity(1024);
         let values = values.iter().copied().chain([&receipt as &dyn Parameter]);
         Self { sql, values: values.map(|value| Encoded::new(value, &mut buffer)).collect(), receipt }

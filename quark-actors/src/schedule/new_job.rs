@@ -1,0 +1,69 @@
+//! A job from outside that its round stores, so that one commit both adds and claims it.
+//!
+//! Only a round that need not wait for anything does so. Otherwise the job would count as running before it does, and its sender would
+//! wait too. A job with a timeout is left out, because the time in which it is not stored yet must not count.
+
+use std::sync::{Arc, Mutex};
+
+use quark_core::{Delivered, Result};
+use tokio::sync::oneshot;
+
+use crate::operation::QueuedMessage;
+use crate::persist::{Decision, StoreLink};
+use crate::rows::Rows;
+use crate::storage::commit::Outcome;
+use crate::storage::queues::StoredMessage;
+
+/// Clones share the task of storing it.
+#[derive(Clone)]
+pub(crate) struct NewJob(Arc<Shared>);
+
+struct Shared {
+    message: StoredMessage,
+    unsent: Mutex<Option<Unsent>>,
+}
+
+struct Unsent {
+    key: Rows,
+    decided: oneshot::Sender<Result<Decision>>,
+}
+
+impl NewJob {
+    /// Lets `offer` begin to store a job with the rows of its key. Returns `None` if it has not, and the caller must store them.
+    pub(super) async fn through(
+        offer: impl FnOnce(&Self),
+        message: StoredMessage,
+        key: Rows,
+    ) -> Option<Result<Decision>> {
+        let (decided, decision) = oneshot::channel();
+        let job = Self(Arc::new(Shared { message, unsent: Mutex::new(Some(Unsent { key, decided })) }));
+        offer(&job);
+        drop(job.take());
+        decision.await.ok()
+    }
+
+    pub(super) fn message(&self) -> &StoredMessage {
+        &self.0.message
+    }
+
+    /// Stores it with its claim. Returns false if it has none. What follows then is left to its sender.
+    ///
+    /// # Errors
+    /// Those of the store, if it may have the claim.
+    pub(super) async fn store(&self, link: &StoreLink, claimed: &QueuedMessage) -> Result<bool> {
+        let Some(Unsent { key: mut rows, decided }) = self.take() else { return Ok(false) };
+        claimed.appended_with_claim().into_iter().for_each(|change| rows.push(change));
+        let decision = link.decide_rows(claimed.actor().clone(), rows).await;
+        let is_claimed = match &decision {
+            Ok(decision) => Ok(decision.outcome == Outcome::StoredAtFront),
+            Err(error) if error.delivered() == Delivered::No => Ok(false),
+            Err(error) => Err(error.clone()),
+        };
+        drop(decided.send(decision));
+        is_claimed
+    }
+
+    fn take(&self) -> Option<Unsent> {
+        self.0.unsent.lock().expect("no panic while locked").take()
+    }
+}
