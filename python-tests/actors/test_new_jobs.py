@@ -94,7 +94,7 @@ async def test_jobs_that_are_started_together_run_once_and_in_their_order(quark_
 
 @pytest.mark.skipif(not os.environ.get("QUARK_TEST_DEEP"), reason="only with --deep")
 async def test_a_job_that_is_cancelled_as_it_begins_ends_at_once(redis_url, cluster_name):
-    """About one in 1,500 cancellations comes at that moment."""
+    """Few cancellations come at that very moment, so this makes many."""
 
     async def start_and_cancel(caller: int) -> None:
         for number in range(2_500):
