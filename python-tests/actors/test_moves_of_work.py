@@ -10,7 +10,7 @@ import quark
 from boxes import Box, Bystander, Stubborn, act, gate, moving_to_b, runs, time_for_a_mistake
 from boxes import fresh  # noqa: F401
 from quark.testing import Cluster
-from support import until
+from support import LIMIT, until
 
 
 class Move:
@@ -107,13 +107,54 @@ async def test_a_job_that_is_dropped_during_the_move_does_not_begin_at_the_new_o
     assert "slow done" not in await box.texts()
 
 
-async def test_the_new_owner_begins_a_job_when_its_cancelled_run_has_ended(move: Move) -> None:
+async def test_a_def_job_without_steps_runs_to_its_end_once_and_the_new_owner_takes_the_next(move: Move) -> None:
     box = await move.start(Stubborn)
     await act(box, lambda box: [box.enqueue(box.upload, "first"), box.enqueue(box.upload, "next")])
     await until("it runs", lambda: bool(runs))
     async with move.under_way():
         assert runs == ["first begins on a"]
-    assert runs[:2] == ["first begins on a", "first ends"] and runs[-2:] == ["next begins on b", "next ends"]
+    assert runs == ["first begins on a", "first ends", "next begins on b", "next ends"]
+
+
+@pytest.mark.parametrize("then", ["asks", "begins a step"])
+async def test_a_def_job_that_is_ready_to_move_begins_again_at_the_new_owner(move: Move, then: str) -> None:
+    class Ready(Box):
+        type_name = "Box"
+
+        @quark.job
+        def upload(self) -> None:
+            runs.append(f"begins on {self.silo.silo_id}")
+            gate("open").wait(LIMIT)
+            if then == "begins a step":
+                quark.step("send", runs.append, f"sent on {self.silo.silo_id}").blocking()
+            elif not quark.current_request().is_abandoned:
+                runs.append(f"sent on {self.silo.silo_id}")
+
+    await quark.enqueue((await move.start(Ready)).upload)
+    await until("it runs", lambda: bool(runs))
+    async with move.under_way():
+        pass
+    assert runs == ["begins on a", "begins on b", "sent on b"]
+
+
+async def test_a_def_job_that_runs_on_after_a_move_can_be_cancelled_by_its_handle(move: Move) -> None:
+    class Caller(Box):
+        type_name = "Box"
+
+        @quark.job
+        def upload(self) -> None:
+            runs.append("begins")
+            with pytest.raises(quark.CallCancelledError):
+                while not gate("open").wait(0.01):
+                    self.silo.blocking.actor(Box, "other").texts()
+            runs.append("is stopped")
+
+    job = await quark.start((await move.start(Caller)).upload)
+    await until("it runs", lambda: bool(runs))
+    async with move.under_way():
+        await job.cancel()
+        await until("its calls fail", lambda: "is stopped" in runs)
+    assert (runs, await job.status()) == (["begins", "is stopped"], "cancelled")
 
 
 @pytest.mark.parametrize("is_cancelled_first", [True, False])
@@ -139,6 +180,7 @@ async def test_the_new_owner_waits_for_a_cancelled_run_only_for_turn_timeout(mov
     await quark.enqueue(box.upload, "first")
     await until("it runs", lambda: bool(runs))
     async with move.under_way():
+        await act(box, lambda box: [box.cancel_jobs(), box.enqueue(box.upload, "next")])
         await until("the log says so", lambda: "a cancelled job has not ended" in caplog.text)
-        await until("it begins again", lambda: "first begins on b" in runs)
-    await until("both runs end", lambda: runs.count("first ends") == 2)
+        await until("the next job begins", lambda: "next begins on b" in runs)
+    await until("both jobs end", lambda: "first ends" in runs)

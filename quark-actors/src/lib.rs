@@ -43,6 +43,7 @@ mod cron;
 mod directory;
 mod following;
 mod handover;
+mod haste;
 pub mod host;
 mod inspect;
 mod interleave;

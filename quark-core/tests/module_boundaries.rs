@@ -89,7 +89,7 @@ const ACTOR_LAYERS: &[&[&str]] = &[
     &["reminder"],
     &["storage", "typed_calls", "refusal", "retry", "step_failed"],
     &["clock", "codec", "cron"],
-    &["rehearsal"],
+    &["rehearsal", "haste"],
 ];
 
 /// Returns the modules that this code imports from below a path such as `crate::`.

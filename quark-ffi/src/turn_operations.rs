@@ -70,7 +70,8 @@ pub unsafe extern "C" fn quark_turn_is_cancelled(turn: *const quark_turn_t) -> b
     // SAFETY: quark.h requires NULL or a live turn.
     unsafe {
         read(turn, false, |turn| {
-            Some(turn.job.is_cancelled() || turn.attempt().is_some_and(Attempt::is_late))
+            let is_cancelled = turn.job.cancellation().is_some_and(|it| it.is_requested());
+            Some(is_cancelled || turn.attempt().is_some_and(Attempt::is_late))
         })
     }
 }

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyMemoryView};
-use quark_actors::host::{DueCall, Host, Job};
+use quark_actors::host::{Cancellation, DueCall, Host, Job};
 use quark_actors::messages::{Operation, OperationKind};
 use quark_core::host::{self, RequestScope};
 use quark_core::{Error, Request as CoreRequest, Text};
@@ -36,12 +36,18 @@ struct Purpose {
     id: Text,
     operation: Option<Operation>,
     due: Option<DueCall>,
+    /// Only a job has one.
+    cancellation: Option<Cancellation>,
 }
 
 impl Purpose {
-    fn new(operation: Option<&Operation>, due: Option<&DueCall>) -> Box<Self> {
+    fn new(
+        operation: Option<&Operation>,
+        due: Option<&DueCall>,
+        cancellation: Option<Cancellation>,
+    ) -> Box<Self> {
         let id = operation.map_or_else(Operation::new_id, |operation| operation.id.clone());
-        Box::new(Self { id, operation: operation.cloned(), due: due.cloned() })
+        Box::new(Self { id, operation: operation.cloned(), due: due.cloned(), cancellation })
     }
 }
 
@@ -52,12 +58,14 @@ impl Request {
 
     /// Creates the request for the method that `job` runs.
     pub(crate) fn of_actor(request: CoreRequest, job: &Job<impl Host>) -> Self {
-        let purpose = job.operation().map(|operation| Purpose::new(Some(operation), job.due_call()));
+        let purpose = job
+            .operation()
+            .map(|operation| Purpose::new(Some(operation), job.due_call(), job.cancellation()));
         Self(Mutex::new(request), purpose.map_or_else(OnceLock::new, OnceLock::from), OnceLock::new())
     }
 
     fn purpose(&self) -> &Purpose {
-        self.1.get_or_init(|| Purpose::new(None, None))
+        self.1.get_or_init(|| Purpose::new(None, None, None))
     }
 
     fn operation(&self) -> Option<&Operation> {
@@ -256,10 +264,16 @@ impl Request {
     }
 
     /// True if the caller no longer waits: it cancelled the call, the deadline passed, or the link broke. Also true in a
-    /// ``def`` job that was cancelled.
+    /// ``def`` job that was cancelled, and in a step whose timeout has passed.
     #[getter]
-    fn is_abandoned(&self) -> bool {
-        self.with(|request| host::are_calls_stopped(request) || request.is_abandoned())
+    fn is_abandoned(&self, py: Python<'_>) -> PyResult<bool> {
+        if let Some(job) = self.1.get().and_then(|purpose| purpose.cancellation.as_ref())
+            && (job.is_requested()
+                || py.import("quark._runtime.owner")?.call_method0("is_step_late")?.is_truthy()?)
+        {
+            return Ok(true);
+        }
+        Ok(self.with(|request| host::are_calls_stopped(request) || request.is_abandoned()))
     }
 
     /// The version of the view that the sender used to choose this silo.

@@ -102,6 +102,10 @@ impl Steps {
         self.0.check_undo(letter(message, None)?).or_raise(py)
     }
 
+    fn finish(&self) {
+        self.0.finish();
+    }
+
     #[getter]
     fn compares_arguments(&self) -> bool {
         self.0.compares_arguments()
@@ -201,6 +205,10 @@ impl OpenStep {
 
     fn end(&self) {
         self.0.end();
+    }
+
+    fn cancel(&self) {
+        self.0.cancel();
     }
 }
 

@@ -1,6 +1,7 @@
 //! The interface for host languages that run actors: the [`Host`] trait, its [tasks](HostTask), the [`Door`] through which a
 //! running method asks anything of Quark, the [`Settings`] of a type, and helpers to set up a silo.
 
+mod cancellation;
 mod child;
 mod collections;
 mod command;
@@ -22,6 +23,7 @@ use std::sync::Arc;
 pub use quark_core::host::inheriting;
 use quark_core::{MembershipUrl, Result, SiloConfig};
 
+pub use self::cancellation::Cancellation;
 pub use self::collections::Collections;
 pub use self::command::{Command, Pending, Reply};
 pub use self::door::Door;

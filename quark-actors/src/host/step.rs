@@ -16,8 +16,11 @@ use tokio::time::Instant;
 use super::step_plan::{StepKind, StepPlan};
 use super::steps::Steps;
 use crate::clock::{Clock, OneTime};
+use crate::haste;
 use crate::letter::{Letter, OutgoingMessage};
-use crate::operation::journal::{Activity, Entries, Entry, EntryKind, Journal, NEVER, StepPath, Wait};
+use crate::operation::journal::{
+    Activity, CATCHING_UP, Entries, Entry, EntryKind, Journal, Mark, NEVER, StepPath, Wait,
+};
 use crate::operation::{Delivery, Ending, Event, History, Operation, Run, RunContext, digest, run_context};
 use crate::persist::StoredState;
 use crate::step_failed::StepFailed;
@@ -27,10 +30,10 @@ use crate::turn_changes::TurnChanges;
 
 /// The most steps and waits of one job.
 const MAX_STEPS: usize = 100_000;
-/// In a rehearsal: how long the parallel branches of a run have to come to their stored steps, and how often that is looked at.
-const CATCHING_UP: (Duration, Duration) = (Duration::from_secs(2), Duration::from_millis(2));
-
-/// In a run that only settles its steps with an undo: how long other branches have to come to theirs, before one gets a stored error.
+/// In a rehearsal: how often a run looks whether its parallel branches have come to their stored steps.
+const LOOK: Duration = Duration::from_millis(2);
+/// The time that the job's code gets to react to an error. In a run that only settles its steps with an undo, it is also the time that
+/// other branches have to come to theirs, before one gets a stored error.
 const OTHER_BRANCHES: Duration = Duration::from_millis(50);
 
 /// What a host does next for a step.
@@ -61,7 +64,8 @@ pub enum Report {
     TimedOut,
 }
 
-/// A step or a wait that has begun. Dropping it gives it up: a later run finds only what it has stored.
+/// A step or a wait that has begun. Drop or [end](Self::end) it when the job's code has got its outcome: until then the job works, and is
+/// not suspended. Dropping it earlier gives it up, and a later run finds only what it has stored.
 pub struct Step(Arc<Shared>);
 
 struct Shared {
@@ -113,10 +117,11 @@ impl Step {
                 _ = is_over.wait_for(|is_over| *is_over) => Err(this.job().cancelled_error()),
                 next = this.next(report) => next,
             };
-            if !matches!(next, Ok(Next::Run | Next::Look(_) | Next::Convert(..))) {
-                this.end();
-            }
-            next
+            next.inspect_err(|error| {
+                if error.kind() == ErrorKind::Cancelled {
+                    this.end();
+                }
+            })
         })
     }
 
@@ -167,6 +172,14 @@ impl Step {
 
     /// Gives the step up, as dropping it does.
     pub fn end(&self) {
+        self.0.end();
+    }
+
+    /// Ends a step that the job's own code has cancelled. If that code goes on, the step stays cancelled in later runs.
+    pub fn cancel(&self) {
+        if !*self.0.is_over.borrow() {
+            self.0.journal().cancel_step(self.0.steps.level(), &self.0.path);
+        }
         self.0.end();
     }
 
@@ -259,7 +272,12 @@ impl Shared {
     async fn follow(&self, round: Round, report: Report) -> Result<Next> {
         let mut seen = None;
         match (round, report) {
-            (Round::New, _) => self.arrive()?,
+            (Round::New, _) => {
+                self.arrive()?;
+                if let Some(mark) = self.journal().entries(|entries| entries.mark(&self.path)) {
+                    Box::pin(self.resume(mark)).await?;
+                }
+            }
             (Round::Running(at, began), report) => self.attempt_ended(report, at.elapsed(), began).await?,
             // The job must not go on from a state that a crash would lose.
             (Round::Looking(_), Report::Value(_)) if self.flush().await != Ok(true) => {
@@ -314,6 +332,34 @@ impl Shared {
         Ok(())
     }
 
+    /// Takes up a step that an earlier run has skipped or cancelled. The code is expected to cancel it again, so it first does nothing
+    /// for as long as the run passes stored steps. If it is still there then, this run takes another way.
+    async fn resume(&self, mark: Mark) -> Result<()> {
+        let journal = self.journal();
+        let may_be_cancelled = mark == Mark::Cancelled
+            && !self.plan.holds_thread
+            && !journal.entries(|entries| entries.leads_to_unsettled(&self.path));
+        let mut passed = None;
+        while may_be_cancelled && (passed != Some(journal.passed()) || journal.is_behind_error(&self.path)) {
+            passed = Some(journal.passed());
+            tokio::select! {
+                biased;
+                () = journal.leaving() => return self.halt().await,
+                () = journal.gets_verdict() => return self.halt().await,
+                () = tokio::time::sleep(CATCHING_UP) => {}
+            }
+        }
+        self.store(journal.entries(|entries| entries.marked(&self.path, Mark::Resumed)), Vec::new()).await
+    }
+
+    /// Waits while the error of another step is held back, which may be the end of this one.
+    async fn outwait_errors(&self) {
+        while self.journal().is_behind_error(&self.path) {
+            self.journal().errors_given().await;
+            tokio::time::sleep(haste::wait(OTHER_BRANCHES)).await;
+        }
+    }
+
     /// Waits until the job's own code may run. In a run that leaves, or only has to end, that is never.
     async fn go_on(&self) -> Result<()> {
         let journal = self.journal();
@@ -349,12 +395,12 @@ impl Shared {
         while outcome.is_err() && !journal.entries(Entries::is_settled) {
             journal.set_activity(self.number, Activity::Halted);
             has_paused &= journal.may_give_error(&self.path);
-            journal.outwait_undos(&self.path).await;
+            journal.outwait_undos(self.number, &self.path).await;
             journal.set_activity(self.number, Activity::Works);
             if has_paused || journal.verdict().is_none() {
                 break;
             }
-            tokio::time::sleep(OTHER_BRANCHES).await;
+            tokio::time::sleep(haste::wait(OTHER_BRANCHES)).await;
             has_paused = true;
         }
         self.go_on().await?;
@@ -379,10 +425,10 @@ impl Shared {
         if self.job().rehearsal().is_some() && !self.journal().is_leaving() {
             let began = Instant::now();
             while self.job().left_out().is_some()
-                && began.elapsed() < CATCHING_UP.0
+                && began.elapsed() < CATCHING_UP
                 && !self.journal().is_leaving()
             {
-                tokio::time::sleep(CATCHING_UP.1).await;
+                tokio::time::sleep(LOOK).await;
             }
             if !self.journal().is_leaving() {
                 self.job().check_way();
@@ -396,12 +442,13 @@ impl Shared {
     /// Returns `None` if the step has ended without one.
     async fn begin_attempt(&self) -> Result<Option<Next>> {
         if let Some(due) = self.entry(EntryKind::Attempt).and_then(|entry| entry.due()) {
-            self.wait(Some(due), None).await;
+            self.wait(Some(due), None).await?;
         }
         self.check_may_run().await?;
         if let Some(limit) = &self.plan.limit {
             self.wait_for_place(limit).await?;
         }
+        self.outwait_errors().await;
         self.go_on().await?;
         self.check_may_run().await?;
         if self.plan.kind == StepKind::Call && self.entry(EntryKind::Call).is_none() {
@@ -415,6 +462,9 @@ impl Shared {
         if self.plan.has_undo && self.entry(EntryKind::Begun).is_none() {
             self.store(Entry::of_beginning(&self.path, true, String::new()), Vec::new()).await?;
         }
+        if self.job().read(|run| run.history().crashes < run.history().crashes_before_wait) {
+            Box::pin(self.steps.store().commit(self.job().held_after(Event::AttemptBegins))).await?;
+        }
         self.journal().start_stopwatch(self.number, self.path.to_string());
         *self.round.lock().expect("no panic while locked") = Round::Running(Instant::now(), self.now());
         Ok(Some(Next::Run))
@@ -423,7 +473,7 @@ impl Shared {
     async fn attempt_ended(&self, report: Report, took: Duration, began: SystemTime) -> Result<()> {
         let has_succeeded = matches!(report, Report::Value(_));
         self.journal().stop_stopwatch(self.number, self.job().message().method(), has_succeeded);
-        self.journal().end_attempt(self.number);
+        self.journal().end_attempt(self.number, &self.path, has_succeeded);
         self.free_place();
         if self.entry(EntryKind::Outcome).is_some() {
             // Its turn has stored it.
@@ -477,6 +527,11 @@ impl Shared {
         }
         match run.ending() {
             Some(Ending::Repeat(due)) => {
+                for renewed in self.journal().entries(|entries| entries.renewed_waits(&self.path)) {
+                    let path = renewed.path();
+                    self.steps.store().add(renewed, Vec::new());
+                    self.journal().decided(&path).await;
+                }
                 self.store(Entry::of_attempt(&self.path, run.history().clone(), *due), Vec::new()).await
             }
             Some(Ending::GivenUp(error)) => {
@@ -491,7 +546,8 @@ impl Shared {
     async fn end_with(&self, outcome: Result<Bytes>) -> Result<()> {
         self.report_recovery();
         let undo = self.undo.lock().expect("no panic while locked").take().filter(|_| outcome.is_ok());
-        let entry = Entry::with_outcome(&self.path, EntryKind::Outcome, outcome);
+        let number = self.journal().entries(|entries| entries.number(&self.path, EntryKind::Wait));
+        let entry = Entry::with_outcome(&self.path, EntryKind::Outcome, outcome).with_number(number);
         self.store(
             undo.into_iter().fold(entry, |entry, undo| entry.with_undo(undo, self.journal().next_undo())),
             Vec::new(),
@@ -555,11 +611,12 @@ impl Shared {
 
     /// Returns the stored end of the wait. The first run stores `end`.
     async fn end_of_wait(&self, end: Option<SystemTime>) -> Result<Option<SystemTime>> {
-        if self.entry(EntryKind::Wait).is_none() {
+        if self.journal().entries(|entries| entries.wait(&self.path).is_none()) {
             self.check_may_run().await?;
+            let number = self.entry(EntryKind::Wait).map_or(0, |earlier| earlier.number() + 1);
             // Rounded up, so that it never ends early.
             let end = end.map(|end| end.min(*NEVER) + Duration::from_micros(999));
-            self.store(Entry::new(&self.path, EntryKind::Wait, end), Vec::new()).await?;
+            self.store(Entry::new(&self.path, EntryKind::Wait, end).with_number(number), Vec::new()).await?;
         }
         Ok(self.entry(EntryKind::Wait).and_then(|entry| entry.due()))
     }
@@ -567,7 +624,7 @@ impl Shared {
     async fn sleep(&self, end: SystemTime) -> Result<Option<Next>> {
         let end = self.end_of_wait(Some(end)).await?;
         self.warn_of_effects(end);
-        self.wait(end.or(Some(SystemTime::UNIX_EPOCH)), None).await;
+        self.wait(end.or(Some(SystemTime::UNIX_EPOCH)), None).await?;
         self.go_on().await?;
         Ok(Some(Next::Done(Bytes::new())))
     }
@@ -581,7 +638,7 @@ impl Shared {
         if let Some(seen) = seen {
             let end = self.end_of_wait(timeout.map(|time| self.now() + time.min(Clock::MAX_ADVANCE))).await?;
             self.warn_of_effects(end);
-            self.wait(end, Some(&seen)).await;
+            self.wait(end, Some(&seen)).await?;
             if self.steps.actor().state() == seen && end.is_some_and(|end| end <= self.now()) {
                 // Or the store would show a state from before the one that was seen.
                 if self.flush().await.is_err() {
@@ -613,7 +670,7 @@ impl Shared {
     }
 
     /// Waits until a time, or until the state is another than `seen`. In a run that leaves, it waits for the end of that.
-    async fn wait(&self, until: Option<SystemTime>, seen: Option<&Option<StoredState>>) {
+    async fn wait(&self, until: Option<SystemTime>, seen: Option<&Option<StoredState>>) -> Result<()> {
         let journal = self.journal();
         loop {
             let changed = journal.state_changed();
@@ -624,8 +681,9 @@ impl Shared {
                 return std::future::pending().await;
             }
             if has_changed || left == Some(Duration::ZERO) {
-                return;
+                return Ok(());
             }
+            self.check_is_needed()?;
             let timer = left.map(|left| self.clock().timer(left));
             let wait = Wait { until, seen: seen.cloned(), holds_thread: self.plan.holds_thread };
             journal.set_activity(self.number, Activity::Waits(wait));
@@ -633,10 +691,21 @@ impl Shared {
                 biased;
                 Some(()) = OptionFuture::from(timer.as_ref().map(OneTime::ring)) => {}
                 () = changed, if seen.is_some() => {}
-                else => std::future::pending().await,
+                () = journal.new_entry(self.number) => {}
             }
             journal.set_activity(self.number, Activity::Works);
         }
+    }
+
+    /// Keeps a step from waiting when the code around it has [ended](Steps::finish).
+    fn check_is_needed(&self) -> Result<()> {
+        let is_wait =
+            matches!(self.plan.kind, StepKind::Sleep(_) | StepKind::SleepUntil(_) | StepKind::Until(_));
+        if self.journal().is_outlived(self.number, &self.path, is_wait) {
+            let message = format!("the job or the step around \"{}\" has ended", self.path);
+            return Err(Error::new(ErrorKind::Cancelled, message));
+        }
+        Ok(())
     }
 
     fn warn_of_effects(&self, end: Option<SystemTime>) {

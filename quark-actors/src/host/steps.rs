@@ -74,6 +74,12 @@ impl Steps {
         self.job().rehearsal().is_some()
     }
 
+    /// Says that the code of this job or attempt has ended, while other tasks are still in its steps. Their sleeps and conditions end
+    /// with `CANCELLED`. Within a step, so do the waits for children, slots and retries, unless an undo depends on them.
+    pub fn finish(&self) {
+        self.journal().finish(self.level);
+    }
+
     /// Returns true if both belong to the same run.
     #[must_use]
     pub fn is_of_run(&self, other: &Self) -> bool {
@@ -99,6 +105,10 @@ impl Steps {
 
     pub(super) fn within(&self, step: u64) -> Self {
         Self { level: self.journal().level_of(step), ..self.clone() }
+    }
+
+    pub(super) fn level(&self) -> Level {
+        self.level
     }
 
     pub(super) fn job(&self) -> &Arc<Delivery> {

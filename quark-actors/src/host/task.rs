@@ -11,6 +11,7 @@ use bytes::Bytes;
 use quark_core::host::{self, Activity, RequestScope, RetryAdvice};
 use quark_core::{Error, ErrorKind, Request, Result, Text};
 
+use super::cancellation::Cancellation;
 use super::collections::Collections;
 use super::job_result::JobResult;
 use super::keyed_turn::KeyedTurn;
@@ -266,6 +267,12 @@ impl<H: Host> HostTask<H> {
         self.job().is_some_and(|job| job.is_cancelled())
     }
 
+    /// Returns what answers the program if it asks for that; `None` outside of jobs.
+    #[must_use]
+    pub fn cancellation(&self) -> Option<Cancellation> {
+        self.job().map(Cancellation::of)
+    }
+
     /// Returns the steps of the job that this task is.
     ///
     /// # Errors
@@ -408,7 +415,7 @@ impl<H: Host> HostTask<H> {
 
     /// Sets the function that cancels the running task when it takes too long. A task without one is given up together with its
     /// object. Of interleaved work, only the [job of an actor](crate::messages::OperationKind::Job) is ever cancelled, also just after its end.
-    /// Without this function, its further calls fail instead.
+    /// Without this function, its further calls fail instead, and a move or a stop waits for it unless it has steps.
     pub fn on_cancel(&self, cancel: impl FnOnce() + Send + 'static) {
         match &self.role {
             Role::Interleaved(run) => {

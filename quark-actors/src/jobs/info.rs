@@ -7,7 +7,7 @@ use quark_core::Result;
 use serde::Serialize;
 
 use crate::operation::job::{JobRecord, JobStatus};
-use crate::operation::journal::{Entries, Entry, EntryKind, StepPath};
+use crate::operation::journal::{Entries, Entry, EntryKind, Mark, StepPath};
 use crate::schedule::job_book::JournalRow;
 use crate::step_failed::StepFailed;
 use crate::storage::{ActorKey, to_millis};
@@ -69,7 +69,8 @@ impl JobInfo {
 pub struct StepInfo {
     /// Its name, behind those of its outer steps: `agent/ask`.
     pub name: String,
-    /// `running`, `waiting`, `done`, `refused`, `failed` or `undone`; `cancelled` if it was open when its job ended.
+    /// `running`, `waiting`, `done`, `refused`, `failed` or `undone`; `cancelled` if the job's code has cancelled it, or it was open when
+    /// its job ended; `skipped` if a later run has left it out.
     pub status: &'static str,
     /// The time of its first entry, in seconds since 1970.
     pub began: f64,
@@ -132,11 +133,14 @@ impl StepInfo {
             (wait.or(attempt).and_then(Entry::due).map(to_millis), outcome.map(Entry::outcome));
         let child = begun.map(|begun| begun.other().to_owned()).filter(|child| !child.is_empty());
         // A sleep has no outcome: it is over when its time is.
-        let slept = due.filter(|due| wait.is_some() && *due <= now);
+        let slept = due.filter(|due| wait.is_some() && *due <= now && entries.mark(path).is_none());
         let asked = entries.place_of(path).filter(|(_, is_granted)| !is_granted);
         let is_asking = asked.is_some();
+        let mark = entries.mark(path);
         let status = match &result {
             Some(Ok(_)) if job.has_sent_undos && outcome.and_then(Entry::undo).is_some() => "undone",
+            _ if mark == Some(Mark::Skipped) => "skipped",
+            None if mark == Some(Mark::Cancelled) => "cancelled",
             Some(Ok(_)) => "done",
             Some(Err(error)) if StepFailed::of(error).is_some() => "failed",
             Some(Err(_)) => "refused",

@@ -9,8 +9,8 @@ use quark_core::host::{self, RetryAdvice};
 use quark_core::{Delivered, Error, ErrorKind, Request, Result};
 use tokio::sync::watch;
 
-use super::job::{JobEnd, cancellation, is_remembered, places_freed};
-use super::journal::{Entry, EntryKind, Journal, NEVER, Rest, StepPath, state_digest};
+use super::job::{JobEnd, cancellation, children_cancelled, is_remembered, places_freed};
+use super::journal::{Entries, Entry, EntryKind, Journal, NEVER, Rest, StepPath, state_digest};
 use super::message::QueuedMessage;
 use super::run::{Context, Ending, Event, Run, State};
 use super::{Operation, OperationKind};
@@ -18,12 +18,16 @@ use crate::persist::StoredState;
 use crate::rehearsal::{Course, Rehearsal};
 use crate::reminder::DueCall;
 use crate::rows::Rows;
+use crate::storage::commit::RowChange;
 use crate::storage::{ActorKey, from_millis, whole_millis};
 use crate::turn_changes::{Then, TurnChanges};
 use crate::type_context::{Stage, TypeContext};
 
 const REMEMBERED: &str =
     "; if a call with a key was refused, that refusal is remembered, and a retry gets it again";
+
+/// The most steps that a warning names.
+const MAX_NAMED: usize = 10;
 
 /// Tells whether the messages that were read together may still begin. Clones share it.
 #[derive(Clone, Default)]
@@ -71,6 +75,8 @@ pub(crate) struct Delivery {
     stop_calls: Mutex<Option<Box<dyn FnOnce() + Send>>>,
     /// The method of a job was told to end.
     is_interrupted: AtomicBool,
+    /// Its host can make it end. A thread can only be told.
+    can_be_interrupted: AtomicBool,
     interrupt: Mutex<Option<Box<dyn FnOnce() + Send>>>,
 }
 
@@ -83,7 +89,7 @@ impl Delivery {
         journal: Option<Arc<Journal>>,
     ) -> Arc<Self> {
         let operation = message.operation(run.history().attempts);
-        let (run, (key_watch, watched, result, stop_calls, is_interrupted, interrupt)) =
+        let (run, (key_watch, watched, result, stop_calls, is_interrupted, can_be_interrupted, interrupt)) =
             (watch::Sender::new(run), Default::default());
         Arc::new(Self {
             context,
@@ -98,6 +104,7 @@ impl Delivery {
             result,
             stop_calls,
             is_interrupted,
+            can_be_interrupted,
             interrupt,
         })
     }
@@ -137,8 +144,16 @@ impl Delivery {
             self.report(Event::Cancelled);
             event = Event::Abandoned;
         }
-        if matches!(event, Event::Returned) && !self.is_cancelled() {
-            self.check_way();
+        if let Some(journal) = self.journal.as_ref().filter(|_| !self.is_cancelled()) {
+            match event {
+                Event::Returned | Event::Suspended { .. } => {
+                    self.check_way();
+                    journal.end_way();
+                }
+                // The error of one step may end the job before other branches have begun.
+                Event::Refused(_) if !journal.entries(Entries::has_errors) => journal.end_way(),
+                _ => {}
+            }
         }
         let event = match (event, self.result.get()) {
             (Event::Returned, Some(Err(error))) => {
@@ -193,35 +208,58 @@ impl Delivery {
         if let Some(rows) = self.job_end(ending, false, |end| end.rows()) {
             return self.gone_with(rows);
         }
-        let (has_used_key, verdict) =
-            (self.has_used_key(), self.journal.as_ref().and_then(|journal| journal.verdict()));
-        let ending = &match (ending.clone(), self.deadline().filter(|_| verdict.is_none())) {
-            (Ending::Repeat(due), Some(deadline)) => Ending::Repeat(due.min(deadline)),
-            (Ending::Suspended(due), Some(deadline)) => Ending::Suspended(due.min(deadline)),
-            (ending, _) => ending,
-        };
-        // Others must not wait for the end of its pause.
-        let pausing = self.journal.as_ref().filter(|_| matches!(ending, Ending::Repeat(_)));
-        let freed = pausing.map(|journal| journal.entries(|all| places_freed(&self.message.journal(), all)));
-        self.read(|run| {
+        let (has_used_key, ending) = (self.has_used_key(), &self.shortened(ending));
+        let (mut rows, has_journal) = self.read(|run| {
             let may_be_remembered = run.failure().is_none() && run.history().crashes == 0 && has_used_key;
-            let mut rows =
-                self.message.ended(ending, run.history(), if may_be_remembered { REMEMBERED } else { "" });
-            freed.into_iter().flatten().for_each(|change| rows.push(change));
-            if let Some(verdict) = verdict.filter(|_| run.history().has_journal) {
-                self.message
-                    .journal()
-                    .added(&Entry::of_verdict(verdict))
-                    .into_iter()
-                    .for_each(|change| rows.push(change));
-            }
-            rows
-        })
+            let remark = if may_be_remembered { REMEMBERED } else { "" };
+            (self.message.ended(ending, run.history(), remark), run.history().has_journal)
+        });
+        if let Some(journal) = self.journal.as_ref().filter(|_| has_journal) {
+            rows.append(Rows::new(Vec::new(), self.left_for_next_run(journal, ending)));
+        }
+        rows
+    }
+
+    /// Ends the pause or the suspension of a job at its deadline, or at once for a verdict that has come meanwhile.
+    fn shortened(&self, ending: &Ending) -> Ending {
+        let latest = match &self.journal {
+            Some(journal) if journal.has_fresh_verdict() => Some(SystemTime::UNIX_EPOCH),
+            Some(journal) if journal.verdict().is_none() => self.deadline(),
+            _ => None,
+        };
+        match (ending.clone(), latest) {
+            (Ending::Repeat(due), Some(latest)) => Ending::Repeat(due.min(latest)),
+            (Ending::Suspended(due), Some(latest)) => Ending::Suspended(due.min(latest)),
+            (ending, _) => ending,
+        }
+    }
+
+    /// Returns what the ending of a job that goes on later changes in its journal, and tells others.
+    fn left_for_next_run(&self, journal: &Journal, ending: &Ending) -> Vec<RowChange> {
+        let mut changes = match ending {
+            // Others must not wait for the end of its pause.
+            Ending::Repeat(_) => journal.entries(|all| places_freed(&self.message.journal(), all)),
+            Ending::Suspended(_) => self.added(&journal.skipped()),
+            Ending::Released => self.added(&journal.cancellations()),
+            _ => Vec::new(),
+        };
+        if let Some(verdict) = journal.verdict() {
+            changes.extend(self.added(&[Entry::of_verdict(verdict)]));
+            // The run may have ended before it has told them, and the job may wait for them.
+            changes.extend(journal.entries(|all| children_cancelled(all, "was cancelled with its parent")));
+        }
+        changes
+    }
+
+    fn added(&self, entries: &[Entry]) -> Vec<RowChange> {
+        entries.iter().flat_map(|entry| self.message.journal().added(entry)).collect()
     }
 
     fn gone_with(&self, end: Rows) -> Rows {
         let mut rows = self.message.ended(&Ending::Done, self.message.history(), "");
         rows.append(end);
+        let skipped = self.journal.as_ref().map(|journal| self.added(&journal.skipped()));
+        rows.append(Rows::new(Vec::new(), skipped.unwrap_or_default()));
         rows
     }
 
@@ -253,7 +291,23 @@ impl Delivery {
         if let (None, Ending::GivenUp(error)) = (is_problem, ending) {
             self.message.report_given_up(error);
         }
+        if matches!(ending, Ending::Done | Ending::GivenUp(_) | Ending::Suspended(_)) {
+            self.warn_of_skipped();
+        }
         is_problem == Some(true)
+    }
+
+    /// A deploy may change the way of thousands of jobs alike, so a silo names only the first.
+    fn warn_of_skipped(&self) {
+        let skipped = self.journal.as_ref().map(|journal| journal.skipped()).unwrap_or_default();
+        let steps: Vec<_> = skipped.iter().take(MAX_NAMED).map(|mark| mark.path().to_string()).collect();
+        let (ActorKey { actor_type, actor_id }, method) = (self.message.actor(), self.message.method());
+        let kind = || format!("skipped {method} {}", steps.concat().replace(char::is_numeric, ""));
+        if !steps.is_empty() && self.context.is_first_warning(&kind()) {
+            let (id, count) = (self.message.job_id(), skipped.len());
+            tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, ?steps, count,
+                "a job has skipped steps that an earlier run has stored; unless a deploy has changed it, put what decides its way into a step");
+        }
     }
 
     /// For a job, only the keys outside of its steps count.
@@ -273,7 +327,7 @@ impl Delivery {
                 Box::new(move || stop(error.with_delivered(Delivered::No)))
             };
             // For a host that cannot interrupt the method.
-            self.set_interrupt(stopper());
+            self.on_cancel(stopper());
             *self.stop_calls.lock().expect("no panic while locked") = Some(stopper());
             journal.count_calls(Box::new(host::call_counter(request)));
             self.rehearsal().inspect(|(rehearsal, course)| rehearsal.begin_run(*course));
@@ -317,6 +371,7 @@ impl Delivery {
         if is_last {
             let is_beside_steps =
                 self.journal.as_ref().is_some_and(|journal| journal.has_more_open_than(entry.iter().len()));
+            self.journal.iter().filter(|_| !is_beside_steps).for_each(|journal| journal.end_way());
             let end = self.job_end(&Ending::Done, changes.then() == Some(Then::Delete), |end| {
                 if is_beside_steps { end.rows_beside_steps() } else { end.rows() }
             });
@@ -357,6 +412,7 @@ impl Delivery {
     pub(crate) fn rows_with(&self, entry: &Entry) -> Rows {
         let mut rows = match entry.kind() {
             EntryKind::Outcome => self.held_after(Event::Progressed),
+            EntryKind::Attempt => self.held_after(Event::AttemptFailed),
             EntryKind::Begun if entry.promises_undo() => self.held_after(Event::Promised),
             _ => self.message.held(None),
         };
@@ -368,6 +424,26 @@ impl Delivery {
     pub(crate) fn leave(&self) {
         if self.journal.as_ref().is_none_or(|journal| journal.leave()) {
             self.cancel();
+        }
+    }
+
+    /// The same for a move or a stop. A thread that has begun no step goes on to its end, or to its first step: it cannot be
+    /// interrupted, and would only have its effect twice.
+    pub(crate) fn hand_over(&self) {
+        let goes_on = self.journal.as_ref().is_some_and(|journal| journal.leave_at_first_step())
+            && self.read(|run| *run.state() == State::Running)
+            && !self.can_be_interrupted.load(Ordering::SeqCst);
+        if goes_on {
+            self.journal.iter().for_each(|journal| journal.doubt(false));
+        } else {
+            self.leave();
+        }
+    }
+
+    /// Ends a [hand-over](Self::hand_over) that waits for the method, because that turns out to be ready to end early.
+    pub(crate) fn hurry_hand_over(&self) {
+        if self.journal.as_ref().is_some_and(|journal| journal.leaves_at_first_step()) {
+            self.leave();
         }
     }
 
@@ -464,9 +540,7 @@ impl Delivery {
     pub(crate) fn left_out(&self) -> Option<StepPath> {
         let ((rehearsal, course), journal) =
             self.rehearsal().zip(self.journal.as_ref().filter(|journal| journal.verdict().is_none()))?;
-        journal.entries(|all| {
-            all.on_the_way().find(|path| rehearsal.is_left_out(course, path.as_str())).cloned()
-        })
+        journal.ahead(|path| rehearsal.is_left_out(course, path.as_str()))
     }
 
     pub(crate) fn check_way(&self) {
@@ -517,8 +591,14 @@ impl Delivery {
         }
     }
 
-    /// Sets the function that tells the method of a job to end.
+    /// Sets the function with which the host ends the method of a job.
     pub(crate) fn set_interrupt(&self, interrupt: Box<dyn FnOnce() + Send>) {
+        self.can_be_interrupted.store(true, Ordering::SeqCst);
+        self.on_cancel(interrupt);
+        self.hurry_hand_over();
+    }
+
+    fn on_cancel(&self, interrupt: Box<dyn FnOnce() + Send>) {
         *self.interrupt.lock().expect("no panic while locked") = Some(interrupt);
         if self.is_cancelled() {
             self.cancel();

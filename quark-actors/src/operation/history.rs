@@ -59,6 +59,9 @@ pub(crate) struct History {
     /// In the last attempt, its method was missing, or its arguments did not fit.
     #[prost(bool, tag = "16")]
     pub(crate) is_misfit: bool,
+    /// The crashes in a row before a job came to a wait. They count again from the next attempt of a step on.
+    #[prost(uint32, tag = "17")]
+    pub(crate) crashes_before_wait: u32,
 }
 
 impl History {
@@ -90,7 +93,20 @@ impl History {
 
     /// Begins the counts of failures and crashes, the pauses and the time until it is given up anew.
     pub(crate) fn forget_troubles(&mut self) {
-        (self.failures, self.crashes, self.pauses, self.first_failure) = (0, 0, 0, None);
+        (self.failures, self.pauses, self.first_failure) = (0, 0, None);
+        self.forget_crashes();
+    }
+
+    pub(crate) fn forget_crashes(&mut self) {
+        (self.crashes, self.crashes_before_wait) = (0, 0);
+    }
+
+    /// Forgets the troubles of a job that has come to a wait. Crashes during waits must not add up. But a step may end its silo after
+    /// each wait for its slot, so the count is kept for that.
+    pub(crate) fn rest(&mut self) {
+        let crashes = self.crashes.max(self.crashes_before_wait);
+        self.forget_troubles();
+        self.crashes_before_wait = crashes;
     }
 }
 

@@ -102,8 +102,14 @@ pub(crate) enum Event {
     JournalOpened,
     /// It is about to begin a step with an undo.
     Promised,
-    /// A job is about to store the outcome of a step, or has come to a wait.
+    /// A job is about to store the outcome of a step.
     Progressed,
+    /// It has come to a wait.
+    Rested,
+    /// An attempt of a step is about to begin after a wait.
+    AttemptBegins,
+    /// One has failed, so it has not ended the silo.
+    AttemptFailed,
     /// A job has only waited, and is cancelled for that. `watched` as in its [`History`].
     Suspended {
         due: SystemTime,
@@ -233,8 +239,20 @@ impl Run {
                 self.history.forget_troubles();
                 Running
             }
+            (Running, Event::Rested) => {
+                self.history.rest();
+                Running
+            }
+            (Running, Event::AttemptBegins) => {
+                self.history.crashes = self.history.crashes.max(self.history.crashes_before_wait);
+                Running
+            }
+            (Running, Event::AttemptFailed) => {
+                self.history.forget_crashes();
+                Running
+            }
             (Running, Event::Suspended { due, watched }) => {
-                self.history.forget_troubles();
+                self.history.rest();
                 (self.decided, self.history.watched) = (Some(Ending::Suspended(due)), watched);
                 Stopping
             }
@@ -347,7 +365,11 @@ impl Run {
         }
         let (before, history, advice) = (self.history.clone(), &mut self.history, error.retry_advice());
         history.add_attempt(&error);
-        history.crashes = if is_crash(&error) { history.crashes + 1 } else { 0 };
+        if is_crash(&error) {
+            history.crashes += 1;
+        } else {
+            history.forget_crashes();
+        }
         history.failures +=
             u32::from(is_of_method && advice.is_none() && error.kind() != ErrorKind::StorageUnavailable);
         history.pause_at(cx.now);

@@ -33,9 +33,10 @@ type Attempt<'a> = Box<dyn FnMut(Arc<host::Step>, Undo) -> BoxFuture<'a, Result<
 type Undo = Arc<dyn Fn(&host::Step, &Bytes) -> Result<()> + Send + Sync>;
 
 /// Begins a step within the one that runs, if any.
-fn begin(of_job: &Steps, plan: StepPlan) -> Result<host::Step> {
+fn begin(of_job: &Steps, plan: StepPlan) -> Result<OpenStep> {
     let inner = CURRENT.try_with(|(_, steps)| steps.clone()).ok().filter(|steps| steps.is_of_run(of_job));
-    host::Step::begin(inner.as_ref().unwrap_or(of_job), plan)
+    let step = host::Step::begin(inner.as_ref().unwrap_or(of_job), plan)?;
+    Ok(OpenStep { step: Arc::new(step), is_over: false })
 }
 
 /// The step whose function runs.
@@ -121,11 +122,10 @@ impl<'a, T: DeserializeOwned + 'a> IntoFuture for Step<'a, T> {
         let Self { of_job, plan, mut attempt, undo, .. } = self;
         Box::pin(async move {
             let (limit, is_turn) = (plan.timeout.unwrap_or(Duration::MAX), plan.kind == StepKind::Turn);
-            let (step, mut report) = (Arc::new(begin(&of_job?, plan)?), Report::Nothing);
-            // A turn that waits for its actor keeps the step, and must not keep it open.
-            let _ends = EndsStep(step.clone());
+            let (mut open, mut report) = (begin(&of_job?, plan)?, Report::Nothing);
+            let step = open.step.clone();
             loop {
-                match step.next(report).await? {
+                match open.next(report).await? {
                     Next::Done(value) => return decode(&step, &value),
                     Next::Convert(_, value) => {
                         report = undo(&step, &value).map_or_else(Report::Failed, |()| Report::Value(value));
@@ -174,11 +174,23 @@ fn end_span(span: Box<dyn Span>, report: &Report) {
     }
 }
 
-struct EndsStep(Arc<host::Step>);
+/// Ends a step when it is dropped. A turn that waits for its actor keeps the step too, and must not keep it open.
+struct OpenStep {
+    step: Arc<host::Step>,
+    is_over: bool,
+}
 
-impl Drop for EndsStep {
+impl OpenStep {
+    async fn next(&mut self, report: Report) -> Result<Next> {
+        let next = self.step.next(report).await;
+        self.is_over = matches!(next, Ok(Next::Done(_)) | Err(_));
+        next
+    }
+}
+
+impl Drop for OpenStep {
     fn drop(&mut self) {
-        self.0.end();
+        if self.is_over { self.step.end() } else { self.step.cancel() }
     }
 }
 
@@ -265,7 +277,7 @@ fn wait<S>(
     job: &Beside<S>,
     name: impl Into<String>,
     kind: StepKind,
-) -> impl FnOnce() -> Result<host::Step> + Send + 'static {
+) -> impl FnOnce() -> Result<OpenStep> + Send + 'static {
     let (of_job, mut plan) = (job.job_steps().map(JobSteps::steps), StepPlan::new(name, kind));
     plan.place = Location::caller().to_string();
     move || begin(&of_job?, plan)
@@ -312,14 +324,14 @@ where
 {
     let begin = wait(job, name, StepKind::Until(timeout));
     Box::pin(async move {
-        let (step, mut report) = (begin()?, Report::Nothing);
+        let (mut open, mut report) = (begin()?, Report::Nothing);
         loop {
-            report = match step.next(report).await? {
+            report = match open.next(report).await? {
                 Next::Look(state) => match condition(&job.job_steps()?.read_state(state)?) {
                     Some(value) => stored(&value).map_or_else(Report::Failed, Report::Value),
                     None => Report::Nothing,
                 },
-                Next::Done(value) if !value.is_empty() => return decode(&step, &value).map(Some),
+                Next::Done(value) if !value.is_empty() => return decode(&open.step, &value).map(Some),
                 _ => return Ok(None),
             };
         }

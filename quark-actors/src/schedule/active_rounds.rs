@@ -95,14 +95,14 @@ impl ActiveRounds {
             round.reading.outdate();
             jobs.extend(round.job.clone());
         }
-        jobs.iter().for_each(|job| job.leave());
+        jobs.iter().for_each(|job| job.hand_over());
     }
 
     pub(super) fn are_jobs_closed(&self) -> bool {
         self.are_jobs_closed.load(Ordering::Acquire)
     }
 
-    /// Returns true while a job that leaves has a step that runs.
+    /// Returns true while a job that leaves has a step or a thread that runs.
     pub(super) fn has_steps(&self) -> bool {
         self.lock().values().any(|round| round.job.as_ref().is_some_and(|job| !job.is_cancelled()))
     }
@@ -123,7 +123,7 @@ impl ActiveRounds {
             jobs.extend(round.job.clone());
             busy.extend((*kind == Kind::Messages && round.is_engaged).then(|| id.clone()));
         }
-        jobs.iter().for_each(|job| job.leave());
+        jobs.iter().for_each(|job| job.hand_over());
         busy
     }
 

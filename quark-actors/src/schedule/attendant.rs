@@ -6,7 +6,8 @@ use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::{sleep, timeout};
 
 use super::journal_store::JournalStore;
-use crate::operation::journal::Journal;
+use crate::haste;
+use crate::operation::journal::{CATCHING_UP, Journal};
 use crate::operation::{Delivery, Event, QueuedMessage, State};
 use crate::persist::StoreLink;
 use crate::storage::ActorKey;
@@ -14,6 +15,8 @@ use crate::storage::queues::Queue;
 
 /// The longest time until a running job looks whether it is still stored. A wake-up has it look at once.
 const JOB_CHECK: Duration = Duration::from_secs(15);
+/// The same once its actor has moved, because wake-ups then go to the new owner.
+const MOVED_JOB_CHECK: Duration = Duration::from_secs(1);
 /// How long a job that was running in crashes keeps other suspects from running.
 const PROBATION: Duration = Duration::from_secs(60);
 /// A run that has only waited for this long is suspended.
@@ -64,6 +67,7 @@ impl Attendant<'_> {
                 self.keep_timeout(),
                 self.wind_down(),
                 self.check_job(),
+                self.mark_cancelled_steps(),
                 self.attend_waits(&acquitted)
             );
         };
@@ -106,35 +110,49 @@ impl Attendant<'_> {
     }
 
     /// Never returns.
+    async fn mark_cancelled_steps(&self) {
+        loop {
+            self.journal().step_cancelled().await;
+            // A failure cancels the steps beside it too, and then ends the run.
+            sleep(GRACE).await;
+            drop(Box::pin(self.store.mark_cancelled()).await);
+        }
+    }
+
+    /// Never returns.
     async fn attend_waits(&self, acquitted: &Notify) {
+        let mut may_catch_up = true;
         loop {
             let rest = self.journal().rest_begins().await;
             (self.make_room)();
             tokio::select! {
                 biased;
                 () = self.journal().rest_ends(rest) => {}
-                () = self.suspend_after(rest, acquitted) => self.journal().rest_ends(rest).await,
+                () = self.suspend_after(rest, acquitted, &mut may_catch_up) => self.journal().rest_ends(rest).await,
             }
         }
     }
 
-    async fn suspend_after(&self, rest: u64, acquitted: &Notify) {
+    async fn suspend_after(&self, rest: u64, acquitted: &Notify, may_catch_up: &mut bool) {
         let (job, context) = (self.job(), self.job().context());
-        sleep(GRACE).await;
+        sleep(haste::wait(GRACE)).await;
         acquitted.notify_one();
+        // A branch on its way to a stored wait would not wake the job.
+        if *may_catch_up && self.journal().ahead(|_| true).is_some() {
+            sleep(CATCHING_UP).await;
+            *may_catch_up = false;
+        }
         self.journal().unused_places().iter().for_each(|path| self.store.free_place(path, None));
         if job.read(|run| run.history().crashes > 0) {
             // A job that has come to its wait has not ended the silo. If this is not stored, its suspension says the same.
-            drop(
-                self.link.commit_rows(job.message().actor().clone(), job.held_after(Event::Progressed)).await,
-            );
+            drop(self.link.commit_rows(job.message().actor().clone(), job.held_after(Event::Rested)).await);
         }
-        let waits = self.journal().rest();
-        let may_be_long = waits.until.is_none_or(|until| until > context.now() + PATIENCE);
+        let (waits, patience) = (self.journal().rest(), haste::wait(PATIENCE));
+        let may_be_long = waits.until.is_none_or(|until| until > context.now() + patience);
         let timer = context.options().clock.timer(if waits.holds_thread && may_be_long {
             Duration::ZERO
         } else {
-            PATIENCE
+            patience
         });
         self.journal().free_clock();
         timer.ring().await;
@@ -149,9 +167,13 @@ impl Attendant<'_> {
     async fn check_job(&self) {
         let (message, actor) = (self.job().message(), self.job().message().actor());
         loop {
-            if let Ok(_work) = timeout(JOB_CHECK, self.journal().doubted()).await {
+            let has_moved = self.journal().leaves_at_first_step();
+            let work =
+                timeout(if has_moved { MOVED_JOB_CHECK } else { JOB_CHECK }, self.journal().doubted()).await;
+            if has_moved || work.is_ok() {
                 drop(self.store.take_events().await);
             }
+            drop(work);
             let Ok(first) = self.link.first_message(actor.clone(), Queue::JOBS).await else { continue };
             let Some(first) = first.filter(|first| first.id == message.id()) else {
                 return self.job().cancel_dropped();

@@ -19,6 +19,7 @@ use super::waiters::Waiters;
 use super::wakeup::Receivers;
 use crate::clock::Alarm;
 use crate::directory::Mailboxes;
+use crate::haste;
 use crate::operation::job::cancel_key;
 use crate::operation::journal::{JOB, Journal};
 use crate::operation::{
@@ -286,7 +287,7 @@ impl Courier<'_> {
             if self.context.is_cut_off() || !(delivery.is_job() || self.is_here()) {
                 return Err(error);
             }
-            sleep(pause).await;
+            sleep(haste::pause(pause)).await;
             pause = STORE_PAUSES.1.min(2 * pause);
         }
     }

@@ -8,6 +8,7 @@ use quark_core::{ErrorKind, Result, Text};
 
 use super::journals::{EVENTS, read_entries};
 use super::wakeup::Receivers;
+use crate::haste;
 use crate::limit::Numbers;
 use crate::operation::job::{EventKind, JobEvent, cancel_key, cancellation, marked};
 use crate::operation::journal::{Entries, Entry, EntryKind, Journal, StepPath};
@@ -134,25 +135,37 @@ impl JournalStore {
                     entries.extend((event.kind() == EventKind::Entry).then(|| event.entry().clone()));
                 }
             }
-            entries
-                .iter()
-                .flat_map(|entry| message.journal().added(entry))
-                .for_each(|change| rows.push(change));
-            if !rows.is_empty() {
-                // The run is not suspended meanwhile.
-                entries.iter().for_each(|entry| self.journal.offer(entry));
-                let (this, (sender, stored)) = (self.clone(), tokio::sync::oneshot::channel());
-                self.job.context().spawn(async move {
-                    let stored = this.commit(rows).await;
-                    entries
-                        .into_iter()
-                        .for_each(|entry| this.journal.decide(entry, stored.as_ref().ok().map(|()| true)));
-                    drop(sender.send(stored));
-                });
-                stored.await.unwrap_or_else(|_| Err(silo_ended()))?;
+            if !rows.is_empty() && !self.add_all(entries, rows).await? {
+                break;
             }
         }
         Ok(())
+    }
+
+    /// Stores that the job's code has cancelled steps.
+    pub(super) async fn mark_cancelled(&self) -> Result<()> {
+        self.open().await?;
+        let marks = self.journal.take_cancellations();
+        if !marks.is_empty() {
+            self.add_all(marks, self.job.message().held(None)).await?;
+        }
+        Ok(())
+    }
+
+    /// Stores entries with these rows. The run is not suspended meanwhile. Returns false, and stores nothing, if it is already.
+    async fn add_all(&self, entries: Vec<Entry>, mut rows: Rows) -> Result<bool> {
+        if !self.journal.offer_while_running(&entries) {
+            return Ok(false);
+        }
+        let of_journal = self.job.message().journal();
+        entries.iter().flat_map(|entry| of_journal.added(entry)).for_each(|change| rows.push(change));
+        let (this, (sender, stored)) = (self.clone(), tokio::sync::oneshot::channel());
+        self.job.context().spawn(async move {
+            let stored = this.commit(rows).await.map(|()| true);
+            entries.into_iter().for_each(|entry| this.journal.decide(entry, stored.clone().ok()));
+            drop(sender.send(stored));
+        });
+        stored.await.unwrap_or_else(|_| Err(silo_ended()))
     }
 
     pub(crate) async fn stored_state(&self) -> Result<Option<StoredState>> {
@@ -256,7 +269,9 @@ impl JournalStore {
         let mut pause = STORE_PAUSES.0;
         while !is_over() {
             match ask().await {
-                Err(error) if error.kind() != ErrorKind::HandlerFailed => tokio::time::sleep(pause).await,
+                Err(error) if error.kind() != ErrorKind::HandlerFailed => {
+                    tokio::time::sleep(haste::pause(pause)).await
+                }
                 answer => return answer,
             }
             pause = STORE_PAUSES.1.min(2 * pause);

@@ -16,6 +16,7 @@ use super::rounds::{Kind, Next, Source};
 use super::wakeup::{NewestRead, Wakeup};
 use super::{dropped_jobs, holders, inbox, journals};
 use crate::clock::WorkGuard;
+use crate::haste;
 use crate::operation::journal::{Journal, Places};
 use crate::operation::{Ending, QueuedMessage};
 use crate::storage::queues::{DueMessages, PageSize, Queue, StoredMessage};
@@ -103,7 +104,7 @@ impl Round<'_> {
         match progress {
             Progress::Gone => Next::Nothing,
             Progress::Changed => Next::Again,
-            Progress::Interrupted => Next::At(self.courier.alarm.now() + RETRY_DELAY),
+            Progress::Interrupted => Next::At(self.courier.alarm.now() + haste::pause(RETRY_DELAY)),
         }
     }
 

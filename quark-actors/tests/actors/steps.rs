@@ -77,6 +77,22 @@ impl Order {
         step(&job, "slowly", slowly).await
     }
 
+    #[job(timeout = Duration::from_millis(10_050))]
+    async fn give_up(&self, job: Beside<Facts>, delay_ms: u64) -> Result<()> {
+        tokio::time::sleep(Duration::from_millis(delay_ms)).await;
+        until(&job, "approved", |facts| facts.approver.clone(), None).await.map(drop)
+    }
+
+    #[job]
+    async fn race(&self, job: Beside<Facts>) -> Result<bool> {
+        let is_approved = tokio::select! {
+            biased;
+            expired = sleep(&job, "expired", DAY) => expired.map(|()| false)?,
+            approver = until(&job, "approved", |facts| facts.approver.clone(), None) => approver?.is_some(),
+        };
+        sleep(&job, "cooling off", 14 * DAY).await.map(|()| is_approved)
+    }
+
     #[job]
     async fn go_on(&self, job: Beside<Facts>) -> Result<()> {
         for number in 0.. {
@@ -184,6 +200,31 @@ async fn a_silo_with_an_old_view_does_not_take_over_the_job_of_one_that_has_join
     let job = jobs::start(&silo, Order::to(id).dawdle()).await.unwrap();
     job.result::<()>(Some(Duration::from_secs(600))).await.unwrap();
     assert_eq!(*world.order.0.lock().unwrap(), ["slowly 1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_ends_at_its_timeout_also_if_that_is_the_instant_of_its_suspension() {
+    let (mut world, began) = (World::new(Clock::default()), tokio::time::Instant::now());
+    world.store = MemoryStore::with_clock(move || std::time::UNIX_EPOCH + 20_000 * DAY + began.elapsed());
+    let silo = world.silo("a").await;
+    // Several of each, because the order within an instant varies.
+    let endings = (0..600).map(async |number: u64| {
+        let job = jobs::start(&silo, Order::to(number.to_string()).give_up(25 + number % 10)).await.unwrap();
+        JobError::of(&job.result::<()>(Some(Duration::from_secs(600))).await.unwrap_err())
+    });
+    assert_eq!(futures_util::future::join_all(endings).await, vec![Some(JobError::Cancelled); 600]);
+}
+
+#[tokio::test]
+async fn a_wait_that_has_lost_a_race_does_not_win_it_in_a_later_run() {
+    let world = World::new(Clock::for_tests());
+    let silo = world.silo("a").await;
+    let job = jobs::start(&silo, Order::to("7").race()).await.unwrap();
+    world.pass(&silo, DAY / 2).await;
+    Order::at(&silo, "7").approve("ann".into()).await.unwrap();
+    world.pass(&silo, 15 * DAY).await;
+    assert_eq!(job.result(None).await, Ok(true));
+    assert_eq!(job.steps().await.unwrap()[0].status, "cancelled");
 }
 
 #[tokio::test]

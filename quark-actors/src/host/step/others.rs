@@ -17,7 +17,9 @@ impl Shared {
     pub(super) async fn wait_for_child(&self) -> Result<Option<Next>> {
         self.check_may_run().await?;
         if let Some(child) = self.child.clone().filter(|_| self.entry(EntryKind::Begun).is_none()) {
+            self.outwait_errors().await;
             self.go_on().await?;
+            self.check_may_run().await?;
             check_has_results(self.job().context().caller().ok_or_else(silo_ended)?, &child.to().actor_type)?;
             let (entry, start) = child::started(self.job(), &self.path, child, self.plan.has_undo);
             self.store(entry, vec![start]).await?;
@@ -67,11 +69,12 @@ impl Shared {
     async fn wait_for<T>(&self, find: impl Fn(&Entries) -> Option<T>) -> Result<T> {
         let journal = self.journal();
         loop {
-            if let Some(found) = journal.entries(&find) {
+            let is_needed = self.check_is_needed();
+            let wait = Wait { until: None, seen: None, holds_thread: self.plan.holds_thread };
+            if let Some(found) = journal.find_or_wait(self.number, wait, &find) {
                 return Ok(found);
             }
-            let wait = Wait { until: None, seen: None, holds_thread: self.plan.holds_thread };
-            journal.set_activity(self.number, Activity::Waits(wait));
+            is_needed?;
             journal.new_entry(self.number).await;
             journal.set_activity(self.number, Activity::Works);
         }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Bound;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -45,9 +46,10 @@ impl StepPath {
         self.0.match_indices('\n').map(|(end, _)| Self(self.0[..end].into()))
     }
 
-    /// Returns true for this step itself, and for those within it.
-    fn contains(&self, other: &Self) -> bool {
-        other.0.strip_prefix(self.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('\n'))
+    /// Returns true for this step itself, and for those within it. The job contains all.
+    pub(super) fn contains(&self, other: &Self) -> bool {
+        let is_within = |rest: &str| rest.is_empty() || rest.starts_with('\n');
+        self.0.is_empty() || other.0.strip_prefix(self.as_str()).is_some_and(is_within)
     }
 }
 
@@ -63,7 +65,7 @@ impl fmt::Display for StepPath {
 pub(crate) enum EntryKind {
     /// The first row, which is no entry. Its value is the job's message.
     Head = 0,
-    /// A wait has begun, and ends at `time`, if at all.
+    /// A wait has begun, and ends at `time`, if at all. With a `count` of 1 it is yet to begin again. Its outcome has the same number.
     Wait = 1,
     /// A call is about to be made, whose key is kept until `time`.
     Call = 2,
@@ -83,6 +85,19 @@ pub(crate) enum EntryKind {
     Verdict = 10,
     /// For the job: this number of commits has sent `count` of its undos.
     Undone = 11,
+    /// Its `count` is a [`Mark`].
+    Mark = 12,
+}
+
+/// What has become of a step, apart from its outcome.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mark {
+    /// The job's code has come to it again, and has not cancelled it.
+    Resumed = 0,
+    /// The job's code has cancelled it.
+    Cancelled = 1,
+    /// A later run has left it out.
+    Skipped = 2,
 }
 
 /// The [body](crate::storage::queues::StoredMessage::body) of a row. Its fields begin at 16, so that it is nobody's message.
@@ -157,6 +172,10 @@ impl Entry {
         Self { number: commits, count, ..Self::new(&StepPath::default(), EntryKind::Undone, None) }
     }
 
+    pub(crate) fn with_number(self, number: u32) -> Self {
+        Self { number, ..self }
+    }
+
     /// Gives an outcome its undo, and the place of that in their order.
     pub(crate) fn with_undo(self, undo: OutgoingMessage, count: u32) -> Self {
         Self { undo: Some(Box::new(undo)), count, ..self }
@@ -215,6 +234,10 @@ pub(crate) struct Entries {
     /// The steps that have ended with an error, each with its position among them.
     errors: BTreeMap<StepPath, usize>,
     last_undo: u32,
+    /// The step of each first entry and of each outcome, in their order.
+    order: Vec<StepPath>,
+    /// So many of those precede the last cancellation of a step.
+    before_cancellation: usize,
 }
 
 impl Entries {
@@ -228,6 +251,15 @@ impl Entries {
 
     pub(crate) fn add(&mut self, entry: Entry) {
         let path = entry.path();
+        if entry.kind() == EntryKind::Outcome && entry.number < self.number(&path, EntryKind::Wait) {
+            return;
+        }
+        if !entry.path.is_empty() && (entry.kind() == EntryKind::Outcome || !self.has(&path)) {
+            self.order.push(path.clone());
+        }
+        if entry.kind() == EntryKind::Mark && entry.count == Mark::Cancelled as u32 {
+            self.before_cancellation = self.order.len();
+        }
         if entry.undo.is_some() {
             self.last_undo = self.last_undo.max(entry.count);
         }
@@ -239,6 +271,9 @@ impl Entries {
         } else {
             self.steps.entry(path.clone()).or_default()
         };
+        if entry.kind() == EntryKind::Wait {
+            known.retain(|other| other.kind() != EntryKind::Outcome || other.number >= entry.number);
+        }
         match known.iter_mut().find(|other| other.kind == entry.kind) {
             Some(other) if other.number < entry.number => *other = entry,
             Some(_) => {}
@@ -290,11 +325,55 @@ impl Entries {
         self.steps.len()
     }
 
-    /// Iterates over the steps that each run must come to: those within no step that has ended, or has failed.
-    pub(crate) fn on_the_way(&self) -> impl Iterator<Item = &StepPath> {
+    pub(crate) fn has_errors(&self) -> bool {
+        !self.errors.is_empty()
+    }
+
+    /// Iterates over the steps that each run must come to: those within no step that has ended, or has failed. What precedes a
+    /// cancellation may belong to the cancelled branch, which need not get as far again.
+    pub(super) fn on_the_way(&self) -> impl Iterator<Item = &StepPath> {
         let is_passed =
             |outer: StepPath| self.has_ended(&outer) || self.get(&outer, EntryKind::Attempt).is_some();
-        self.steps.keys().filter(move |path| !path.outer_paths().any(is_passed))
+        let steps = self.order[self.before_cancellation..].iter();
+        steps.filter(move |path| self.mark(path).is_none() && !path.outer_paths().any(is_passed))
+    }
+
+    /// Returns `None` for a step that is neither cancelled nor skipped.
+    pub(crate) fn mark(&self, path: &StepPath) -> Option<Mark> {
+        let count = self.get(path, EntryKind::Mark)?.count;
+        [Mark::Cancelled, Mark::Skipped].into_iter().find(|mark| *mark as u32 == count)
+    }
+
+    /// Returns the entry that gives a step this mark.
+    pub(crate) fn marked(&self, path: &StepPath, mark: Mark) -> Entry {
+        let number = self.number(path, EntryKind::Mark) + 1;
+        Entry { number, count: mark as u32, ..Entry::new(path, EntryKind::Mark, None) }
+    }
+
+    /// Returns the entry with the end of a wait; `None` if it has not begun, or is to begin again.
+    pub(crate) fn wait(&self, path: &StepPath) -> Option<&Entry> {
+        self.get(path, EntryKind::Wait).filter(|wait| wait.count == 0)
+    }
+
+    /// Returns the entries that let waits begin again in the next attempt of their outer step: those that have timed out, with no
+    /// other outcome after them. Otherwise each attempt would fail at once for the same timeout.
+    pub(crate) fn renewed_waits(&self, outer: &StepPath) -> Vec<Entry> {
+        let next = self.steps.range((Bound::Excluded(outer), Bound::Unbounded)).next();
+        if next.is_none_or(|(path, _)| !outer.contains(path)) {
+            return Vec::new();
+        }
+        let has_timed_out = |path: &&StepPath| {
+            let outcome = self.get(path, EntryKind::Outcome).map(Entry::outcome);
+            self.wait(path).is_some() && outcome == Some(Ok(Bytes::new()))
+        };
+        let ended = self.order.iter().rev().filter(|path| outer.contains(path) && self.has_ended(path));
+        let timed_out: BTreeSet<_> = ended.take_while(has_timed_out).collect();
+        let renewed = |path| Entry {
+            number: self.number(path, EntryKind::Wait) + 1,
+            count: 1,
+            ..Entry::new(path, EntryKind::Wait, None)
+        };
+        timed_out.into_iter().map(renewed).collect()
     }
 
     // ---- What the end of a job needs -----------------------------------------------------------------------------

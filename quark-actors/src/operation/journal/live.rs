@@ -7,11 +7,15 @@ use quark_core::{Error, Result};
 use tokio::sync::{Notify, OnceCell, OwnedSemaphorePermit, watch};
 use tokio::time::Instant;
 
-use super::entries::{Entries, Entry, StepPath};
-use super::open_steps::{Activity, Level, OpenSteps, Rest};
+use super::entries::{Entries, Entry, Mark, StepPath};
+use super::open_steps::{Activity, Level, OpenSteps, Rest, Wait};
 use super::pace::{Slow, Stopwatches};
 use super::places::Places;
+use super::way::Way;
 use crate::clock::WorkGuard;
+
+/// The most steps that one run marks as skipped.
+const MAX_SKIPPED: usize = 1_000;
 
 /// Returns how many calls a method has made, and how many of them with a key.
 type CallCounter = Box<dyn Fn() -> (u32, u32) + Send + Sync>;
@@ -30,6 +34,7 @@ pub(crate) struct Journal {
     changed: Notify,
     /// Apart from `changed`, so that no step wakes the task that waits for it.
     got_verdict: Notify,
+    step_cancelled: Notify,
     /// Has the run look whether its job is still stored, and has events.
     doubt: Notify,
     taking_place: tokio::sync::Mutex<()>,
@@ -50,7 +55,10 @@ enum Stage {
 struct Inner {
     entries: Entries,
     open: OpenSteps,
+    way: Way,
     stopwatches: Stopwatches,
+    /// The steps whose error has had to wait for steps with an undo.
+    held_errors: Vec<u64>,
     /// For each step, the number of its entries that are on their way to the store.
     undecided: HashMap<StepPath, u32>,
     /// The store may have entries that are not here.
@@ -61,6 +69,7 @@ struct Inner {
     /// A test clock also stands still until the run has taken its events.
     events: Option<WorkGuard>,
     is_used: bool,
+    leaves_at_first_step: bool,
     counted_calls: (u32, u32),
     rests: u64,
     place: Option<OwnedSemaphorePermit>,
@@ -98,8 +107,26 @@ impl Inner {
             && self.open.paths().filter_map(|(path, _)| rank(path)).all(|other| rank(step) <= Some(other))
     }
 
+    fn holds_error(&self) -> bool {
+        self.verdict.is_none() && self.held_errors.iter().any(|step| self.open.is_open(*step))
+    }
+
     fn rest(&self) -> Option<Rest> {
         self.open.rest(|path| self.may_run(path))
+    }
+
+    fn cancellations(&self) -> Vec<Entry> {
+        let counts = |level: Level, path| {
+            self.verdict.is_none()
+                && self.open.goes_on(level)
+                && self.entries.mark(path) != Some(Mark::Cancelled)
+        };
+        let cancelled = self.way.cancelled().iter().filter(|(level, path)| counts(*level, path));
+        cancelled.map(|(_, path)| self.entries.marked(path, Mark::Cancelled)).collect()
+    }
+
+    fn offer(&mut self, entry: &Entry) {
+        *self.undecided.entry(entry.path()).or_default() += 1;
     }
 }
 
@@ -107,8 +134,18 @@ impl Journal {
     /// Waits for a place. `is_used` if the store has a journal already.
     pub(crate) async fn new(places: Places, is_used: bool) -> Arc<Self> {
         let (place, work) = (places.take().await, Some(places.alarm().work()));
-        let (calls, opened, rest, state_changed, decided, changed, got_verdict, doubt, taking_place) =
-            Default::default();
+        let (
+            calls,
+            opened,
+            rest,
+            state_changed,
+            decided,
+            changed,
+            got_verdict,
+            step_cancelled,
+            doubt,
+            taking_place,
+        ) = Default::default();
         let (inner, stage) = (
             Mutex::new(Inner { is_used, is_unsure: is_used, place, work, ..Inner::default() }),
             watch::Sender::new(Stage::Running),
@@ -124,6 +161,7 @@ impl Journal {
             decided,
             changed,
             got_verdict,
+            step_cancelled,
             doubt,
             taking_place,
         })
@@ -152,7 +190,8 @@ impl Journal {
         if stage == Stage::Leaving && !inner.is_working() {
             self.reach(Stage::Left);
         }
-        let rests = stage == Stage::Running && inner.open.len() > 0 && !inner.is_working();
+        let only_waits = inner.open.len() > 0 && !inner.is_working() && inner.way.cancelled().is_empty();
+        let rests = stage == Stage::Running && only_waits;
         if rests != self.rest.borrow().is_some() {
             inner.rests += 1;
             self.rest.send_replace(rests.then_some(inner.rests));
@@ -180,6 +219,8 @@ impl Journal {
         self.change(|inner| {
             inner.began_with_verdict = entries.verdict().is_some();
             inner.verdict = entries.verdict().or(inner.verdict.take());
+            inner.way.expect(&entries);
+            inner.open.paths().for_each(|(path, _)| inner.way.reach(path, false));
             (inner.entries, inner.is_unsure) = (entries, false);
         });
     }
@@ -210,7 +251,16 @@ impl Journal {
 
     /// Records that an entry is on its way to the store.
     pub(crate) fn offer(&self, entry: &Entry) {
-        self.change(|inner| *inner.undecided.entry(entry.path()).or_default() += 1);
+        self.change(|inner| inner.offer(entry));
+    }
+
+    /// The same for entries that no step of this run has made. Returns false, and takes none, once the run is suspended or has left.
+    pub(crate) fn offer_while_running(&self, entries: &[Entry]) -> bool {
+        self.change(|inner| {
+            let is_running = *self.stage.borrow() < Stage::Left;
+            entries.iter().filter(|_| is_running).for_each(|entry| inner.offer(entry));
+            is_running
+        })
     }
 
     /// `is_stored` is `None` if only the next run can find that out.
@@ -257,7 +307,7 @@ impl Journal {
         }
     }
 
-    /// Completes when a step has got an entry since the last time.
+    /// Completes when a step has got an entry since the last time, or the code around it has ended.
     pub(crate) async fn new_entry(&self, step: u64) {
         let signal = self.lock().open.signal(step);
         signal.unwrap_or_default().notified().await;
@@ -297,6 +347,12 @@ impl Journal {
         self.until(&self.changed, Inner::is_wound_down).await;
     }
 
+    /// Returns true if the job has a verdict for which it must run again at once, whatever it waits for.
+    pub(crate) fn has_fresh_verdict(&self) -> bool {
+        let inner = self.lock();
+        inner.verdict.is_some() && !inner.began_with_verdict || inner.is_wound_down()
+    }
+
     /// Returns false for a step that the job's verdict lets begin no more.
     pub(crate) fn may_run(&self, path: &StepPath) -> bool {
         self.lock().may_run(path)
@@ -313,8 +369,24 @@ impl Journal {
         self.lock().may_give_error(path)
     }
 
-    pub(crate) async fn outwait_undos(&self, path: &StepPath) {
+    /// Waits until a step may give its error to the job's code.
+    pub(crate) async fn outwait_undos(&self, step: u64, path: &StepPath) {
+        if !self.may_give_error(path) {
+            let Inner { held_errors, open, .. } = &mut *self.lock();
+            held_errors.retain(|step| open.is_open(*step));
+            held_errors.push(step);
+        }
         self.until(&self.changed, |inner| inner.may_give_error(path)).await;
+    }
+
+    /// Returns true while the job's code has yet to get such an error, which may make it drop this step.
+    pub(crate) fn is_behind_error(&self, path: &StepPath) -> bool {
+        let inner = self.lock();
+        inner.holds_error() && !inner.entries.leads_to_unsettled(path) && !self.is_leaving()
+    }
+
+    pub(crate) async fn errors_given(&self) {
+        self.until(&self.changed, |inner| !inner.holds_error() || self.is_leaving()).await;
     }
 
     /// Returns the steps that have a place, or ask for one, and do not wait for it.
@@ -340,6 +412,10 @@ impl Journal {
         self.change(|inner| {
             let (number, path) = inner.open.begin(level, name, takes_none)?;
             inner.is_used = true;
+            if inner.leaves_at_first_step {
+                self.reach(Stage::Leaving);
+            }
+            inner.way.reach(&path, inner.entries.has(&path));
             inner.stopwatches.open(number, level.step(), Instant::now());
             Ok((number, path))
         })
@@ -363,8 +439,40 @@ impl Journal {
         self.change(|inner| inner.open.set_activity(step, activity));
     }
 
-    pub(crate) fn end_attempt(&self, step: u64) {
-        self.change(|inner| inner.open.end_attempt(step));
+    /// Returns what the entries have for a step. If that is nothing, the step waits, with no moment between for an entry to come.
+    pub(crate) fn find_or_wait<T>(
+        &self,
+        step: u64,
+        wait: Wait,
+        find: impl Fn(&Entries) -> Option<T>,
+    ) -> Option<T> {
+        self.change(|inner| {
+            let found = find(&inner.entries);
+            if found.is_none() {
+                inner.open.set_activity(step, Activity::Waits(wait));
+            }
+            found
+        })
+    }
+
+    pub(crate) fn end_attempt(&self, step: u64, path: &StepPath, has_succeeded: bool) {
+        self.change(|inner| {
+            inner.open.end_attempt(step);
+            if !has_succeeded {
+                inner.way.excuse(path);
+            }
+        });
+    }
+
+    /// Records that the code of a level has ended while other tasks are in its steps.
+    pub(crate) fn finish(&self, level: Level) {
+        self.change(|inner| inner.open.finish(level).inspect(|path| inner.way.excuse(path)));
+    }
+
+    /// See [`OpenSteps::is_outlived`]. A step with an undo that has begun is needed for its outcome.
+    pub(crate) fn is_outlived(&self, step: u64, path: &StepPath, or_job: bool) -> bool {
+        let inner = self.lock();
+        inner.open.is_outlived(step, or_job) && !inner.entries.is_unsettled(path)
     }
 
     pub(crate) fn end(&self, step: u64) {
@@ -430,6 +538,59 @@ impl Journal {
         self.state_changed.notified()
     }
 
+    // ---- The way -------------------------------------------------------------------------------------------------
+
+    /// Records that the job's code has cancelled a step, which has begun at this level.
+    pub(crate) fn cancel_step(&self, level: Level, path: &StepPath) {
+        if *self.stage.borrow() < Stage::Left {
+            self.change(|inner| inner.way.cancel(level, path.clone()));
+            self.step_cancelled.notify_one();
+        }
+    }
+
+    pub(crate) async fn step_cancelled(&self) {
+        self.step_cancelled.notified().await;
+    }
+
+    /// Returns the marks of the cancellations that are not stored yet.
+    pub(crate) fn cancellations(&self) -> Vec<Entry> {
+        self.lock().cancellations()
+    }
+
+    /// The same for a caller that stores them.
+    pub(crate) fn take_cancellations(&self) -> Vec<Entry> {
+        self.change(|inner| {
+            let marks = inner.cancellations();
+            inner.way.forget_cancelled();
+            marks
+        })
+    }
+
+    /// Returns the number of stored steps that the run has come to.
+    pub(crate) fn passed(&self) -> usize {
+        self.lock().way.passed()
+    }
+
+    /// Returns a stored step that the run is expected to come to, and for which `matches` is true.
+    pub(crate) fn ahead(&self, matches: impl Fn(&StepPath) -> bool) -> Option<StepPath> {
+        let inner = self.lock();
+        inner.way.ahead().find(|path| inner.may_run(path) && matches(path)).cloned()
+    }
+
+    /// Records that the run comes to no further step. With a verdict, it need not.
+    pub(crate) fn end_way(&self) {
+        let mut inner = self.lock();
+        if inner.verdict.is_none() {
+            inner.way.end();
+        }
+    }
+
+    /// Returns the marks of the stored steps that it has left out.
+    pub(crate) fn skipped(&self) -> Vec<Entry> {
+        let inner = self.lock();
+        inner.way.skipped().take(MAX_SKIPPED).map(|path| inner.entries.marked(path, Mark::Skipped)).collect()
+    }
+
     // ---- The run -------------------------------------------------------------------------------------------------
 
     pub(crate) fn is_used(&self) -> bool {
@@ -486,8 +647,23 @@ impl Journal {
         })
     }
 
+    /// Has the run leave when it comes to a step. Returns false if it has come to one already.
+    pub(crate) fn leave_at_first_step(&self) -> bool {
+        let mut inner = self.lock();
+        inner.leaves_at_first_step = true;
+        !inner.is_used
+    }
+
+    pub(crate) fn leaves_at_first_step(&self) -> bool {
+        self.lock().leaves_at_first_step
+    }
+
     pub(crate) fn is_leaving(&self) -> bool {
         *self.stage.borrow() >= Stage::Leaving
+    }
+
+    pub(crate) async fn leaving(&self) {
+        let _ = self.stage.subscribe().wait_for(|stage| *stage >= Stage::Leaving).await;
     }
 
     /// Waits until a run that leaves has no step that works.
@@ -529,7 +705,7 @@ impl Journal {
         let mut inner = self.lock();
         (inner.is_over, inner.place, inner.events) = (true, None, None);
         self.let_clock_go(&mut inner);
-        inner.entries = Entries::default();
+        (inner.entries, inner.way) = Default::default();
         self.reach(Stage::Closed);
     }
 }

@@ -13,6 +13,7 @@
 //! 5. **A job that watches the state is suspended with a new tag**, and only if the state is still the one that it has seen. The next
 //!    commit of another state makes it due.
 //! 6. **A journal that is due, and whose job is gone, cancels that job.**
+//! 7. **A run that is suspended or has left takes no event.** The event stays in the inbox, and wakes the job from there.
 //!
 //! [`Queue::JOBS`]: crate::storage::queues::Queue::JOBS
 //! [`Queue::journal`]: crate::storage::queues::Queue::journal
@@ -23,10 +24,12 @@ mod open_steps;
 mod pace;
 mod places;
 mod rows;
+mod way;
 
-pub(crate) use self::entries::{Entries, Entry, EntryKind, StepPath};
+pub(crate) use self::entries::{Entries, Entry, EntryKind, Mark, StepPath};
 pub(crate) use self::live::Journal;
 pub(crate) use self::open_steps::{Activity, JOB, Level, Rest, Wait};
 pub(crate) use self::pace::Slow;
 pub(crate) use self::places::Places;
 pub(crate) use self::rows::{JournalRows, KEPT, NEVER, WATCHING, due_at, job_in_head, state_digest};
+pub(crate) use self::way::CATCHING_UP;

@@ -67,15 +67,29 @@ struct Step {
     /// Its own code has stored a turn or made a call.
     has_effects: bool,
     has_used_key: bool,
-    /// Tells it of a new entry.
+    /// The code of this attempt has ended, and only waits for the inner steps that other tasks are in.
+    is_finishing: bool,
+    /// Tells it of a new entry, and that the code around it has ended.
     signal: Arc<Notify>,
 }
 
 impl Step {
     fn new(outer: u64, path: StepPath, takes_none: Option<&'static str>) -> Self {
-        let (attempt, inner, names, has_effects, has_used_key, signal) = Default::default();
+        let (attempt, inner, names, has_effects, has_used_key, is_finishing, signal) = Default::default();
         let activity = Activity::Works;
-        Self { outer, path, attempt, inner, names, takes_none, activity, has_effects, has_used_key, signal }
+        Self {
+            outer,
+            path,
+            attempt,
+            inner,
+            names,
+            takes_none,
+            activity,
+            has_effects,
+            has_used_key,
+            is_finishing,
+            signal,
+        }
     }
 }
 
@@ -137,10 +151,20 @@ impl OpenSteps {
     /// Forgets the inner steps of an attempt that has ended.
     pub(super) fn end_attempt(&mut self, number: u64) {
         let Some(step) = self.steps.get_mut(&number) else { return };
-        (step.attempt, step.names) = (step.attempt + 1, HashSet::new());
+        (step.attempt, step.names, step.is_finishing) = (step.attempt + 1, HashSet::new(), false);
         for inner in std::mem::take(&mut step.inner) {
             self.end(inner);
         }
+    }
+
+    /// Records that the code of a level has ended, and wakes the steps within it. Returns its path.
+    pub(super) fn finish(&mut self, level: Level) -> Option<StepPath> {
+        let step = self.steps.get_mut(&level.step).filter(|step| step.attempt == level.attempt)?;
+        step.is_finishing = true;
+        let outer = step.path.clone();
+        let within: Vec<_> = self.numbers.keys().filter(|path| outer.contains(path)).cloned().collect();
+        within.iter().filter_map(|path| self.wake(path)).for_each(|signal| signal.notify_one());
+        Some(outer)
     }
 
     pub(super) fn end(&mut self, number: u64) {
@@ -199,6 +223,22 @@ impl OpenSteps {
 
     pub(super) fn is_open(&self, number: u64) -> bool {
         self.steps.contains_key(&number)
+    }
+
+    /// Returns true while the code of a level runs.
+    pub(super) fn goes_on(&self, level: Level) -> bool {
+        self.steps.get(&level.step).is_some_and(|step| step.attempt == level.attempt && !step.is_finishing)
+    }
+
+    /// Returns true if the code of a step around this one has ended. With `or_job`, that of the job counts too.
+    pub(super) fn is_outlived(&self, mut number: u64, or_job: bool) -> bool {
+        while let Some(outer) = self.steps.get(&number).filter(|_| number != JOB).map(|step| step.outer) {
+            if (outer != JOB || or_job) && self.steps.get(&outer).is_some_and(|outer| outer.is_finishing) {
+                return true;
+            }
+            number = outer;
+        }
+        false
     }
 
     pub(super) fn signal(&self, number: u64) -> Option<Arc<Notify>> {

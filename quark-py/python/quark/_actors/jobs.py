@@ -51,7 +51,8 @@ class StepInfo(NamedTuple):
 
     #: Its name, behind those of its outer steps: ``agent/ask``.
     name: str
-    #: ``running``, ``waiting``, ``done``, ``refused``, ``failed`` or ``undone``; ``cancelled`` if it was open when its job ended.
+    #: ``running``, ``waiting``, ``done``, ``refused``, ``failed`` or ``undone``; ``cancelled`` if the job's code has cancelled it, or it
+    #: was open when its job ended; ``skipped`` if a later run has left it out.
     status: str
     began: datetime
     ended: Optional[datetime]

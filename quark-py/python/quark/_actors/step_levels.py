@@ -2,7 +2,7 @@
 
 import contextlib
 import time
-from typing import TYPE_CHECKING, Any, Awaitable, Dict, List, NamedTuple, Optional, Set, TypeVar
+from typing import TYPE_CHECKING, Any, Awaitable, Dict, List, NamedTuple, Optional, TypeVar
 
 from .. import _quark
 from .._runtime.owner import running, running_step
@@ -44,13 +44,12 @@ class Level:
         self.takes_steps = True
         #: When the attempt has begun; None while it waits for a thread.
         self.began: Optional[float] = time.monotonic()
+        self.timeout: Optional[float] = None
         self._is_finishing = False
         #: The tasks that are in one of its steps or waits, in their order.
         self._tasks: "Dict[asyncio.Task[Any], None]" = {}
         #: Exists once its end has waited for those.
         self._all_left: "Optional[asyncio.Event]" = None
-        #: The tasks that are in a wait, also of an inner step.
-        self._waiting: "Set[asyncio.Task[Any]]" = set()
         #: The names of the steps that were made and have not begun, by identity.
         self.unawaited: Dict[int, str] = {}
         #: The name of one that never will.
@@ -60,6 +59,12 @@ class Level:
         name = next(iter(self.unawaited.values()), self.dropped) if is_over else self.dropped
         if name is not None:
             raise TypeError(f"the step {name!r} was never awaited, so it has not run; in a `def` function, end it with .blocking()")
+
+    def time_left(self) -> Optional[float]:
+        """Returns the seconds until the timeout of the attempt, if it has one."""
+        if self.timeout is None or self.began is None:
+            return self.timeout
+        return max(self.began + self.timeout - time.monotonic(), 0)
 
     @property
     def is_within_finished(self) -> bool:
@@ -73,22 +78,18 @@ class Level:
 
             raise asyncio.CancelledError("the job or the step that has created this task has ended")
         self._tasks[task] = None
-        for level in [self, *self._chain] if is_wait else ():
-            level._waiting.add(task)
 
-    def leave(self, task: "asyncio.Task[Any]", is_wait: bool) -> None:
-        for level in [self, *self._chain] if is_wait else ():
-            level._waiting.discard(task)
+    def leave(self, task: "asyncio.Task[Any]") -> None:
         self._tasks.pop(task, None)
         if self._all_left is not None and not self._tasks:
             with contextlib.suppress(RuntimeError):  # The loop may be closed.
                 self._all_left.set()
 
     async def finish(self, has_succeeded: bool) -> None:
-        """Ends the steps that other tasks are in, and lets them begin no more. After a success, only waits are cancelled, so that no
+        """Ends the steps that other tasks are in, and lets them begin no more. After a success, only what waits is ended, so that no
         work is lost.
         """
-        if not (self.unawaited or self._tasks or self._waiting):
+        if not (self.unawaited or self._tasks):
             self._is_finishing = True
             return
         import asyncio
@@ -96,7 +97,8 @@ class Level:
         if self.unawaited:
             await asyncio.sleep(0)  # Their tasks may just have been created.
         self._is_finishing = True
-        for task in self._waiting if has_succeeded else self._tasks:
+        self.steps.finish()
+        for task in () if has_succeeded else self._tasks:
             task.cancel()
         try:
             if self._tasks:

@@ -34,6 +34,8 @@ from .step_levels import Level
 from .step_options import Undo
 
 _YIELDS = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
+#: The functions of asyncio that begin tasks, and so need the event loop as soon as they are called.
+_NEED_LOOP = frozenset({"gather", "create_task", "ensure_future", "shield"})
 _NOTHING_AROUND = contextlib.nullcontext()
 
 
@@ -153,22 +155,34 @@ class Work:
 
     async def run(self, step: _quark.OpenStep, results: Results) -> bytes:
         """Makes an attempt, and returns the encoded result."""
-        if _is_async(self._function):
+        if _is_async(self._function) or _begins_tasks(self._function):
             with self._around(step):
-                result = self._call(step)
-                result = await result if inspect.isawaitable(result) else result
+                result = await self._call_on_loop(step)
         else:
             result = await _on_thread(self._level, functools.partial(self._call_surrounded, step))
             result = await result if inspect.isawaitable(result) else result
         return self.encoded(step, result, results)
 
+    async def _call_on_loop(self, step: _quark.OpenStep) -> Any:
+        result = self._call(step)
+        return await result if inspect.isawaitable(result) else result
+
+    def _call_on_thread(self, step: _quark.OpenStep) -> Any:
+        try:
+            return self._call(step)
+        except RuntimeError as error:
+            if not re.search("no (running|current) event loop", str(error)):
+                raise
+            raise RuntimeError(f"{shortened(self._function)} runs on a thread, which has no event loop; make it `async def`") from error
+
     def _call_surrounded(self, step: _quark.OpenStep) -> Any:
         with self._around(step):
-            return self._call(step)
+            return self._call_on_thread(step)
 
     def run_blocking(self, step: _quark.OpenStep, results: Results, timeout: Optional[float]) -> bytes:
         with self._around(step):
-            result = self._awaited(self._call(step), timeout)
+            called = self._call_on_loop(step) if _begins_tasks(self._function) else self._call_on_thread(step)
+            result = self._awaited(called, timeout)
         return self.encoded(step, result, results)
 
     def _around(self, step: _quark.OpenStep) -> ContextManager[None]:
@@ -309,6 +323,20 @@ def _is_async(function: Any) -> bool:
     if type(function) is types.FunctionType and function.__code__.co_flags & inspect.CO_COROUTINE:
         return True
     return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
+
+
+def _begins_tasks(function: Any) -> bool:
+    """Returns true for a lambda such as ``lambda: asyncio.gather(…)``, which cannot be declared `async`, and would fail on a thread."""
+    if type(function) is not types.FunctionType or function.__name__ != "<lambda>":
+        return False
+    names = {*function.__code__.co_names, *function.__code__.co_freevars}
+    if names.isdisjoint(_NEED_LOOP) or "run_until_complete" in names:
+        return False
+    import asyncio
+
+    found = inspect.getclosurevars(function)
+    of_asyncio = [asyncio, *(getattr(asyncio, name) for name in _NEED_LOOP)]
+    return any(value is known for value in [*found.nonlocals.values(), *found.globals.values()] for known in of_asyncio)
 
 
 async def _on_thread(outer: Level, call: Callable[[], Any]) -> Any:

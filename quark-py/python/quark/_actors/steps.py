@@ -6,7 +6,6 @@ import dataclasses
 import functools
 import inspect
 import sys
-import time
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, Coroutine, Generator, NoReturn, Optional, Tuple, Type, TypeVar, overload
 
@@ -121,8 +120,11 @@ class _Entry(Coroutine[Any, Any, _Result]):
                     if what == "done":
                         break
                     report = await self._do(step, given, task.get_loop())
+            except asyncio.CancelledError:
+                step.cancel()
+                raise
             finally:
-                self._level.leave(task, self._is_wait)
+                self._level.leave(task)
                 step.end()
         except CallCancelledError as error:
             raise _cancellation(error) from None
@@ -304,16 +306,15 @@ class Step(_Entry[_Result]):
     async def _ends_in_time(self, attempt: "asyncio.Future[_Report]", level: Level) -> bool:
         import asyncio
 
-        left = limit = self._plan.timeout
-        while (await asyncio.wait([attempt], timeout=left))[1] and limit is not None:
-            left = limit if level.began is None else level.began + limit - time.monotonic()
-            if left <= 0:
+        while (await asyncio.wait([attempt], timeout=level.time_left()))[1]:
+            if level.time_left() == 0:
                 return False
         return True
 
     def _level_of_attempt(self, step: _quark.OpenStep) -> Level:
         level = Level(self._level.job, self._level.actor, step.steps(), CurrentStep(*step.attempt), self._level)
         level.takes_steps = not (self._plan.timeout or self._plan.has_undo or self._plan.limit)
+        level.timeout = self._plan.timeout
         return level
 
     async def _attempt(self, step: _quark.OpenStep, level: Level) -> _Report:

@@ -7,3 +7,9 @@ from typing import Any
 running: "contextvars.ContextVar[Any]" = contextvars.ContextVar("quark_actor_run", default=None)
 #: The attempt of a job's step to which the running code belongs. It has ``step.id``.
 running_step: "contextvars.ContextVar[Any]" = contextvars.ContextVar("quark_step", default=None)
+
+
+def is_step_late() -> bool:
+    """Returns whether the running code belongs to an attempt of a step whose timeout has passed."""
+    attempt = running_step.get()
+    return attempt is not None and bool(attempt.time_left() == 0)

@@ -1,0 +1,295 @@
+"""The branches of a job: races, cancellations and errors beside other steps, and runs that take another way."""
+
+import asyncio
+import time
+
+import pytest
+
+import quark
+from boxes import Closed, fresh, gate, runs  # noqa: F401
+from flows import DAY, Flow, no_results, results, silo, start, work  # noqa: F401
+from quark.testing import Cluster
+from support import LIMIT, until
+
+ONE = quark.Limit("one a day", rate=1, per=DAY)
+
+
+class Supplier(quark.Actor):
+    @quark.job
+    async def quote(self, seconds: int) -> int:
+        await quark.sleep("thinking", seconds)
+        return seconds
+
+
+async def statuses(silo):
+    job = await quark.last_job(silo.actor(Flow, "a").run)
+    return {step.name: step.status for step in await job.steps()}
+
+
+def skip_warnings(caplog):
+    return [record.getMessage() for record in caplog.records if "has skipped" in record.getMessage()]
+
+
+async def first_of(*branches):
+    tasks = [asyncio.ensure_future(branch) for branch in branches]
+    await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    return next(task for task in tasks if task.done()).result()
+
+
+async def unavailable() -> int:
+    raise ConnectionError("try later")
+
+
+async def test_a_race_within_a_step_ends_with_its_first_result_whatever_the_others_wait_for(quark_cluster):
+    async def script(self):
+        async def race() -> int:
+            await quark.step("uses the slot", work, "slot").limit(ONE)
+            return await first_of(
+                quark.step("slow child", self.silo.actor(Supplier, "slow").quote, DAY),
+                quark.step("retry", unavailable).retry(quark.Retry(pauses=(3600, 3600))),
+                quark.step("slot", work, "never").limit(ONE),
+                quark.step("fast child", self.silo.actor(Supplier, "fast").quote, 60),
+            )
+
+        return await quark.step("race", race)
+
+    async with quark_cluster.silo("a", actors=[Flow, Supplier]) as silo:
+        await start(silo, script)
+        await quark_cluster.advance(minutes=10)
+        assert (results, runs) == ([60], ["slot"])
+        assert (await statuses(silo))["race/slow child"] == "cancelled"
+
+
+async def test_a_race_within_a_step_waits_for_a_loser_that_has_an_undo(quark_cluster):
+    async def script(self):
+        async def race() -> None:
+            slow = quark.step("slow", self.silo.actor(Supplier, "slow").quote, DAY).undo(self.note, "undone")
+            await first_of(slow, quark.sleep("short", 1))
+
+        await quark.step("race", race)
+        raise Closed(since=1)
+
+    async with quark_cluster.silo("a", actors=[Flow, Supplier]) as silo:
+        flow = await start(silo, script)
+        await quark_cluster.advance(days=2)
+        assert await flow.notes() == ["undone"]
+
+
+@pytest.mark.parametrize("restart_jobs", [False, True])
+async def test_a_task_that_the_job_has_cancelled_does_not_come_back(restart_jobs, caplog):
+    async def remind():
+        for day in range(30):
+            await quark.sleep(f"day {day}", DAY)
+            await quark.step(f"reminder {day}", work, f"reminder {day}")
+
+    async def script(self):
+        reminding = asyncio.create_task(remind())
+        for number in range(10):
+            await quark.step(f"inform {number}", int)
+        await quark.until("approved", lambda: self.state.approver)
+        reminding.cancel()
+        await quark.sleep("cooling off", 14 * DAY)
+
+    async with Cluster(restart_jobs=restart_jobs) as cluster, cluster.silo("a", actors=[Flow]) as silo:
+        flow = await start(silo, script)
+        await cluster.advance(hours=30)
+        await flow.approve("ann")
+        await cluster.advance(days=15)
+        await cluster.settle()
+        assert (results, runs, skip_warnings(caplog)) == ([None], ["reminder 0"], [])
+        assert (await statuses(silo))["day 1"] == "cancelled"
+
+
+async def test_a_race_outside_of_steps_keeps_its_winner_if_the_loser_is_cancelled(quark_cluster, silo):
+    async def script(self):
+        expired = asyncio.create_task(quark.sleep("expired", DAY))
+        approved = asyncio.create_task(quark.until("approved", lambda: self.state.approver))
+        await asyncio.wait([expired, approved], return_when=asyncio.FIRST_COMPLETED)
+        way = "expire" if expired.done() else "ship"
+        expired.cancel()
+        await quark.step(way, work, way)
+        await quark.sleep("returns", 14 * DAY)
+
+    flow = await start(silo, script)
+    await quark_cluster.advance(hours=1)
+    await flow.approve("ann")
+    await quark_cluster.advance(days=15)
+    assert (results, runs) == ([None], ["ship"])
+
+
+async def test_a_cancelled_wait_goes_on_if_new_code_no_longer_cancels_it(quark_cluster, silo):
+    async def script(self):
+        pause = asyncio.create_task(quark.sleep("pause", 3 * DAY))
+        await quark.step("first", work, "first")
+        if not gate("deployed").is_set():
+            pause.cancel()
+        await quark.sleep("night", DAY)
+        await pause
+        await quark.step("after", work, "after")
+
+    await start(silo, script)
+    await quark_cluster.advance(hours=1)
+    assert (await statuses(silo))["pause"] == "cancelled"
+    gate("deployed").set()
+    await quark_cluster.advance(days=1)
+    assert ((await statuses(silo))["pause"], runs) == ("waiting", ["first"])
+    await quark_cluster.advance(days=3)
+    assert runs == ["first", "after"]
+
+
+async def test_no_step_begins_while_an_error_waits_for_steps_with_an_undo(quark_cluster, silo):
+    async def refuse() -> None:
+        await until("the payment runs", lambda: "slow payment" in runs)
+        raise Closed(since=1)
+
+    async def later(self):
+        await until("the refusal is stored", gate("refused").is_set)
+        await asyncio.gather(
+            quark.step("second", work, "second payment").undo(self.note, "second undone"),
+            quark.step("mail", work, "mail"),
+            quark.step("child", self.silo.actor(Flow, "child").run),
+            quark.sleep("has come here", DAY),
+        )
+
+    async def script(self):
+        paying = quark.step("first", work, "slow payment").undo(self.note, "first undone")
+        await asyncio.gather(paying, quark.step("refused", refuse), later(self))
+
+    async def reaches(name, status):
+        end = time.monotonic() + LIMIT
+        while (await statuses(silo)).get(name) != status:
+            assert time.monotonic() < end
+            await asyncio.sleep(0.01)
+
+    flow = await start(silo, script)
+    await until("the payment runs", lambda: runs)
+    await reaches("refused", "refused")
+    gate("refused").set()
+    await reaches("has come here", "waiting")
+    gate("slow payment").set()
+    await quark_cluster.advance(minutes=1)
+    assert (runs, await flow.notes()) == (["slow payment", "first undone"], ["first undone"])
+    assert not {"second", "mail", "child"} & {name for name, it in (await statuses(silo)).items() if it != "cancelled"}
+
+
+async def test_the_other_steps_go_on_if_that_error_is_caught(quark_cluster, silo):
+    slots = quark.Limit("bank", at_once=2)
+
+    async def pay(person: int) -> int:
+        await asyncio.sleep(0.01 * (person % 3))
+        if person % 4 == 0:
+            raise Closed(since=person)
+        return person
+
+    async def script(self):
+        steps = [quark.step(f"pay {n}", pay, n).limit(slots).undo(self.note, "undone") for n in range(12)]
+        return [it for it in await asyncio.gather(*steps, return_exceptions=True) if isinstance(it, int)]
+
+    await start(silo, script)
+    await quark_cluster.advance(minutes=1)
+    assert results == [[1, 2, 3, 5, 6, 7, 9, 10, 11]]
+
+
+async def test_a_run_that_leaves_out_stored_steps_says_so_once_and_goes_on(quark_cluster, silo, caplog):
+    async def script(self):
+        if not self.state.approver:
+            await quark.step("check", work, "check")
+            await quark.until("approved", lambda: self.state.approver)
+        await quark.sleep("first night", DAY)
+        await quark.sleep("second night", DAY)
+        await quark.step("ship", work, "ship")
+
+    flows = [await start(silo, script, name) for name in "ab"]
+    await quark_cluster.advance(hours=1)
+    for flow in flows:
+        await flow.approve("ann")
+    await quark_cluster.advance(hours=1)
+    assert await statuses(silo) == {"check": "skipped", "approved": "skipped", "first night": "waiting"}
+    await quark_cluster.advance(days=3)
+    await until("it is logged", lambda: skip_warnings(caplog))
+    [warning] = skip_warnings(caplog)
+    assert '["approved", "check"]' in warning
+    assert runs == ["check", "check", "ship", "ship"]
+
+
+async def test_a_skipped_step_that_a_later_run_comes_to_is_not_run_again(quark_cluster, silo):
+    async def script(self):
+        if gate("deployed").is_set():
+            await quark.sleep("new", DAY)
+        await quark.step("old", work, "old")
+        await quark.sleep("night", DAY)
+
+    await start(silo, script)
+    await quark_cluster.advance(hours=1)
+    gate("deployed").set()
+    await quark_cluster.advance(days=1)
+    assert await statuses(silo) == {"old": "skipped", "night": "skipped", "new": "waiting"}
+    await quark_cluster.advance(days=1)
+    assert (await statuses(silo), runs) == ({"old": "done", "night": "done", "new": "done"}, ["old"])
+
+
+async def test_the_next_attempt_of_a_step_waits_again_where_the_last_has_timed_out(quark_cluster, silo):
+    async def script(self):
+        async def ask() -> str:
+            if not await quark.until("at once", lambda: self.state.approver, timeout=60):
+                await quark.step("escalate", work, "escalate")
+            if approver := await quark.until("approved", lambda: self.state.approver, timeout=3600):
+                return approver
+            raise TimeoutError("nobody has answered")
+
+        return await quark.step("ask", ask).retry(quark.Retry(attempts=3, pauses=(1, 1)))
+
+    flow = await start(silo, script)
+    await quark_cluster.advance(minutes=150)
+    await flow.approve("ann")
+    await quark_cluster.settle()
+    assert (results, runs) == (["ann"], ["escalate"])
+
+
+async def test_a_lambda_may_return_a_gathering_of_steps(quark_cluster, silo):
+    def both():
+        return quark.step("both", lambda: asyncio.gather(quark.step("a", work, "a", 1), work("b", 2)))
+
+    async def script(self):
+        return await both()
+
+    await start(silo, script)
+    await quark_cluster.settle()
+    await start(silo, lambda self: both().blocking())
+    await quark_cluster.settle()
+    assert results == [[1, 2], [1, 2]]
+
+
+async def test_a_def_function_that_needs_the_event_loop_is_told_so(quark_cluster, silo):
+    def begin() -> None:
+        asyncio.get_running_loop()
+
+    async def script(self):
+        with pytest.raises(quark.StepFailed, match="begin.* runs on a thread.*make it `async def`"):
+            await quark.step("begin", begin).retry(quark.Retry(attempts=1))
+
+    await start(silo, script)
+    await quark_cluster.settle()
+    assert results == [None]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+async def test_a_thread_is_told_that_the_timeout_of_its_step_has_passed(quark_cluster, silo, is_async):
+    def grind() -> None:
+        end = time.monotonic() + LIMIT
+        while quark.current_step().attempt == 1 and not quark.current_request().is_abandoned:
+            assert time.monotonic() < end
+            time.sleep(0.001)
+        runs.append(quark.current_step().attempt)
+
+    async def script(self):
+        await quark.step("grind", grind).timeout(0.5)
+        return quark.current_request().is_abandoned
+
+    def on_thread(self):
+        quark.step("grind", grind).timeout(0.5).blocking()
+        return quark.current_request().is_abandoned
+
+    await start(silo, script if is_async else on_thread)
+    await quark_cluster.advance(minutes=1)
+    assert (runs[:2], results) == ([1, 2], [False])

@@ -1,0 +1,76 @@
+//! The way of one run through its journal. No I/O, clocks or locks.
+//!
+//! 1. **A run is expected to come to each stored step.** Those that it has not come to when it ends or is suspended are *skipped*.
+//! 2. **A branch that is cancelled need not get as far as before.** Nobody knows which steps belong to it, so a cancellation excuses
+//!    all that are stored by then.
+//! 3. **A cancellation counts only if the code around the step goes on.** One that follows from a failure must not hold up the next attempt.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::entries::{Entries, StepPath};
+use super::open_steps::Level;
+
+/// The real time that the code of a run may need to get from one stored step to the next.
+pub(crate) const CATCHING_UP: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub(super) struct Way {
+    /// The stored steps that the run has not come to.
+    ahead: BTreeSet<StepPath>,
+    /// The number of stored steps that it has come to.
+    passed: usize,
+    /// The steps whose cancellation is yet to be stored, each with the place where it has begun.
+    cancelled: Vec<(Level, StepPath)>,
+    /// The run comes to no further step.
+    is_over: bool,
+}
+
+impl Way {
+    pub(super) fn expect(&mut self, entries: &Entries) {
+        self.ahead = entries.on_the_way().cloned().collect();
+    }
+
+    pub(super) fn reach(&mut self, path: &StepPath, is_stored: bool) {
+        self.ahead.remove(path);
+        self.passed += usize::from(is_stored);
+        self.is_over = false;
+    }
+
+    /// Expects none of the steps within this one any more.
+    pub(super) fn excuse(&mut self, outer: &StepPath) {
+        let within = self.ahead.range(outer..).take_while(|path| outer.contains(path));
+        for path in within.cloned().collect::<Vec<_>>() {
+            self.ahead.remove(&path);
+        }
+    }
+
+    pub(super) fn cancel(&mut self, level: Level, path: StepPath) {
+        self.ahead.clear();
+        self.cancelled.push((level, path));
+    }
+
+    pub(super) fn end(&mut self) {
+        self.is_over = true;
+    }
+
+    pub(super) fn ahead(&self) -> impl Iterator<Item = &StepPath> {
+        self.ahead.iter()
+    }
+
+    pub(super) fn skipped(&self) -> impl Iterator<Item = &StepPath> {
+        self.ahead.iter().take_while(|_| self.is_over)
+    }
+
+    pub(super) fn passed(&self) -> usize {
+        self.passed
+    }
+
+    pub(super) fn cancelled(&self) -> &[(Level, StepPath)] {
+        &self.cancelled
+    }
+
+    pub(super) fn forget_cancelled(&mut self) {
+        self.cancelled.clear();
+    }
+}
