@@ -219,6 +219,8 @@ pub(crate) enum StepEvent {
     /// Its condition is tested on a state with these changes.
     Tested(Vec<ChangeId>),
     Passed(StepOutcome),
+    /// The job's code cancels its branch.
+    Cancelled,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

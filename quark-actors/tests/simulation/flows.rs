@@ -12,11 +12,6 @@ use crate::plan::{Feature, millis, one_in, pick, up_to};
 use crate::run::Run;
 use crate::state::ChangeId;
 
-/// A run that has only waited for this long is suspended.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
-/// That time counts from so long after its last step.
-const GRACE: Duration = millis(20);
-
 /// That of the jobs which have one.
 pub(crate) const JOB_TIMEOUT: Duration = millis(600);
 
@@ -34,6 +29,11 @@ pub(crate) enum Part {
     Parallel(Vec<Flow>),
     /// The first error drops the other branches, and ends the job.
     Race(Vec<Flow>),
+    /// The branch runs beside the main flow, and is cancelled when that ends.
+    Cancelling {
+        branch: Flow,
+        main: Flow,
+    },
 }
 
 #[derive(Debug, PartialEq)]
@@ -134,6 +134,7 @@ pub(crate) fn steps_of(flow: &Flow) -> Vec<Arc<FlowStep>> {
             _ => vec![step.clone()],
         },
         Part::Parallel(branches) | Part::Race(branches) => branches.iter().flat_map(steps_of).collect(),
+        Part::Cancelling { branch, main } => [steps_of(branch), steps_of(main)].concat(),
     };
     flow.iter().flat_map(of_part).collect()
 }
@@ -147,33 +148,30 @@ pub(crate) fn of_job(run: &Run, letter: LetterId) -> Flow {
     if run.plan().has(Feature::Flow) && !one_in(4) {
         // The jobs of an actor run one at a time, so most must be short for the run to come to rest.
         let is_calm = run.is_winding_down();
-        let mut author =
-            Author { run, job: letter, is_calm, long_waits: if is_calm { 0 } else { pick(&[1, 1, 2]) } };
+        let long_waits = if is_calm { 0 } else { pick(&[1, 1, 2]) };
+        let mut author = Author { run, job: letter, is_calm, long_waits, may_be_cancelled: false };
         flow = author.flow("", &mut 0, 0);
         if run.plan().has(Feature::TurnStep) && one_in(4) {
-            let (path, kind) = ("last".to_owned(), Kind::Turn { is_last: true });
-            flow.push(Part::Step(Arc::new(FlowStep {
-                path,
-                kind,
-                policy: None,
-                timeout: None,
-                is_new: false,
-                is_vital: true,
-                undo: None,
-                has_limit: false,
-            })));
+            flow.push(plain_step("last".to_owned(), Kind::Turn { is_last: true }));
         }
     }
     run.report(Event::Planned { letter, flow: flow.clone() });
     flow
 }
 
+fn plain_step(path: String, kind: Kind) -> Part {
+    let (policy, timeout, is_new, undo, has_limit) = Default::default();
+    Part::Step(Arc::new(FlowStep { path, kind, policy, timeout, is_new, is_vital: true, undo, has_limit }))
+}
+
 struct Author<'a> {
     run: &'a Run,
     job: LetterId,
     is_calm: bool,
-    /// So many more waits may outlast [`PATIENCE`].
+    /// So many more waits may last until a suspension.
     long_waits: usize,
+    /// It writes a branch that the job cancels. An undo there would be in doubt.
+    may_be_cancelled: bool,
 }
 
 impl Author<'_> {
@@ -188,9 +186,15 @@ impl Author<'_> {
     }
 
     fn part(&mut self, outer: &str, names: &mut usize, depth: usize) -> Part {
+        if depth < 2 && !self.may_be_cancelled && self.occurs(Feature::CancelledBranch, 6) {
+            self.may_be_cancelled = true;
+            let branch = self.flow(outer, names, depth + 1);
+            self.may_be_cancelled = false;
+            return Part::Cancelling { branch, main: self.flow(outer, names, depth + 1) };
+        }
         if depth < 2 && self.occurs(Feature::ParallelSteps, 4) {
             let branches = (0..pick(&[2, 2, 3])).map(|_| self.flow(outer, names, depth + 1)).collect();
-            let races = outer.is_empty() && self.occurs(Feature::RacingSteps, 2);
+            let races = outer.is_empty() && !self.may_be_cancelled && self.occurs(Feature::RacingSteps, 2);
             return if races { Part::Race(branches) } else { Part::Parallel(branches) };
         }
         *names += 1;
@@ -204,10 +208,11 @@ impl Author<'_> {
         let is_new = self.occurs(Feature::Deploy, 5);
         let has_timeout = has_attempts && self.occurs(Feature::StepTimeout, 3);
         let timeout = has_timeout.then(|| millis(if self.is_calm { 1_000 } else { pick(&[150, 300]) }));
-        let undo = ((has_attempts || is_child) && self.occurs(Feature::Undo, 2)).then(|| {
-            let to = fastrand::usize(..self.run.plan().actors.min(2));
-            self.post(ledger::Author::Ending(self.job), to, false)
-        });
+        let undo = ((has_attempts || is_child) && !self.may_be_cancelled && self.occurs(Feature::Undo, 2))
+            .then(|| {
+                let to = fastrand::usize(..self.run.plan().actors.min(2));
+                self.post(ledger::Author::Ending(self.job), to, false)
+            });
         let has_limit = has_attempts && self.occurs(Feature::Limit, 2);
         let is_vital = one_in(4) || self.occurs(Feature::RacingSteps, 2);
         Part::Step(Arc::new(FlowStep { path, kind, policy, timeout, is_new, is_vital, undo, has_limit }))
@@ -226,7 +231,14 @@ impl Author<'_> {
                 Kind::Child(self.post(ledger::Author::Parent(self.job), fastrand::usize(later_actors), true))
             }
             0 | 1 if plan.has(Feature::NestedSteps) && depth < 2 => {
-                Kind::Outer(self.flow(&format!("{path}/"), &mut 0, depth + 1))
+                let mut inner = self.flow(&format!("{path}/"), &mut 0, depth + 1);
+                if self.occurs(Feature::Until, 2) {
+                    // It mostly times out, and the step may then fail.
+                    let kind =
+                        Kind::Until { condition: Condition::Multiple(1_000), timeout: Some(millis(50)) };
+                    inner.push(plain_step(format!("{path}/last"), kind));
+                }
+                Kind::Outer(inner)
             }
             2 | 3 if plan.has(Feature::TurnStep) => Kind::Turn { is_last: false },
             4 if plan.has(Feature::CallStep) => Kind::Call {
@@ -253,9 +265,9 @@ impl Author<'_> {
         }
         self.long_waits -= 1;
         let latency = self.run.plan().latency;
-        let suspension = PATIENCE + GRACE;
+        let suspension = self.run.plan().suspension();
         if fastrand::bool() {
-            suspension + latency - up_to(3 * latency)
+            (suspension + latency).saturating_sub(up_to(3 * latency))
         } else {
             suspension + up_to(millis(6_000))
         }

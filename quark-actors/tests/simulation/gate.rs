@@ -16,6 +16,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use crate::database::{Database, Origin, at_once, number};
+use crate::edges::Edges;
 use crate::event::{Event, SiloId};
 use crate::plan::{Fault, Feature, Situation, Storage, millis, one_in, pick, up_to};
 use crate::run::Run;
@@ -40,11 +41,12 @@ pub(crate) struct Gate {
     silo: SiloId,
     /// The current fault, and its end.
     trouble: Arc<Mutex<Option<(Fault, Instant)>>>,
+    edges: Arc<Edges>,
 }
 
 impl Gate {
     pub(crate) fn new(run: Arc<Run>, database: Arc<Database>, silo: SiloId) -> Self {
-        Self { run, database, silo, trouble: Arc::default() }
+        Self { edges: Arc::new(Edges::new(run.clone())), run, database, silo, trouble: Arc::default() }
     }
 
     /// Lets a fault of stores hit the operations that are sent in the next `time`.
@@ -96,7 +98,7 @@ impl Gate {
         operation: impl FnOnce(&Database, Origin) -> T,
         answer: oneshot::Sender<Result<T>>,
     ) {
-        let travel = || sleep(up_to(self.run.plan().latency));
+        let travel = || self.edges.travel();
         let troubled = |delay| {
             self.run.report(Event::Troubled { silo: self.silo, written: writes.actors.clone(), delay });
         };
@@ -142,6 +144,7 @@ impl Gate {
         if fault.is_some() {
             troubled(Duration::ZERO);
         }
+        self.edges.note_answer(&writes.actors);
         drop(answer.send(if fault == Some(Fault::LostAnswer) {
             Err(failure(Delivered::Unknown))
         } else {
@@ -283,7 +286,15 @@ impl QueueStore for Gate {
         after: Option<u64>,
         most: usize,
     ) -> Answer<Vec<(u64, StoredMessage)>> {
-        self.ask(move |database| database.memory().read_queue(actor, queue, after, most))
+        let (edges, inbox) = (self.edges.clone(), (queue == Queue::EVENTS).then(|| number(&actor)));
+        let read = self.ask(move |database| database.memory().read_queue(actor, queue, after, most));
+        Box::pin(async move {
+            let rows = read.await?;
+            if let Some(actor) = inbox.filter(|_| !rows.is_empty()) {
+                edges.hold_news(actor).await;
+            }
+            Ok(rows)
+        })
     }
 
     fn due_queues(

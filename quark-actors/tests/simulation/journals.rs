@@ -11,7 +11,7 @@ use quark_actors::steps::StepFailed;
 use quark_actors::storage::queues::{MessageId, Progress, StoredMessage};
 
 use crate::event::{Event, Moment, SiloId, StepAt, StepEvent, Write};
-use crate::flows::{Flow, FlowStep, Kind, PATIENCE, steps_of};
+use crate::flows::{Flow, FlowStep, Kind, steps_of};
 use crate::ledger::{Author, Letter, LetterId, Queued};
 use crate::model::Model;
 use crate::plan::Situation;
@@ -26,12 +26,14 @@ const WATCHING: u64 = 221_845_392_001_000;
 const NEVER: u64 = 221_845_392_000_000;
 /// That of a journal whose job has ended.
 const KEPT: u64 = 221_845_392_002_000;
+const WAIT: i32 = 1;
 const OUTCOME: i32 = 4;
 const BEGUN: i32 = 5;
 const DELIVERED: i32 = 6;
 const GRANTED: i32 = 8;
 const FREED: i32 = 9;
 const VERDICT: i32 = 10;
+const MARK: i32 = 12;
 
 #[derive(Clone, PartialEq, Message)]
 struct History {
@@ -111,6 +113,8 @@ pub(crate) struct Entry {
     error: Option<()>,
     #[prost(uint32, tag = "22")]
     number: u32,
+    #[prost(uint32, tag = "23")]
+    count: u32,
 }
 
 /// A row in the inbox of an actor.
@@ -140,6 +144,18 @@ impl Entry {
     /// Returns true for what a child or a limit has sent.
     pub(crate) fn is_event(&self) -> bool {
         matches!(self.kind, DELIVERED | GRANTED)
+    }
+
+    pub(crate) fn is_cancellation(&self) -> bool {
+        (self.kind, self.count) == (MARK, 1)
+    }
+
+    pub(crate) fn is_skip(&self) -> bool {
+        (self.kind, self.count) == (MARK, 2)
+    }
+
+    pub(crate) fn renews_wait(&self) -> bool {
+        (self.kind, self.count) == (WAIT, 1)
     }
 
     pub(crate) fn frees_place(&self) -> bool {
@@ -212,6 +228,12 @@ pub(crate) struct Step {
     pub(crate) ended: Option<Moment>,
     /// A place was granted to it since its last attempt began.
     pub(crate) has_new_place: bool,
+    /// The job's code has last dropped it at a time of its own choice, and not for an error that it had just got.
+    pub(crate) was_dropped_later: bool,
+    /// The job's code has cancelled its branch, and has gone on.
+    was_cancelled: bool,
+    /// And that is stored.
+    pub(crate) stays_cancelled: bool,
 }
 
 impl Step {
@@ -229,6 +251,8 @@ struct JobRun {
     open: BTreeSet<String>,
     /// When it last did anything but test a condition.
     active: Duration,
+    /// When it has last got the error of a step.
+    got_error: Option<Duration>,
     has_ended: bool,
 }
 
@@ -332,6 +356,12 @@ impl Journals {
         self.runs.iter().filter(|(_, run)| !run.has_ended).map(|(id, run)| (*id, run))
     }
 
+    /// Returns the steps that a run has come to and not passed.
+    pub(crate) fn open_in(&self, run: RunId) -> impl Iterator<Item = &Step> {
+        let run = self.runs.get(&run).into_iter();
+        run.flat_map(|run| run.open.iter().map(|path| self.step_of(run.letter, path)))
+    }
+
     /// Returns the number of other jobs that the silo of a step has in its memory.
     pub(crate) fn runs_beside(&self, at: &StepAt) -> usize {
         self.live_runs().filter(|(id, run)| run.silo == at.silo && *id != at.run).count()
@@ -389,6 +419,9 @@ impl Journals {
                             has_begun,
                             ended,
                             has_new_place,
+                            was_dropped_later: false,
+                            was_cancelled: false,
+                            stays_cancelled: false,
                         },
                     )
                 };
@@ -398,12 +431,19 @@ impl Journals {
             Event::RunBegan { work: Work::Job(letter), silo, .. } if !model.silo(silo).is_gone => {
                 self.runs.insert(
                     now,
-                    JobRun { letter, silo, open: BTreeSet::new(), active: time, has_ended: false },
+                    JobRun {
+                        letter,
+                        silo,
+                        open: BTreeSet::new(),
+                        active: time,
+                        got_error: None,
+                        has_ended: false,
+                    },
                 );
             }
             Event::RunEnded { run: id, .. } => {
                 let Some(run) = self.runs.remove(&id).filter(|run| !run.has_ended) else { return };
-                if !run.open.is_empty() && time >= run.active + PATIENCE {
+                if !run.open.is_empty() && time >= run.active + model.suspension() {
                     self.suspended.insert(id);
                 }
             }
@@ -432,11 +472,15 @@ impl Journals {
     }
 
     fn step_event(&mut self, now: Moment, time: Duration, at: &StepAt, what: &StepEvent) {
+        let got_error = self.runs.get(&at.run).and_then(|run| run.got_error);
         // The turn of a step may come after the end of its run.
         if let Some(run) = self.runs.get_mut(&at.run) {
+            if matches!(what, StepEvent::Passed(StepOutcome::Refused(_) | StepOutcome::Failed(_))) {
+                run.got_error = Some(time);
+            }
             match what {
                 StepEvent::Reached => drop(run.open.insert(at.path.clone())),
-                StepEvent::Passed(_) => drop(run.open.remove(&at.path)),
+                StepEvent::Passed(_) | StepEvent::Cancelled => drop(run.open.remove(&at.path)),
                 _ => {}
             }
             if !matches!(what, StepEvent::Tested(_) | StepEvent::Ended { ending: Ending::Cancelled, .. }) {
@@ -454,12 +498,14 @@ impl Journals {
             StepEvent::Ended { began, ending } => {
                 let attempt = step.attempts.iter_mut().find(|it| it.id == *began).expect("it has begun");
                 (attempt.ending, attempt.ended) = (Some(*ending), time);
+                step.was_dropped_later = got_error.is_some_and(|got| got < time);
             }
             StepEvent::Tested(entries) => {
                 step.tested = Some(time);
                 self.tested.insert((at.letter, at.silo), entries.clone());
             }
             StepEvent::Passed(outcome) => drop(step.seen.get_or_insert(outcome.clone())),
+            StepEvent::Cancelled => step.was_cancelled = true,
         }
     }
 
@@ -470,6 +516,10 @@ impl Journals {
             let step = self.step_mut(letter, &entry.path);
             step.has_begun |= entry.is_beginning();
             step.has_new_place |= entry.kind == GRANTED;
+            step.stays_cancelled |= entry.is_cancellation() && step.was_cancelled;
+            if entry.renews_wait() {
+                (step.reached, step.outcome, step.seen, step.ended) = Default::default();
+            }
             if entry.is_outcome() {
                 step.outcome.get_or_insert((entry, write.silo));
                 step.ended.get_or_insert(now);
@@ -516,5 +566,11 @@ pub(crate) fn situations(model: &Model, write: &Write) -> Vec<Situation> {
         ]
     };
     let of_records = model.journals().new_records(write).flat_map(of_record).flatten();
-    model.journals().stored(write.actor).iter().filter_map(situation).chain(of_records).collect()
+    let of_entries = model.journals().added(write).filter_map(|(_, entry)| match entry {
+        _ if entry.is_cancellation() => Some(Situation::CancelledStep),
+        _ if entry.is_skip() => Some(Situation::SkippedStep),
+        _ => entry.renews_wait().then_some(Situation::RenewedWait),
+    });
+    let of_journals = model.journals().stored(write.actor).iter().filter_map(situation);
+    of_journals.chain(of_records).chain(of_entries).collect()
 }

@@ -11,6 +11,7 @@ mod actor;
 mod calls;
 mod cluster;
 mod database;
+mod edges;
 mod event;
 mod flows;
 mod gate;
@@ -63,6 +64,9 @@ async fn live(plan: Plan, is_traced: bool) -> Outcome {
         Storage::ReleasedTraits => Situation::ReleasedTraits,
         Storage::Commits { .. } => Situation::Commits,
     });
+    if run.plan().has(Feature::Haste) {
+        run.count(Feature::Haste);
+    }
     let mut cluster = Cluster::start(run.clone()).await;
     run.set_client(cluster.client().clone());
     let (mut next_fault, end) = (Instant::now(), Instant::now() + FAULTS);
@@ -116,7 +120,7 @@ async fn live(plan: Plan, is_traced: bool) -> Outcome {
 /// Lets faults hit jobs around their suspension. Calls are rare, since each change of the state keeps a watching job in memory.
 async fn disturb_waiting_jobs(run: &Arc<Run>, cluster: &mut Cluster) {
     run.count(Feature::LongWait);
-    sleep(flows::PATIENCE - FAULTS + up_to(FAULTS)).await;
+    sleep(run.plan().suspension().saturating_sub(FAULTS) + up_to(FAULTS)).await;
     let end = Instant::now() + 2 * FAULTS;
     while Instant::now() < end {
         if one_in(3) {
@@ -162,6 +166,8 @@ fn one_seed(seed: u64) {
     if is_traced {
         println!("seed {seed}: {plan:?}");
     }
+    // SAFETY: This process runs one seed, and its other thread only waits for that.
+    unsafe { std::env::set_var("QUARK_TEST_HASTE", plan.haste.to_string()) };
     actor::OVERLAPS_SAVES.set(plan.has(Feature::OverlapSaves));
     actor::MAX_JOBS.set(plan.max_jobs);
     actor::RETRY_POLICY.set(plan.retry_policy());

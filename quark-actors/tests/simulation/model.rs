@@ -23,6 +23,7 @@ pub(crate) struct Model {
     attempts: Option<u32>,
     first_pause: Duration,
     max_jobs: usize,
+    suspension: Duration,
     limit: Numbers,
     has_job_timeouts: bool,
     has_deploys: bool,
@@ -190,6 +191,7 @@ impl Model {
             attempts: plan.attempts,
             first_pause: plan.first_pause(),
             max_jobs: plan.max_jobs,
+            suspension: plan.suspension(),
             limit: plan.limit,
             has_job_timeouts: plan.has(Feature::JobTimeout),
             has_deploys: plan.has(Feature::Deploy),
@@ -321,6 +323,11 @@ impl Model {
 
     pub(crate) fn first_pause(&self) -> Duration {
         self.first_pause
+    }
+
+    /// See [`Plan::suspension`].
+    pub(crate) fn suspension(&self) -> Duration {
+        self.suspension
     }
 
     pub(crate) fn max_jobs(&self) -> usize {

@@ -94,10 +94,16 @@ listed! {
         Undo,
         /// The first error of parallel steps drops the others.
         RacingSteps,
+        /// The job's code cancels a branch, and goes on.
+        CancelledBranch,
         Child,
         Limit,
         /// A job with `on_job_end` fails, and is retried.
         RetriedJob,
+        /// Jobs are suspended after milliseconds instead of seconds, and Quark's graces and pauses are short too.
+        Haste,
+        /// The store's answers often come in the very instant in which a job may be suspended.
+        Edges,
     }
 }
 
@@ -167,7 +173,8 @@ listed! {
         FailedDependent,
         /// An actor is deleted while its reminder is due, and by a call that is repeated.
         Closing,
-        CancelledThread,
+        /// A thread without steps ends on a silo that stops.
+        ThreadEndsInStop,
         /// A run comes to a step whose outcome is stored.
         StoredStep,
         RepeatedStep,
@@ -204,6 +211,13 @@ listed! {
         FailureBesideSteps,
         /// An attempt takes the last place of its limit.
         FullLimit,
+        /// The store gets the mark of a step that the job's code has cancelled.
+        CancelledStep,
+        /// A later run comes to it.
+        CancelledStepAgain,
+        SkippedStep,
+        /// A wait that has timed out begins again in the next attempt of its outer step.
+        RenewedWait,
         ForgottenJob,
         ExpiredJob,
     }
@@ -242,6 +256,8 @@ pub(crate) struct Plan {
     /// The longest time that a message takes to a silo or to the store.
     pub(crate) latency: Duration,
     pub(crate) limit: Numbers,
+    /// The factor by which Quark's own waits are shorter.
+    pub(crate) haste: u32,
     features: BTreeSet<Feature>,
     faults: Vec<Fault>,
 }
@@ -274,6 +290,7 @@ impl Plan {
             use Feature::*;
             features.extend([Handle, CancelByHandle, Undo, ParallelSteps, RacingSteps, Child, Limit]);
             features.extend(one_in(3).then_some(Deletion));
+            features.extend([Haste, Edges].into_iter().filter(|_| fastrand::bool()));
             features.retain(|feature| *feature != LongWait || one_in(2));
         }
         if features.contains(&Feature::Flow) {
@@ -328,7 +345,7 @@ impl Plan {
             features.retain(|feature| !operations.contains(feature));
         }
         if !features.contains(&Feature::Flow) {
-            features.remove(&Feature::LongWait);
+            features.retain(|it| ![Feature::LongWait, Feature::Haste, Feature::Edges].contains(it));
         }
         // IDEMPOTENCY.md: a key that Quark makes is kept "a little beyond the call's deadline. So a turn that ends more than 30 s
         // after the deadline is not stored". That is measured on the store's clock.
@@ -357,6 +374,7 @@ impl Plan {
                 Numbers { at_once: Some(2), rate: Some((3, millis(1_000))) },
                 Numbers { at_once: None, rate: Some((1, millis(400))) },
             ]),
+            haste: if features.contains(&Feature::Haste) { pick(&[100, 500, 2_000]) } else { 1 },
             features,
             faults,
         }
@@ -364,6 +382,15 @@ impl Plan {
 
     pub(crate) fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
+    }
+
+    /// Returns the time after which a run that has only waited is suspended. Timers count whole milliseconds.
+    pub(crate) fn suspension(&self) -> Duration {
+        let (grace, patience) = (millis(20), millis(10_000));
+        [grace, patience]
+            .iter()
+            .map(|time| millis((*time / self.haste).as_micros().div_ceil(1_000) as u64))
+            .sum()
     }
 
     /// Returns the first and the longest pause before a repetition.

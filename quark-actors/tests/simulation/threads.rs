@@ -54,8 +54,8 @@ impl Threads {
         let id = run.report(Event::RunBegan { work, actor, silo, is_ahead: false });
         tokio::time::sleep(up_to(LONGEST)).await;
         let ending = if job.is_cancelled() { Ending::Cancelled } else { Ending::Returned };
-        if ending == Ending::Cancelled {
-            run.count(Situation::CancelledThread);
+        if ending == Ending::Returned && run.ask(|model| model.silo(silo).is_leaving) {
+            run.count(Situation::ThreadEndsInStop);
         }
         run.report(Event::RunEnded { run: id, ending });
         let answer = move |done| match done {

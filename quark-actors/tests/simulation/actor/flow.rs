@@ -97,11 +97,30 @@ impl FlowRun<'_> {
                         self.is_dropping.store(false, Ordering::Relaxed);
                         raced?;
                     }
+                    Part::Cancelling { branch, main } => self.follow_beside(main, branch).await?,
                 }
             }
             Ok(())
         };
         follow.boxed()
+    }
+
+    async fn follow_beside(&self, main: &Flow, branch: &Flow) -> Result<()> {
+        self.run().count(Feature::CancelledBranch);
+        let mut beside = self.follow(branch).then(|_| std::future::pending::<()>()).boxed();
+        let followed = tokio::select! {
+            biased;
+            () = &mut beside => unreachable!("it never ends"),
+            followed = self.follow(main) => followed,
+        };
+        let is_own_will = !followed.as_ref().is_err_and(|error| ending_by(error) == Ending::Interrupted);
+        let was_dropping = self.is_dropping.swap(is_own_will, Ordering::Relaxed);
+        drop(beside);
+        self.is_dropping.store(was_dropping, Ordering::Relaxed);
+        for step in steps_of(branch).iter().filter(|_| followed.is_ok()) {
+            self.run().report(Event::Step(self.at(step), StepEvent::Cancelled));
+        }
+        followed
     }
 
     /// Sometimes lets the job's own code fail while a child or a limit is yet to answer. It drops no step with an undo.
@@ -123,6 +142,9 @@ impl FlowRun<'_> {
         let (run, at) = (self.run(), self.at(step));
         if run.ask(|model| model.journals().step(&at).outcome.is_some()) {
             run.count(Situation::StoredStep);
+        }
+        if run.ask(|model| model.journals().step(&at).stays_cancelled) {
+            run.count(Situation::CancelledStepAgain);
         }
         run.report(Event::Step(at.clone(), StepEvent::Reached));
         let result = self.take(step).await;

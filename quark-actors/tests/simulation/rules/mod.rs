@@ -11,6 +11,7 @@ mod runs;
 mod steps;
 mod turns;
 mod undos;
+mod ways;
 
 use crate::event::Event;
 use crate::model::Model;
@@ -90,6 +91,10 @@ pub(crate) const RULES: &[(&str, Rule)] = &[
     ("only the holder of the claim stores entries", steps::only_the_holder_stores_entries),
     ("an entry stays as long as its job", steps::entries_stay),
     ("no journal is without its job or its record", steps::no_journal_is_left),
+    ("a step that the job's code has cancelled stays cancelled", ways::cancelled_steps_stay_cancelled),
+    ("only a deploy makes a run skip a step", ways::only_a_deploy_skips_steps),
+    ("a wait begins again only after its timeout and a failure around it", ways::only_timeouts_are_renewed),
+    ("no step begins while an error waits for a step with an undo", ways::nothing_begins_behind_an_error),
     ("a job that is remembered ends once, with a record", endings::one_record),
     ("a job is cancelled only if somebody wants that", endings::cancelled_for_a_reason),
     (

@@ -101,10 +101,12 @@ impl<'a> Start<'a> {
         silo.is_leaving && self.silo != earlier.silo && silo.has_been_among_the_last
     }
 
-    /// JOBS.md: "A cancellation, `delete()`, a suspension, a move and a stop interrupt the code of a job".
+    /// JOBS.md: "A cancellation, `delete()`, a suspension, a move and a stop interrupt the code of a job". But "a move or a stop lets a `def` job
+    /// that has begun no step run to its end".
     fn may_follow_cancellation(self, earlier: &MethodRun) -> bool {
         let is_deletion = |upset| upset == Upset::Deletion(self.actor);
-        self.is_job() && (self.may_have_moved(earlier) || self.has_seen(earlier.began, is_deletion))
+        matches!(self.work, Work::Job(_))
+            && (self.may_have_moved(earlier) || self.has_seen(earlier.began, is_deletion))
     }
 }
 

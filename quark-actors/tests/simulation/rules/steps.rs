@@ -62,8 +62,11 @@ pub(super) fn once_without_an_excuse(model: &Model, event: &Event) -> Option<Str
         Ending::Failed | Ending::Interrupted | Ending::RetryLater(_) => true,
         // Only the innermost steps are waited for. Another rule asks why the run of the job was cancelled.
         Ending::Cancelled if matches!(step.plan.kind, Kind::Outer(_)) => true,
-        // JOBS.md: "An `async` step that your code cancels … stores nothing. It begins again in each later run".
+        // JOBS.md: "An `async` step that your code cancels has no outcome". Another rule asks whether it stays cancelled.
         Ending::Dropped if step.plan.undo.is_none() => true,
+        // RUST.md, of a step with an undo: "Such a step that your code drops runs again before the job ends". Quark holds errors back
+        // for it, but cannot help if the code keeps one for later, as a `join` within a race does.
+        Ending::Dropped if step.was_dropped_later => true,
         _ => may_be_unrecorded(start, previous) || may_have_lost_turn(start, step, previous),
     };
     (!is_excused).then(|| format!("it follows {previous:?}"))
