@@ -6,6 +6,7 @@ Only the client makes orders, so each gets its approval. `src/orders.rs` describ
 import asyncio
 import contextlib
 import functools
+import os
 import random
 import sys
 import time
@@ -23,6 +24,8 @@ DRAIN_LIMIT = 180
 OUTBOX_LOOK = 12
 #: A run that has waited for 10 s is suspended.
 SHORT, LONG = 0.3, 12
+#: Most silos do that sooner by one of these factors, so that children, slots and approvals often come in that instant.
+HASTE = [1, 33, 500, 1000]
 
 
 class Plan:
@@ -227,6 +230,7 @@ async def note_incarnations(silo: Any, record: Record, life: str) -> None:
 
 async def main(storage: str, role: str, silo_id: str, number: str, url: str, cluster: str, host: str, ledger: str, rate: str) -> None:
     record, life = Record(ledger), f"{silo_id}:{number}"
+    os.environ["QUARK_TEST_HASTE"] = str(random.Random(life).choice(HASTE))
     tables = Tables(storage, cluster) if storage.startswith("postgres") else None
     if tables:
         await tables.open()

@@ -26,7 +26,7 @@ class Wish:
         dice = random.Random(f"purchase {purchase}")
         self.item, self.count = dice.choice(ITEMS), dice.randint(1, 5)
         self.customer, self.price = dice.choice(CUSTOMERS), dice.randint(1, 40)
-        self.slow, self.packing = dice.choice([0.05, 1, 3]), dice.choice([0.3, 0.3, 12])
+        self.slow, self.packing = dice.choice([0.05, 1, 3]), dice.choice([dice.uniform(0, 0.02), 0.3, 12])
         self.is_refused = dice.random() < 0.2
         self.cancelled_after: Optional[float] = dice.choice([None, None, dice.uniform(0, 0.2), dice.uniform(0, 5), dice.uniform(0, 20)])
 
