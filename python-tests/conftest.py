@@ -13,6 +13,9 @@ import pytest
 import command_for_tests
 from support import own_postgres, shared_redis
 
+# So that a failed `assert` in this helper shows its values.
+pytest.register_assert_rewrite("behaviour")
+
 #: How the shared Redis runs, once a test has used it.
 REDIS = pytest.StashKey[str]()
 

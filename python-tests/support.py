@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import fcntl
 import hashlib
 import json
 import os
@@ -32,11 +33,14 @@ def compiled(source: pathlib.Path) -> pathlib.Path:
     command += [str(source), f"-L{BUILT}", "-lquark", "-pthread", f"-Wl,-rpath,{BUILT}"]
     texts = [file.read_bytes() for file in (source, *sorted((ROOT / "include").rglob("*.h*")))]
     program = BUILT / "programs" / f"{source.name}-{hashlib.sha256(repr([command, texts]).encode()).hexdigest()[:16]}"
-    if not program.exists():
-        program.parent.mkdir(exist_ok=True)
-        unfinished = program.with_name(f"unfinished-{os.getpid()}")
-        subprocess.run([*command, "-o", str(unfinished)], check=True)
-        unfinished.rename(program)
+    program.parent.mkdir(exist_ok=True)
+    # Files of tests run side by side. One compiles, and the others wait for it.
+    with program.with_name(f"{source.name}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not program.exists():
+            unfinished = program.with_name(f"unfinished-{os.getpid()}")
+            subprocess.run([*command, "-o", str(unfinished)], check=True)
+            unfinished.rename(program)
     return program
 
 

@@ -1,0 +1,77 @@
+"""The table of behaviour, in every language: jobs, their last turns and their cancellation."""
+
+import asyncio
+
+import pytest
+
+import quark
+from behaviour import MARKS, scenario
+from support import LIMIT
+
+pytestmark = MARKS
+
+
+@scenario()
+async def the_last_turn_of_a_job_has_one_commit(stage):
+    await stage.run("job:ann first last add save")
+    await stage.run("job:ann turn add add refuse")
+    await stage.reaches(200)
+
+
+@scenario()
+async def a_cancelled_job_makes_no_more_calls(stage):
+    await stage.run(f"job:ann {stage.gate} charge")
+    await stage.gate.reached()
+    await stage.start("b")
+    await stage.run("cancel")
+    stage.gate.open()
+    for silo in ("a", "b"):  # A stop waits for the job, and the other silo for its call.
+        await stage.stop(silo)
+    assert stage.stored("card") is None
+
+
+@scenario()
+async def a_job_begins_again_after_a_failure_but_not_after_its_last_turn(stage):
+    await stage.run("job:ann charge first run:eve fail")
+    await stage.run("job:ann last add")
+    await stage.run("job:ann turn add refuse")
+    await stage.reaches(201)
+    assert stage.stored("card")["count"] == 1 and (await stage.run(who="boss")).count >= 1
+
+
+@scenario()
+async def cancelled_jobs_take_no_more_turns(stage):
+    await stage.run(f"job:ann {stage.gate} turn add")
+    await stage.gate.reached()
+    await stage.run("job:ann turn add")
+    await stage.run("cancel job:ann turn add add add refuse")
+    stage.gate.open()
+    await stage.reaches(300)
+
+
+@scenario()
+async def a_job_begins_again_after_a_move(stage):
+    first = await stage.run(f"job:ann {stage.gate} last add")
+    await stage.gate.reached()
+    await stage.start("b")
+    stopping = asyncio.ensure_future(stage.stop("a"))
+    while (await stage.run()).object == first.object:
+        await asyncio.sleep(0.01)
+    stage.gate.open()
+    await stopping
+    await stage.run("job:ann turn refuse")
+    await stage.reaches(101)
+
+
+@scenario()
+async def a_job_gives_its_result_and_one_that_is_cancelled_sends_its_undos(stage):
+    work = stage.client.actor("Probe", "ann", timeout=LIMIT).work
+    assert await work(f"@undo=a=fail @child=b=@turn=c=add {stage.outcomes}") == 1
+    await stage.outcomes.are("1 1")
+    job = await quark.start(work, f"@undo=a=add,add,add {stage.outcomes} @sleep=b=3600000")
+    await stage.outcomes.are("3")
+    await job.cancel()
+    with pytest.raises(quark.JobCancelled):
+        await job.result(LIMIT)
+    await stage.until_stored(6, "card")
+    assert ([step.status for step in await job.steps()][0], stage.stored("card")["count"]) == ("undone", 6)

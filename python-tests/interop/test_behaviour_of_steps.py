@@ -1,0 +1,95 @@
+"""The table of behaviour, in every language: the steps and waits of jobs."""
+
+import asyncio
+import contextlib
+import time
+
+from behaviour import MARKS, Host, Stage, scenario
+from support import until
+
+pytestmark = MARKS
+
+
+@contextlib.asynccontextmanager
+async def killed_afterwards(stage):
+    """Runs the stage's only silo in a process of its own."""
+    doomed = Host(f"{stage.host.name}-doomed", stage.host.command, stage.gate.path.parent)
+    with doomed.process:
+        try:
+            await Stage(doomed, stage.url, stage.cluster, stage.gate.path.parent).start("doomed")
+            await until(
+                "the client sees only that silo", lambda: [silo.silo_id for silo in stage.client.silos()] == ["doomed"]
+            )
+            yield
+        finally:
+            doomed.process.kill()
+
+
+@scenario()
+async def a_job_goes_on_after_a_kill_and_its_turns_and_calls_take_effect_once(stage):
+    await stage.stop("a")
+    async with killed_afterwards(stage):
+        await stage.run(
+            f"job:ann @step=a={stage.runs} @turn=b=add @call=c=add @step=d=@turn=e=add,{stage.gate} {stage.outcomes}"
+        )
+        await stage.gate.reached()
+    stage.gate.open()
+    await stage.start("b")
+    await stage.outcomes.are("1 1 1 1")
+    assert (stage.runs.take(), stage.stored()["count"], stage.stored("card")["count"]) == ("1", 2, 1)
+
+
+@scenario()
+async def a_stop_lets_the_running_step_end_and_none_runs_twice(stage):
+    first = await stage.run(
+        f"job:ann @step=a={stage.runs} @step=b={stage.runs},{stage.gate} @step=c={stage.runs} {stage.outcomes}"
+    )
+    await stage.gate.reached()
+    await stage.start("b")
+    stopping = asyncio.ensure_future(stage.stop("a"))
+    while (await stage.run()).object == first.object:
+        await asyncio.sleep(0.01)
+    stage.gate.open()
+    await stopping
+    await stage.outcomes.are("1 1 1")
+    assert stage.runs.take() == "111"
+
+
+@scenario(attempts=5)
+async def a_step_is_repeated_by_its_own_policy_and_its_failure_or_refusal_is_stored(stage):
+    failing = f"@step=a={stage.runs},first,fail @step=b={stage.runs},fail"
+    refusing = f"@step=e={stage.runs},turn,add,refuse @turn=f={stage.runs},add,add,refuse @call=g={stage.runs},refuse"
+    # Only a later run of the job writes the outcomes, all of which it finds stored.
+    await stage.run(f"job:ann {failing} {refusing} @turn=h=add later {stage.outcomes}")
+    await stage.outcomes.are("2 StepFailed(b,broken) Declined(1) Declined(2) Declined(0) 1")
+    assert stage.runs.take() == "1212111"
+
+
+@scenario()
+async def the_name_of_a_step_is_used_once(stage):
+    await stage.run(f"job:ann @turn=a=add @turn=a=add @sleep=a=0 @step=b=@turn=a=add {stage.outcomes}")
+    await stage.outcomes.are("1 twice twice 1")
+    assert stage.stored()["count"] == 2
+
+
+@scenario()
+async def a_job_sleeps_and_waits_for_a_value_or_its_timeout(stage):
+    began = time.monotonic()
+    await stage.run(f"job:ann @sleep=a=300 @until=b=200 {stage.outcomes} @until=c=3600000 @until=d=0 {stage.outcomes}")
+    await stage.outcomes.are("none none")
+    assert time.monotonic() - began >= 0.5
+    await stage.run("add")
+    await stage.run("add add")
+    await stage.outcomes.are("none none 3 3")
+
+
+@scenario()
+async def a_turn_step_takes_effect_once_although_attempts_have_timed_out(stage):
+    if stage.host.name == "rust":  # Only there does a turn that nobody waits for still run.
+        await stage.run(f"job:ann @until=a=3600000 @hurry=b=add {stage.outcomes}")
+        busy = await stage.held(stage.run(f"add add save {stage.gate}"))
+        await asyncio.sleep(0.5)  # Gives several attempts the time to wait in vain.
+        stage.gate.open()
+        await busy
+        await stage.outcomes.are("2 3")
+        assert (await stage.run()).count == 3
