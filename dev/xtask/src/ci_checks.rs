@@ -7,13 +7,14 @@ use std::process::Command;
 use crate::args::Args;
 use crate::process::{self, Failure, Result, WORKSPACE, cargo, step, target};
 use crate::python::{Needs, Venv, features_of_the_tests};
-use crate::{generated_files, packages, platforms, readme, released, site, typing};
+use crate::{generated_files, packages, platforms, readme, released, ruff, site, typing};
 
 /// A name and a function.
 type Check = (&'static str, fn() -> Result<()>);
 
-const CHECKS: [Check; 10] = [
+const CHECKS: [Check; 11] = [
     ("formatting", formatting),
+    ("ruff", ruff::check),
     ("lints", lints),
     ("features", || features(1)),
     ("generated", || generated_files::write_or_check(true)),

@@ -34,6 +34,7 @@ mod readme;
 mod redis;
 mod reference;
 mod released;
+mod ruff;
 mod sbom;
 mod simulate;
 mod site;
@@ -122,7 +123,7 @@ cargo xtask COMMAND
   reference [rust|c|python]      builds the reference manuals of the public interfaces into target/reference
   site                           builds the manual and these references as a site with search into target/site, and
                                  checks its links
-  ci-checks [--deep] [NAME]      runs one or all checks: formatting, lints, features, generated, released,
+  ci-checks [--deep] [NAME]      runs one or all checks: formatting, ruff, lints, features, generated, released,
                                  site, typing, packages, targets, readme (the examples of the README and of docs/)
   released                       compares the interfaces for Python, C, C++, Rust and the shell with those of the
                                  release, in dev/released/

@@ -28,6 +28,8 @@ pub(crate) enum Needs {
     Bench,
     /// The test dependencies, and the type checkers.
     Types,
+    /// The linter and formatter of Python files.
+    Ruff,
     /// The tools that build and audit a portable wheel.
     Dist,
     /// The tool that builds the reference of the Python package.
@@ -98,6 +100,7 @@ impl Venv {
             Needs::Tests => self.install(&[TESTS, PYTEST, BUILD]),
             Needs::Bench => self.install(&["requirements-bench.txt", TESTS, PYTEST, BUILD]),
             Needs::Types => self.install(&["requirements-types.txt", TESTS, PYTEST, BUILD]),
+            Needs::Ruff => self.install(&["requirements-ruff.txt"]),
             Needs::Dist => self.install(&["requirements-dist.txt", BUILD]),
             Needs::Reference => self.install(&["requirements-reference.txt"]),
             Needs::Site => self.install(&["requirements-site.txt", "requirements-reference.txt"]),
