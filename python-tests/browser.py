@@ -11,6 +11,8 @@ import time
 from pathlib import Path
 from typing import Any, Dict
 
+from time_limits import OutOfTime
+
 #: Seconds to wait for the browser.
 PATIENCE = 90.0
 #: The browser resolves no name, so it reaches only the addresses of a test.
@@ -71,7 +73,8 @@ class Tab:
     async def until(self, condition: str) -> None:
         end = time.monotonic() + PATIENCE
         while not await self.value(f"Boolean({condition})"):
-            assert time.monotonic() < end, f"not within {PATIENCE} s: {condition}\n{await self.value('document.body.innerText')}"
+            if time.monotonic() >= end:
+                raise OutOfTime(f"not within {PATIENCE} s: {condition}\n{await self.value('document.body.innerText')}")
             await asyncio.sleep(0.1)
 
     async def enter(self, text: str) -> None:

@@ -12,6 +12,7 @@ from typing import Any, Dict, Iterator, List, Optional
 
 import quark
 from support import LIMIT
+from time_limits import OutOfTime
 
 COMMAND = [sys.executable, "-W", "error", "-m", "quark"]
 #: Prefixes of environment variables that would change the output. They are removed.
@@ -83,7 +84,8 @@ class Child:
             return found[0] is not None or self._ended
 
         with self._changed:
-            self._changed.wait_for(seen, LIMIT)
+            if not self._changed.wait_for(seen, LIMIT):
+                raise OutOfTime(f"{pattern} not in\n{self.text}")
         assert found[0], f"{pattern} not in\n{self.text}"
         return found[0]
 

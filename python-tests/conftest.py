@@ -6,12 +6,13 @@ import asyncio
 import os
 import secrets
 import sys
-from typing import Iterator
+from typing import Generator, Iterator
 
 import pytest
 
 import command_for_tests
 from support import own_postgres, shared_redis
+from time_limits import is_out_of_time
 
 # So that a failed `assert` in this helper shows its values.
 pytest.register_assert_rewrite("behaviour")
@@ -23,6 +24,16 @@ REDIS = pytest.StashKey[str]()
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
     if REDIS in config.stash:
         terminalreporter.write_line(f"Redis: {config.stash[REDIS]}")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Tells `cargo xtask test` the kind of each failure. It does so at once, because the process may be killed later."""
+    report = yield
+    if report.failed:
+        kind = "OUT OF TIME" if call.excinfo and is_out_of_time(call.excinfo.value) else "WRONG RESULT"
+        item.config.get_terminal_writer().write(f"\n{kind}: {item.nodeid}\n", flush=True)
+    return report
 
 
 @pytest.fixture(scope="session")

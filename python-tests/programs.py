@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, List, Mapping, TypeVar
 
 from support import ROOT
+from time_limits import OutOfTime
 
 EXAMPLES = ROOT / "examples"
 #: Seconds to wait for an event before a test fails.
@@ -67,7 +68,7 @@ class Program:
         try:
             return await asyncio.wait_for(found(), LIMIT)
         except asyncio.TimeoutError:
-            raise AssertionError(f"not {times} times within {LIMIT} s: {pattern}\n{self.output}") from None
+            raise OutOfTime(f"not {times} times within {LIMIT} s: {pattern}\n{self.output}") from None
 
     async def ends(self) -> str:
         """Waits until the program has succeeded. Returns its output."""

@@ -14,6 +14,8 @@ import textwrap
 import time
 from typing import Any, Callable, Iterator, Optional, Sequence, Tuple
 
+from time_limits import OutOfTime, keep_waiting
+
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 #: The folder of the library for C and of the Rust programs, which `cargo xtask test` builds.
 BUILT = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "debug"
@@ -103,7 +105,7 @@ async def until(what: str, holds: Callable[[], bool]) -> None:
     """Waits until a condition holds. Fails after LIMIT seconds, and names the condition by `what`."""
     end = time.monotonic() + LIMIT
     while not holds():
-        assert time.monotonic() < end, f"not within {LIMIT} s: {what}"
+        keep_waiting(end, what)
         await asyncio.sleep(0.002)
 
 
@@ -134,7 +136,7 @@ def run_child(
         except subprocess.TimeoutExpired:
             os.killpg(child.pid, signal.SIGABRT)  # Includes its children, one of which may be hanging.
             out, error = child.communicate(timeout=timeout)
-            raise AssertionError(f"not within {timeout} s\n{out[-2000:]}\n{error[-4000:]}") from None
+            raise OutOfTime(f"not within {timeout} s\n{out[-2000:]}\n{error[-4000:]}") from None
     return subprocess.CompletedProcess(command, child.returncode, out, error)
 
 

@@ -11,6 +11,7 @@ import pytest
 import quark
 from quark.testing import Cluster
 from support import LIMIT, until
+from time_limits import keep_waiting
 
 
 def request() -> quark.Request:
@@ -127,7 +128,7 @@ async def advance_until(cluster: Cluster, what: str, holds: Callable[[], bool]) 
     """Moves the clock, a second at a time, until a condition holds."""
     end = time.monotonic() + LIMIT
     while not holds():
-        assert time.monotonic() < end, f"not within {LIMIT} s: {what}"
+        keep_waiting(end, what)
         await cluster.advance(1)
         await asyncio.sleep(0.002)
 

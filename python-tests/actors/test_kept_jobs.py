@@ -68,10 +68,8 @@ async def test_kept_jobs_go_on(quark_cluster, each_store, monkeypatch):
         assert (await silo.actor(Kept, "log").notes(), sorted(runs)) == (["called", "called", "pay"], ["asks", "failed", "holds"])
 
 
+@pytest.mark.skipif(os.environ.get("QUARK_TEST_WRITE_FORMAT") != "jobs", reason="only with QUARK_TEST_WRITE_FORMAT=jobs")
 async def test_write_the_file(quark_cluster, tmp_path):
-    """Writes it, once, if `QUARK_TEST_WRITE_FORMAT` is `jobs`."""
-    if os.environ.get("QUARK_TEST_WRITE_FORMAT") != "jobs":
-        return
     store = f"sqlite:{tmp_path}/old.db"
     async with quark_cluster.silo("old", actors=[Kept], storage=store, cluster=CLUSTER) as silo:
         sagas = [await quark.start(silo.actor(Kept, name).saga) for name in "ab"]

@@ -13,6 +13,7 @@ import pytest
 import quark
 from command_for_tests import CLUSTER, printed, run, wrong
 from support import LIMIT
+from time_limits import keep_waiting
 
 pytestmark = pytest.mark.one_python
 
@@ -84,7 +85,7 @@ def bank(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Bank]:
 def until(found: Callable[[], Any]) -> Any:
     end = time.monotonic() + LIMIT
     while not (result := found()):
-        assert time.monotonic() < end
+        keep_waiting(end, "the condition holds")
         time.sleep(0.02)
     return result
 

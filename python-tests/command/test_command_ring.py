@@ -10,6 +10,7 @@ import quark
 from quark._command import output
 from command_for_tests import CLUSTER, Silo, on_a_terminal, printed, silo, wrong
 from support import LIMIT
+from time_limits import keep_waiting
 
 
 def ring_of(**silos: int) -> quark.HashRing:
@@ -143,7 +144,7 @@ def test_a_draining_silo_is_marked_and_has_the_share_that_it_keeps(host: Silo, t
         host.wait_for("- other left")
         end = time.monotonic() + LIMIT
         while len(tired.silos()) > 2:
-            assert time.monotonic() < end, "not in time: the draining silo sees the other leave"
+            keep_waiting(end, "the draining silo sees the other leave")
             time.sleep(0.01)
         keys = [f"T/{i}" for i in range(60)]
         said = json.loads(printed("ring", "--membership", host.gossip, "--json", "--joining", "new", *keys))

@@ -19,6 +19,7 @@ import quark
 import quark.blocking
 from command_for_tests import COMMAND, ENVIRONMENT, Child, child, printed, run, wrong
 from support import LIMIT
+from time_limits import keep_waiting
 
 SHOP = """\
 import quark
@@ -44,7 +45,7 @@ def running(*arguments: str, **variables: str) -> ContextManager[Child]:
 def status_when(holds: Callable[[Dict[str, Any]], bool], *options: str) -> Dict[str, Any]:
     deadline = time.monotonic() + LIMIT
     while not holds(report := json.loads(run("status", "--json", *options).stdout)):
-        assert time.monotonic() < deadline, report
+        keep_waiting(deadline, report)
     return dict(report)
 
 

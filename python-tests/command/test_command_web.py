@@ -21,6 +21,7 @@ import quark
 from browser import Browser, Tab
 from command_for_tests import CLUSTER, Child, child, gossip, wrong
 from support import LIMIT
+from time_limits import keep_waiting
 
 pytestmark = pytest.mark.one_python
 
@@ -118,7 +119,7 @@ class Shipment(quark.Actor):
 def until(found: Callable[[], Any]) -> Any:
     end = time.monotonic() + LIMIT
     while not (result := found()):
-        assert time.monotonic() < end
+        keep_waiting(end, "the condition holds")
         time.sleep(0.02)
     return result
 

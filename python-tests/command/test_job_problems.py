@@ -19,6 +19,7 @@ import quark
 from command_for_tests import CLUSTER, ENVIRONMENT, Child, child, printed
 from quark._runtime.event_loop import bridge
 from support import ROOT
+from time_limits import keep_waiting
 
 pytestmark = pytest.mark.one_python
 only_deep = pytest.mark.skipif(not os.environ.get("QUARK_TEST_DEEP"), reason="only with --deep")
@@ -121,7 +122,7 @@ async def named(observer: Any, *patterns: str, concerning: str = r"\b(jobs?|step
         found = [text for text in await problems(observer) if re.search(concerning, text)]
         if len(found) == len(patterns) and all(map(re.fullmatch, patterns, found)):
             return
-        assert time.monotonic() < deadline, found
+        keep_waiting(deadline, found)
         await asyncio.sleep(0.2)
 
 
@@ -224,7 +225,7 @@ async def count_waiting(jobs: List[Any]) -> int:
     for first in range(0, len(jobs), BATCH):
         deadline, batch = time.monotonic() + PATIENCE, jobs[first : first + BATCH]
         while not {"waiting", "done"}.issuperset(statuses := await asyncio.gather(*(job.status() for job in batch))):
-            assert time.monotonic() < deadline, statuses
+            keep_waiting(deadline, statuses)
             await asyncio.sleep(1)
         count += statuses.count("waiting")
     return count

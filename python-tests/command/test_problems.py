@@ -17,6 +17,7 @@ import quark
 from command_for_tests import CLUSTER, gossip, on_a_terminal, printed
 from quark._runtime.event_loop import bridge
 from support import LIMIT, OwnRedis, until
+from time_limits import keep_waiting
 
 mended = threading.Event()
 
@@ -87,7 +88,7 @@ def get(silo: Any, path: str = "/status", **headers: str) -> Any:
 def get_when(silo: Any, holds: Callable[[Any], Any], path: str = "/status") -> Any:
     deadline = time.monotonic() + LIMIT
     while not holds(report := get(silo, path)):
-        assert time.monotonic() < deadline, report
+        keep_waiting(deadline, report)
         time.sleep(0.05)
     return report
 

@@ -21,6 +21,7 @@ import pytest
 
 from command_for_tests import PLAIN, child
 from support import ROOT, own_postgres
+from time_limits import OutOfTime
 
 pytestmark = pytest.mark.one_python
 
@@ -41,7 +42,7 @@ def wait(what, look, pause=0.05):
         except (psycopg.OperationalError, httpx.TransportError) as error:
             problem = error
         time.sleep(pause)
-    raise AssertionError(f"not within {PATIENCE} s: {what} ({problem})")
+    raise OutOfTime(f"not within {PATIENCE} s: {what} ({problem})")
 
 
 class Receiver(http.server.ThreadingHTTPServer):

@@ -22,6 +22,7 @@ import yaml
 import quark
 from quark import _quark
 from support import ROOT, postgres_program
+from time_limits import keep_waiting
 
 pytestmark = pytest.mark.one_python
 
@@ -49,7 +50,7 @@ def known_metrics() -> str:
     with quark.blocking.Silo("a", **options) as a, quark.blocking.Silo("b", **options):
         end = time.monotonic() + LIMIT
         while "quark_messages" not in a.metrics_text():
-            assert time.monotonic() < end
+            keep_waiting(end, "the metrics appear")
             time.sleep(0.01)
         for number in range(20):
             a.actor(Cart, str(number)).add("apple")
@@ -59,7 +60,7 @@ def known_metrics() -> str:
         for number in range(20):
             quark.start(a.actor(Cart, str(number)).order)
         while not all(name in a.metrics_text() for name in ("quark_unawaited", "quark_jobs_troubled")):
-            assert time.monotonic() < end
+            keep_waiting(end, "the metrics appear")
             time.sleep(0.01)
         return a.metrics_text()
 

@@ -24,6 +24,7 @@ import yaml
 import quark
 from command_for_tests import CLUSTER, gossip
 from support import LIMIT, ROOT
+from time_limits import keep_waiting
 
 pytestmark = [
     pytest.mark.one_python,
@@ -103,7 +104,7 @@ class Prometheus:
         """Waits until the series of a query satisfy a condition."""
         deadline = time.monotonic() + LIMIT
         while not holds(found := self.ask(query)):
-            assert time.monotonic() < deadline, f"not within {LIMIT} s: {query}\n{found}"
+            keep_waiting(deadline, f"{query}\n{found}")
             time.sleep(0.2)
 
 

@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 from support import LIMIT, ROOT, compiled
+from time_limits import OutOfTime
 
 pytestmark = pytest.mark.one_python
 
@@ -28,7 +29,7 @@ async def shows(stream, pattern):
     try:
         return await asyncio.wait_for(found(), LIMIT)
     except asyncio.TimeoutError:
-        raise AssertionError(f"not within {LIMIT} s: {pattern}") from None
+        raise OutOfTime(f"not within {LIMIT} s: {pattern}") from None
 
 
 @pytest.mark.timeout(180)  # Includes the time to compile the example.

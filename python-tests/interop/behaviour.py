@@ -5,7 +5,6 @@ README.md describes that actor.
 
 import asyncio
 import collections
-import contextlib
 import json
 import subprocess
 import traceback
@@ -14,6 +13,7 @@ import pytest
 
 import quark
 from support import LIMIT, until
+from time_limits import OutOfTime, is_out_of_time
 
 #: The `pytestmark` of each file of the table. Its first test may wait for the C++ compiler.
 MARKS = [pytest.mark.one_python, pytest.mark.timeout(300)]
@@ -93,9 +93,12 @@ class Outcomes:
         return f">{self.path}"
 
     async def are(self, wanted):
-        with contextlib.suppress(AssertionError):  # The comparison says more.
-            return await until("a job has its outcomes", lambda: self.path.read_text().strip() == wanted)
-        assert self.path.read_text().strip() == wanted
+        try:
+            await until(f"a job has the outcomes {wanted}", lambda: self.path.read_text().strip() == wanted)
+        except OutOfTime:
+            so_far = self.path.read_text().split()
+            assert so_far == wanted.split()[: len(so_far)]
+            raise
 
 
 class Stage:
@@ -191,23 +194,29 @@ class Stage:
 
 
 async def play_in_every_language(play, settings, hosts, url, cluster, folder):
-    async def outcome(host):
+    problems = []
+
+    async def play_in(host):
         stage = Stage(host, url, f"{cluster}-{host.name}", folder)
         try:
             await stage.start("a", **settings)
             async with stage.client:
                 await asyncio.wait_for(play(stage), 2 * LIMIT)
-        except (Exception, pytest.fail.Exception):
-            return f"---- {host.name}\n{traceback.format_exc()}"
+        except (Exception, pytest.fail.Exception) as error:
+            problems.append((is_out_of_time(error), f"---- {host.name}\n{traceback.format_exc()}"))
         finally:
             stage.gate.open()
             for name in list(stage.silos):
                 await stage.stop(name)
-        return ""
 
-    problems = "".join(await asyncio.gather(*map(outcome, hosts)))
+    # A stop that fails must not hide the wrong result before it.
+    stops = await asyncio.gather(*map(play_in, hosts), return_exceptions=True)
+    problems += [(is_out_of_time(error), f"---- a stop\n{error!r}\n") for error in stops if error]
+    report = "".join(text for _, text in problems)
+    if not all(is_late for is_late, _ in problems):
+        pytest.fail(report, pytrace=False)
     if problems:
-        pytest.fail(problems, pytrace=False)
+        raise OutOfTime(report)
 
 
 def scenario(**settings):

@@ -8,6 +8,7 @@ import sys
 import pytest
 import quark
 from support import BUILT, LIMIT, ROOT, compiled
+from time_limits import OutOfTime
 
 pytestmark = pytest.mark.one_python
 
@@ -48,7 +49,7 @@ class Cluster:
             if await self.given_up(actor_type) >= count:
                 return
             await asyncio.sleep(0.002)
-        raise AssertionError(f"{actor_type} did not notice in time that its caller gave up")
+        raise OutOfTime(f"{actor_type} did not notice in time that its caller gave up")
 
 
 def certificates(folder, cluster_name):

@@ -10,6 +10,7 @@ import sys
 import pytest
 import quark
 from support import BUILT, LIMIT, ROOT, compiled
+from time_limits import OutOfTime
 
 pytestmark = pytest.mark.one_python
 
@@ -80,7 +81,7 @@ async def test_carts_in_four_languages_call_each_other_and_move_with_their_state
                 if found:
                     return found
                 await asyncio.sleep(0.05)
-            raise AssertionError(f"the carts are not on {languages}")
+            raise OutOfTime(f"the carts are not on {languages}")
 
         await until_everywhere(LANGUAGES)
         await asyncio.gather(*(cart(name).add("apple", 1) for name in CARTS for _ in range(20)))

@@ -19,6 +19,7 @@ import pytest
 
 from command_for_tests import PLAIN
 from support import ROOT, own_postgres, postgres_program
+from time_limits import keep_waiting
 
 PAGE = (ROOT / "docs" / "TUTORIAL.md").read_text(encoding="utf-8")
 STEPS = re.findall(r"^<!-- step: (\w+) ?(\S*) -->\n```\w*\n(.*?)^```$", PAGE, re.DOTALL | re.MULTILINE)
@@ -70,7 +71,7 @@ class Terminal:
     def _wait(self, holds: Callable[[], bool], problem: str) -> None:
         end = time.monotonic() + PATIENCE
         while not holds():
-            assert time.monotonic() < end, f"{problem}\n{self._text()}"
+            keep_waiting(end, f"{problem}\n{self._text()}")
             time.sleep(0.05)
 
 

@@ -11,6 +11,7 @@ use quark_actors::{
     ActorRef, Beside, Clock, Delivered, Error, ErrorKind, LoopbackNetwork, OnFailure, Refusal, Result, Silo,
     SiloBuilder, Turn, WithActors as _, actor,
 };
+use quark_testbed::InTime as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -54,7 +55,7 @@ impl Stage {
     async fn wait_for_runs(&self, text: &str, count: usize) {
         let mut runs = self.runs.subscribe();
         let enough = runs.wait_for(|runs| runs.iter().filter(|run| run.0 == text).count() >= count);
-        drop(tokio::time::timeout(MINUTE, enough).await.expect("the method runs"));
+        drop(tokio::time::timeout(MINUTE, enough).await.in_time("the method runs"));
     }
 }
 

@@ -264,7 +264,11 @@ async fn idle_reads_cost_a_silo_no_more_rows_or_memory_with_many_sleeping_jobs_a
             last_progress = Instant::now();
         }
         tenths.resize(woken * 10 / jobs, began.elapsed());
-        assert!(last_progress.elapsed() < Duration::from_secs(120), "only {woken} of {jobs} jobs have woken");
+        quark_testbed::keep_waiting(
+            last_progress,
+            Duration::from_secs(120),
+            format!("more than {woken} of {jobs} jobs wake"),
+        );
     }
     let rows = watched.rows.load(Relaxed);
     println!(

@@ -6,6 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quark_core::host::{self, Workers};
+use quark_testbed::InTime as _;
 
 /// Limit for every wait, reached only if a test fails.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -156,7 +157,10 @@ fn a_driving_thread_gets_items_while_another_of_its_pool_blocks() {
         workers.push(Box::new(move || {
             gone.recv_timeout(LIMIT).unwrap();
             let waits = async {
-                tokio::time::timeout(LIMIT, ended).await.expect("the other thread handled its item").unwrap();
+                tokio::time::timeout(LIMIT, ended)
+                    .await
+                    .in_time("the other thread handled its item")
+                    .unwrap();
                 Ok(())
             };
             done.send(host::run(waits)).unwrap();

@@ -8,6 +8,7 @@ use quark_core::{
     Caller, Client, Delivered, ErrorKind, HashRanges, OwnershipChange, OwnershipWatch, Placement, Request,
     Silo, SiloBuilder, View, hash,
 };
+use quark_testbed::InTime as _;
 use redis::AsyncCommands as _;
 
 use crate::support::{LIMIT, raw, redis_url};
@@ -21,7 +22,7 @@ async fn start(builder: SiloBuilder) -> Silo {
 }
 
 async fn next(watch: &mut OwnershipWatch) -> Option<OwnershipChange> {
-    tokio::time::timeout(LIMIT, watch.changed()).await.expect("a change within the limit")
+    tokio::time::timeout(LIMIT, watch.changed()).await.in_time("the ownership changes")
 }
 
 fn ranges(caller: &Caller, id: &Silo) -> HashRanges {
@@ -299,7 +300,7 @@ async fn until_views(silo: &Silo, mut holds: impl FnMut(&Arc<View>) -> bool) {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(LIMIT, holds).await.expect("within the limit");
+    tokio::time::timeout(LIMIT, holds).await.in_time("the condition holds");
 }
 
 #[tokio::test]

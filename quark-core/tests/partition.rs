@@ -62,15 +62,15 @@ impl Drop for Process {
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < LIMIT, "not within {LIMIT:?}: {what}");
+        quark_testbed::keep_waiting(began, LIMIT, what);
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// The silo process, controlled through standard input. Does nothing in a regular test run.
+/// The silo process, controlled through standard input.
 #[test]
 fn a_silo() {
-    let Ok(what) = std::env::var(ID) else { return };
+    let Ok(what) = std::env::var(ID) else { return quark_testbed::skip("a_silo: run by other tests") };
     let [id, address, membership] = what.split(' ').collect::<Vec<_>>()[..] else { panic!("{what}") };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
@@ -255,7 +255,7 @@ fn stopped(meeting: Meeting, test: &str) {
             break;
         }
         assert!(by == "ISOLATED no" || by == "ok a" || by == "ok c" || by == "NO_SILO no", "{by}");
-        assert!(stopped.elapsed() < 2 * LIMIT, "the silo does not serve again: {by}");
+        quark_testbed::keep_waiting(stopped, 2 * LIMIT, format!("the silo serves again: {by}"));
     }
     assert_ne!(b.ask("life"), life, "the evicted incarnation is over");
     until("b is back", || a.ask("silos") == ALL && b.ask("silos") == ALL && c.ask("silos") == ALL);

@@ -68,7 +68,7 @@ async fn until(is_so: impl Fn() -> bool) {
         }
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    panic!("timed out");
+    quark_testbed::out_of_time("the condition holds");
 }
 
 #[tokio::test]

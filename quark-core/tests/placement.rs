@@ -8,6 +8,7 @@ use quark_core::{
     Caller, Client, Error, ErrorKind, Membership, MembershipConfig, Placement, PlacementPolicy, Request,
     Result, Role, Silo, SiloBuilder, SiloId, SiloInfo, View,
 };
+use quark_testbed::InTime as _;
 
 /// Limit for every wait; generous enough for a loaded machine.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -27,7 +28,7 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     });
-    waited.await.unwrap_or_else(|_| panic!("not within {LIMIT:?}: {what}"));
+    waited.await.in_time(what);
 }
 
 async fn answer(caller: &Caller, actor_type: &str, actor_id: &str) -> Result<String> {

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quark_core::{Caller, Client, Delivered, ErrorKind, Placement, Request, Result, Silo, SiloBuilder};
+use quark_testbed::InTime as _;
 
 /// Limit for every wait; generous enough for a loaded machine.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -29,7 +30,7 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     });
-    waited.await.unwrap_or_else(|_| panic!("not within {LIMIT:?}: {what}"));
+    waited.await.in_time(what);
 }
 
 async fn client(cluster: &str) -> Client {

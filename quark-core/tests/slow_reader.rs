@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf as _, BufMut as _};
 use quark_core::{Client, Envelope, ErrorKind, Request, Silo};
+use quark_testbed::InTime as _;
 use tokio::sync::mpsc;
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
@@ -132,7 +133,7 @@ async fn row_5_a_caller_that_does_not_read_costs_bounded_memory_and_nobody_else_
             }
         }
     };
-    tokio::time::timeout(LIMIT, reading).await.expect("all requests are answered");
+    tokio::time::timeout(LIMIT, reading).await.in_time("all requests are answered");
     println!("{replies} replies, {refusals} refusals");
     silo.stop(LIMIT).await;
 }

@@ -11,6 +11,7 @@ use quark_core::{
     Delivered, Endpoint, Envelope, ErrorKind, Handler, Identity, LoopbackNetwork, Request, SiloInfo, Tls,
     Transport, TransportConfig, Transports,
 };
+use quark_testbed::InTime as _;
 use tokio::sync::Mutex;
 
 const LIMIT: Duration = Duration::from_secs(20);
@@ -145,7 +146,7 @@ impl Network {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
-        tokio::time::timeout(LIMIT, closed).await.expect("the old socket closes");
+        tokio::time::timeout(LIMIT, closed).await.in_time("the old socket closes");
         self.host_at(name, Some(at.clone()), config).await
     }
 }
@@ -441,6 +442,6 @@ async fn requests_to_one_actor_keep_their_order_beside_large_ones(network: Netwo
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    tokio::time::timeout(LIMIT, all).await.expect("all arrive");
+    tokio::time::timeout(LIMIT, all).await.in_time("all arrive");
     assert!(*b.handler.noted.lock().unwrap() == numbers, "in the order in which they were sent");
 }

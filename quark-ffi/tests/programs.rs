@@ -8,7 +8,7 @@ use std::process::Command;
 
 use build::{compile, link};
 use quark_testbed::{is_deep, skip};
-use support::{HANG_LIMIT, check, include_folder, root, scratch_folder, tree_under_test};
+use support::{HANG_LIMIT, check, check_time, include_folder, root, scratch_folder, tree_under_test};
 
 #[path = "programs/build.rs"]
 mod build;

@@ -6,6 +6,7 @@ mod linux;
 mod network;
 mod postgres;
 mod redis;
+mod time_limits;
 
 use std::process::Command;
 
@@ -13,6 +14,7 @@ pub use folder::Folder;
 pub use network::{HUB_ADDRESS, Network, Place, Undo};
 pub use postgres::{PgBouncer, Postgres};
 pub use redis::{Redis, RedisProxy, SharedRedis, free_port};
+pub use time_limits::{InTime, OUT_OF_TIME, keep_waiting, out_of_time};
 
 /// Reports that a test is skipped. `cargo xtask test` reads the line and decides whether it may be.
 pub fn skip(what: &str) {

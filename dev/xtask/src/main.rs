@@ -53,10 +53,11 @@ cargo xtask COMMAND
 
   demo [--release] [--membership URL]
                                  builds and runs the demo
-  test [rust|c|python] [FILTER] [--deep] [--dist] [--no-run]
+  test [rust|c|python] [FILTER] [--deep] [--dist] [--strict] [--no-run]
                                  runs the tests with temporary servers, all of them by default; --deep adds all
                                  compilers and Pythons, valgrind, and many exits and seeds; --dist tests what
-                                 `dist` has built; --no-run only builds
+                                 `dist` has built; with --strict, not even a test that ran out of time runs again;
+                                 --no-run only builds
   test --program NAME [--deep]   builds and runs only the Rust tests in tests/NAME.rs, without servers, and shows
                                  what they print
   gen [--check]                  writes the generated files; --check only compares them

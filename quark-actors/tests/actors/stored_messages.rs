@@ -11,6 +11,7 @@ use quark_actors::{
     Beside, Clock, ClusterWatch, Error, Handler, Request, Result, Silo, SiloBuilder, Turn, WithActors as _,
     actor,
 };
+use quark_testbed::InTime as _;
 
 struct Inbox {
     is_broken: Arc<AtomicBool>,
@@ -108,7 +109,7 @@ async fn until<T>(found: impl AsyncFn() -> Option<T>) -> T {
             }
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), waiting).await.expect("it happens in time")
+    tokio::time::timeout(Duration::from_secs(60), waiting).await.in_time("the condition holds")
 }
 
 #[tokio::test]

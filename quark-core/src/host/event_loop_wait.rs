@@ -318,7 +318,7 @@ mod tests {
                 if found.own || !found.items.is_empty() {
                     return found;
                 }
-                assert!(begun.elapsed() < LIMIT, "no event arrived");
+                quark_testbed::keep_waiting(begun, LIMIT, "an event arrives");
             }
         }
     }
@@ -390,7 +390,7 @@ mod tests {
         while event_loop.wait.history().last_drive.is_none() {
             event_loop.is_busy(true);
             event_loop.wait.wait(Some(Duration::from_millis(1)), |drive| drive());
-            assert!(begun.elapsed() < LIMIT, "the loop never got to drive");
+            quark_testbed::keep_waiting(begun, LIMIT, "the loop gets to drive");
         }
         event_loop.is_busy(false);
         assert_eq!(event_loop.wait.wait(None, |drive| drive()), WaitOutcome::NotDriven);

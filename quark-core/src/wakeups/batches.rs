@@ -222,7 +222,11 @@ mod tests {
         deferred.run(|| wake(count.clone()));
         let waited = std::time::Instant::now();
         while count.0.load(Ordering::Relaxed) < 4 {
-            assert!(waited.elapsed().as_secs() < 30, "the watchdog does not deliver deferred wake-ups");
+            quark_testbed::keep_waiting(
+                waited,
+                std::time::Duration::from_secs(30),
+                "the watchdog delivers deferred wake-ups",
+            );
             std::thread::yield_now();
         }
         deferred.run(|| wake(count.clone()));

@@ -76,7 +76,7 @@ async fn row_23_streams_opened_and_reset_at_once_are_closed() {
             if !socket.send(&both.concat()) {
                 return;
             }
-            assert!(began.elapsed() < LIMIT, "the flood is never refused");
+            quark_testbed::keep_waiting(began, LIMIT, "the flood is refused");
         }
     };
     Attacked::start().under(often(attack)).await;
@@ -121,7 +121,7 @@ async fn row_23_a_flood_of_pings_whose_answers_are_read_is_closed() {
         let mut socket = asked(address);
         let began = Instant::now();
         while socket.send(&frame(PING, 0, 0, &[1; 8])) && socket.next().is_some() {
-            assert!(began.elapsed() < LIMIT, "the flood is never refused");
+            quark_testbed::keep_waiting(began, LIMIT, "the flood is refused");
         }
     };
     Attacked::start().under(often(attack)).await;
@@ -152,7 +152,7 @@ async fn row_23_the_slow_are_closed_when_the_time_for_the_handshake_is_over() {
             if !socket.send(&[*byte]) {
                 break;
             }
-            assert!(began.elapsed() < LIMIT, "the connection stays open");
+            quark_testbed::keep_waiting(began, LIMIT, "the connection is closed");
             std::thread::sleep(Duration::from_millis(100));
         }
     };

@@ -148,7 +148,7 @@ impl Socket {
         let began = Instant::now();
         let many = bytes.repeat((64 * 1024 / bytes.len()).max(1));
         while self.send(&many) {
-            assert!(began.elapsed() < LIMIT, "the flood is never refused");
+            quark_testbed::keep_waiting(began, LIMIT, "the flood is refused");
         }
     }
 }

@@ -34,7 +34,7 @@ fn one_connection_over_the_limit_of_an_address_is_hung_up_on_and_one_over_the_to
     held.pop();
     let began = Instant::now();
     while accepted(Socket::open(attacked.address).0).is_none() {
-        assert!(began.elapsed() < LIMIT, "the closed connection still counts");
+        quark_testbed::keep_waiting(began, LIMIT, "the closed connection counts no more");
     }
 }
 

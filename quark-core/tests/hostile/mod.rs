@@ -17,11 +17,11 @@ const CHILD: &str = "QUARK_TEST_ATTACKED";
 /// Memory by which the silo may grow under attack: connection buffers, and memory retained by the allocator.
 const MARGIN: usize = 24 << 20;
 
-/// The entry point of the attacked process. Does nothing in the process that runs the tests.
+/// The entry point of the attacked process.
 #[test]
 fn the_attacked_silo() {
     if std::env::var_os(CHILD).is_none() {
-        return;
+        return quark_testbed::skip("the_attacked_silo: run by other tests");
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
@@ -100,7 +100,7 @@ impl Attacked {
             slowest = slowest.max(called.elapsed());
             most = most.max(self.memory().saturating_sub(before));
             calls += 1;
-            assert!(began.elapsed() < 2 * LIMIT, "an attack was not ended by the silo");
+            quark_testbed::keep_waiting(began, 2 * LIMIT, "the silo ends each attack");
         }
         for attack in running {
             attack.await.expect("the attack ended as it should");

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quark_core::{Delivered, Envelope, ErrorKind, Request, Silo, SiloBuilder};
+use quark_testbed::InTime as _;
 use tokio::time::timeout;
 
 use crate::links::hosts::Host;
@@ -90,12 +91,20 @@ async fn a_cancelled_call_is_noticed_by_local_handlers_and_behind_a_forwarder() 
         let (done, ended) = tokio::sync::oneshot::channel();
         let envelope = Envelope::request(actor_type, "1", "", "");
         let call = a.caller().call_with(envelope, Some(LIMIT), |ended| drop(done.send(ended)));
-        assert_eq!(timeout(LIMIT, events.recv()).await.unwrap(), Some("began"), "{actor_type}");
+        assert_eq!(
+            timeout(LIMIT, events.recv()).await.in_time("the handler reports"),
+            Some("began"),
+            "{actor_type}"
+        );
         assert!(call.cancel(), "the call was still pending");
         assert!(!call.cancel(), "a call can be cancelled only once");
         let error = ended.await.unwrap().unwrap_err();
         assert_eq!((error.kind(), error.delivered()), (ErrorKind::Cancelled, Delivered::Unknown));
-        assert_eq!(timeout(LIMIT, events.recv()).await.unwrap(), Some("given up"), "{actor_type}");
+        assert_eq!(
+            timeout(LIMIT, events.recv()).await.in_time("the handler reports"),
+            Some("given up"),
+            "{actor_type}"
+        );
     }
     // A peer calls the wrong silo, which forwards the request; then the peer cancels it.
     let stranger = Host::new("stranger").await;
@@ -104,8 +113,8 @@ async fn a_cancelled_call_is_noticed_by_local_handlers_and_behind_a_forwarder() 
     stranger.transport.connect(&info).await.unwrap();
     let call = stranger.send("a", Envelope::request("There", "1", "", ""), LIMIT);
     assert!(timeout(Duration::from_millis(200), call).await.is_err());
-    assert_eq!(timeout(LIMIT, events.recv()).await.unwrap(), Some("began"));
-    assert_eq!(timeout(LIMIT, events.recv()).await.unwrap(), Some("given up"));
+    assert_eq!(timeout(LIMIT, events.recv()).await.in_time("the handler reports"), Some("began"));
+    assert_eq!(timeout(LIMIT, events.recv()).await.in_time("the handler reports"), Some("given up"));
 }
 
 #[tokio::test]

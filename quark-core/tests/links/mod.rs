@@ -13,6 +13,8 @@ mod stopping;
 
 use std::time::Duration;
 
+use quark_testbed::InTime as _;
+
 /// Limit for every wait; generous enough for a loaded machine.
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 
@@ -22,5 +24,5 @@ pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     });
-    waited.await.unwrap_or_else(|_| panic!("not within {LIMIT:?}: {what}"));
+    waited.await.in_time(what);
 }

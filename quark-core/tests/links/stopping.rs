@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quark_core::{Caller, Client, Delivered, ErrorKind, Request, Silo, SiloStatus};
+use quark_testbed::InTime as _;
 
 use crate::links::{LIMIT, until};
 
@@ -159,7 +160,7 @@ async fn a_stop_does_not_wait_for_links_opened_while_it_drains() {
     until("the client sees the silo leave", leaves).await;
     go_on.notify_one();
     assert_eq!(slow.await.unwrap().unwrap(), "done");
-    tokio::time::timeout(LIMIT, stopping).await.expect("the stop ends with its handler").unwrap();
+    tokio::time::timeout(LIMIT, stopping).await.in_time("the stop ends with its handler").unwrap();
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use quark_core::{ErrorKind, Health, Membership, Role, SiloId, SiloInfo};
-use quark_testbed::{Folder, Network};
+use quark_testbed::{Folder, InTime as _, Network};
 
 use crate::support::{Cluster, Kind, LIMIT, Member, eventually, info, listener, sees, until};
 
@@ -137,7 +137,7 @@ async fn gossip_that_ended_by_an_error_begins_again_and_health_says_so_meanwhile
     // More names than fit into a datagram.
     let crowd = Crowd::new(&cluster, address(&a, "a"), 1_200);
     let ended = health.wait_for(|health| health.to_string().contains("restarting after an error"));
-    drop(tokio::time::timeout(LIMIT, ended).await.expect("health reports the error"));
+    drop(tokio::time::timeout(LIMIT, ended).await.in_time("health reports the error"));
     drop(crowd);
     let c = cluster.member("c").await;
     for silo in [&a, &b, &c] {

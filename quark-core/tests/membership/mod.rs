@@ -12,6 +12,7 @@ mod gossip_names;
 /// The suite for every provider.
 mod contract {
     use quark_core::{ErrorKind, Health, MembershipEvent, Role, SiloStatus, View};
+    use quark_testbed::InTime as _;
 
     use super::drains::*;
     use crate::support::{Cluster, Kind, LIMIT, Member, ids, info, listener, sees, until};
@@ -82,7 +83,7 @@ mod contract {
             let mut health = silo.watch_health();
             let waits = "degraded: min_silos: this silo waits for 3 silos before it serves, and sees 2";
             let says_so = health.wait_for(|health| health.to_string() == waits);
-            drop(tokio::time::timeout(LIMIT, says_so).await.expect("health reports that the silo waits"));
+            drop(tokio::time::timeout(LIMIT, says_so).await.in_time("health reports that the silo waits"));
         }
         let c = cluster.member("c").await;
         assert!(c.silo("c").unwrap().status == SiloStatus::Active, "it has seen enough silos");
@@ -93,7 +94,7 @@ mod contract {
             .await;
             let mut health = silo.watch_health();
             let healthy = health.wait_for(|health| *health == Health::Healthy);
-            drop(tokio::time::timeout(LIMIT, healthy).await.expect("in time"));
+            drop(tokio::time::timeout(LIMIT, healthy).await.in_time("the silo is healthy"));
         }
         c.stop().await.unwrap();
         b.stop().await.unwrap();
@@ -283,6 +284,7 @@ mod gossip {
     use std::time::{Duration, Instant};
 
     use quark_core::{ErrorKind, Membership, Role, SiloId};
+    use quark_testbed::InTime as _;
 
     use crate::support::{Cluster, Kind, info, listener, sees};
 
@@ -338,7 +340,7 @@ mod gossip {
             sees(silo, &["a", "b"]).await;
             let mut health = silo.watch_health();
             let healthy = health.wait_for(|health| health.as_str() == "healthy");
-            drop(tokio::time::timeout(Duration::from_secs(20), healthy).await.expect("in time"));
+            drop(tokio::time::timeout(Duration::from_secs(20), healthy).await.in_time("the silo is healthy"));
         }
         cluster.config.start_timeout = Duration::from_secs(1);
     }

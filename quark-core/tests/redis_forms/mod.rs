@@ -22,17 +22,20 @@ async fn degraded(membership: &Membership, reason: &str) {
     let mut health = membership.watch_health();
     let told = |health: &Health| health.as_str() == "degraded" && health.to_string().contains(reason);
     let waited = tokio::time::timeout(LIMIT, health.wait_for(told)).await;
-    assert!(
-        waited.is_ok(),
-        "after {LIMIT:?}, health is {} instead of degraded: {reason}",
-        membership.health()
-    );
+    if waited.is_err() {
+        quark_testbed::out_of_time(format!(
+            "health is {} instead of degraded: {reason}",
+            membership.health()
+        ));
+    }
 }
 
 async fn healthy(membership: &Membership) {
     let mut health = membership.watch_health();
     let waited = tokio::time::timeout(LIMIT, health.wait_for(|health| health.as_str() == "healthy")).await;
-    assert!(waited.is_ok(), "after {LIMIT:?}, health is {} instead of healthy", membership.health());
+    if waited.is_err() {
+        quark_testbed::out_of_time(format!("health is {} instead of healthy", membership.health()));
+    }
 }
 
 /// Returns the error of a start that must fail immediately, even with a long time limit.

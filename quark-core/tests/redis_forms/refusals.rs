@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quark_core::{Client, Request, Silo};
+use quark_testbed::InTime as _;
 use tokio::sync::Notify;
 
 use crate::redis_forms::servers::Server;
@@ -201,7 +202,7 @@ async fn a_client_without_messages_does_not_wait_for_a_silo_that_leaves() {
             assert_eq!(call(&of_b[1], "quick").await.unwrap(), "a");
         }
     };
-    tokio::time::timeout(LIMIT, moved).await.expect("the client learns of the leave from its link");
+    tokio::time::timeout(LIMIT, moved).await.in_time("the client learns of the leave from its link");
     assert!(!stop.is_finished());
     release.notify_one();
     assert_eq!(slow.await.unwrap().unwrap(), "b");

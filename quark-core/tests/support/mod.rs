@@ -177,7 +177,7 @@ pub(crate) async fn until(membership: &Membership, what: &str, holds: impl Fn(&V
     let waited = tokio::time::timeout(LIMIT, views.wait_for(|view| holds(view))).await;
     match waited {
         Ok(view) => view.expect("the handle lives").clone(),
-        Err(_) => panic!("not within {LIMIT:?}: {what}; the view has {:?}", ids(&membership.view())),
+        Err(_) => quark_testbed::out_of_time(format!("{what}; the view has {:?}", ids(&membership.view()))),
     }
 }
 
@@ -196,7 +196,7 @@ pub(crate) async fn eventually<T, F: Future<Output = Option<T>>>(what: &str, che
         }
         ticks.tick().await;
     }
-    panic!("not within {LIMIT:?}: {what}")
+    quark_testbed::out_of_time(what)
 }
 
 pub(crate) fn ids(view: &View) -> Vec<&str> {

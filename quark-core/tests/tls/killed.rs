@@ -67,10 +67,12 @@ impl Drop for Process {
     }
 }
 
-/// The code of the process. Does nothing in a regular test run.
+/// The code of the process.
 #[test]
 fn the_process() {
-    let Ok(certificate) = std::env::var(CERTIFICATE) else { return };
+    let Ok(certificate) = std::env::var(CERTIFICATE) else {
+        return quark_testbed::skip("the_process: run by other tests");
+    };
     let tls =
         Tls::new(std::env::var(AUTHORITY).unwrap()).certificate(certificate, std::env::var(KEY).unwrap());
     let config = but(with(tls), |config| config.transport = Transports::HTTP3);

@@ -7,6 +7,7 @@ use std::time::Duration as Wait;
 
 use bytes::Bytes;
 use quark_core::{Envelope, ErrorKind, Identity, SiloInfo, Tls, Transports};
+use quark_testbed::InTime as _;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use time::Duration;
@@ -290,7 +291,7 @@ async fn connections_are_limited_and_closed_if_they_send_no_request_in_time() {
     assert_eq!(error.kind(), ErrorKind::Unreachable);
     assert!(error.message().contains("as many connections as it takes"), "{error}");
     for idle in [first, second] {
-        let ended = tokio::time::timeout(LIMIT, idle.closed()).await.expect("the idle connection is closed");
+        let ended = tokio::time::timeout(LIMIT, idle.closed()).await.in_time("the idle connection is closed");
         assert!(matches!(ended, quinn::ConnectionError::ApplicationClosed(_)), "{ended}");
     }
     crate::tls::support::until_connected(&b, &a).await;

@@ -10,6 +10,7 @@ use quark_core::{
     Endpoint, Envelope, Error, ErrorKind, Handler, Identity, Request, Result, SiloInfo, Tls, Transport,
     TransportConfig, Transports,
 };
+use quark_testbed::InTime as _;
 use time::Duration;
 
 /// Limit for every wait; far above the normal time, for busy machines.
@@ -208,7 +209,7 @@ pub(crate) async fn until_refused(from: &Host, to: &Host) -> Error {
             tokio::time::sleep(Wait::from_millis(100)).await;
         }
     };
-    tokio::time::timeout(LIMIT, attempts).await.expect("refused in time")
+    tokio::time::timeout(LIMIT, attempts).await.in_time("a connection is refused")
 }
 
 /// Connects repeatedly until it succeeds.
@@ -222,5 +223,5 @@ pub(crate) async fn until_connected(from: &Host, to: &Host) {
             tokio::time::sleep(Wait::from_millis(100)).await;
         }
     };
-    tokio::time::timeout(LIMIT, attempts).await.expect("connected in time");
+    tokio::time::timeout(LIMIT, attempts).await.in_time("a connection is made");
 }

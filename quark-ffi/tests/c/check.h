@@ -41,6 +41,13 @@
         error = NULL;                                                                               \
     } while (0)
 
+/* Ends a test that has waited too long for an event, with the exit code of `timeout`. Only such a test may run again.
+ * It leaves out the sanitizers' search for leaks, which would change the code. */
+static inline void out_of_time(const char *event) {
+    fprintf(stderr, "not in time: %s\n", event);
+    _Exit(124);
+}
+
 static pthread_mutex_t check_lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t check_news = PTHREAD_COND_INITIALIZER;
 
@@ -70,8 +77,8 @@ static inline void wait_until(int *counter, int wanted, const char *file, int li
     pthread_mutex_lock(&check_lock);
     while (*counter < wanted) {
         if (pthread_cond_timedwait(&check_news, &check_lock, &limit) != 0) {
-            fprintf(stderr, "%s:%d: timed out waiting for %d, got %d\n", file, line, wanted, *counter);
-            exit(1);
+            fprintf(stderr, "%s:%d: waiting for %d, got %d\n", file, line, wanted, *counter);
+            out_of_time("the counter reaches its number");
         }
     }
     pthread_mutex_unlock(&check_lock);

@@ -54,7 +54,8 @@ int main(void) {
     CHECK(strstr(message, "redis_credentials=") != NULL && strstr(message, "canary") == NULL);
 
     CHECK(quark_config_set_redis_credentials(NULL, give, NULL, let_go) == QUARK_INVALID_ARGUMENT);
-    for (int waited = 0; atomic_load(&let_go_of) < 4 && waited < 10000; ++waited) {
+    for (int waited = 0; atomic_load(&let_go_of) < 4; ++waited) {
+        if (waited == 20000) out_of_time("the finalizers run");
         struct timespec millisecond = {0, 1000000};
         nanosleep(&millisecond, NULL);
     }

@@ -26,7 +26,7 @@ static void comes_down_to(int (*now)(void), int before, const char *what) {
     for (int i = 0; now() > before; ++i) {
         if (i == 10000) {
             fprintf(stderr, "%d %s, but only %d before\n", now(), what, before);
-            exit(1);
+            out_of_time("they end");
         }
         usleep(1000);
     }

@@ -112,7 +112,7 @@ static void while_others_call(void) {
         for (int i = 0; i < 4; ++i) {
             int before = atomic_load(&made[i]);
             for (int limit = 0; atomic_load(&made[i]) < before + 3; ++limit) {
-                CHECK(limit < 60000);
+                if (limit == 60000) out_of_time("each thread makes calls");
                 usleep(1000);
             }
         }

@@ -29,7 +29,7 @@ static void watching(void *user_data, quark_request_t *request) {
     for (int i = 0; i < 20000 && !quark_request_is_abandoned(request); i++) {
         usleep(1000);
     }
-    CHECK(quark_request_is_abandoned(request));
+    if (!quark_request_is_abandoned(request)) out_of_time("the caller gives up");
     count(&given_up);
     /* Freeing the request answers it. The answer must not arrive before the caller's own timeout. */
     usleep(100 * 1000);

@@ -19,6 +19,12 @@
         }                                                                            \
     } while (false)
 
+/// Ends a test that has waited too long for an event, as its namesake in check.h does.
+[[noreturn]] inline void out_of_time(const char *event) {
+    std::fprintf(stderr, "not in time: %s\n", event);
+    std::_Exit(124);
+}
+
 /// Waits until a condition is true; fails after ten minutes.
 template <class F>
 void wait_until(F &&is_so) {
@@ -26,7 +32,7 @@ void wait_until(F &&is_so) {
         if (is_so()) return;
         std::this_thread::sleep_for(std::chrono::milliseconds(1));
     }
-    CHECK(!"timed out");
+    out_of_time("the condition holds");
 }
 
 /// Returns whether a result is an error with this code whose message contains this text.

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use super::{HANG_LIMIT, check, is_deep, link, root, skip};
+use super::{HANG_LIMIT, check, check_time, is_deep, link, root, skip};
 
 type Flags = [&'static str; 3];
 
@@ -34,6 +34,7 @@ pub(crate) fn run_with(sources: &[&Path], compiler: &str, standard: &str, argume
 fn assert_no_findings(source: &Path, output: &Output) -> String {
     let said =
         format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    check_time(output.status, &source.to_string_lossy(), &said);
     assert!(output.status.success(), "{} sanitized: {}\n{said}", source.display(), output.status);
     said
 }
@@ -57,7 +58,8 @@ fn output(
     command.arg(HANG_LIMIT).arg(program).args(arguments);
     command.env("ASAN_OPTIONS", "detect_leaks=1:detect_stack_use_after_return=1");
     let suppressions = root().join("quark-ffi/tests/c/threads.supp");
-    command.env("TSAN_OPTIONS", format!("suppressions={}", suppressions.display()));
+    // A race ends the program, so that a later timeout cannot hide it.
+    command.env("TSAN_OPTIONS", format!("halt_on_error=1:suppressions={}", suppressions.display()));
     Some(command.env("UBSAN_OPTIONS", "print_stacktrace=1").output().expect("`timeout` is installed"))
 }
 

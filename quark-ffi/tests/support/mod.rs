@@ -2,7 +2,7 @@
 #![allow(dead_code, reason = "each file of tests uses some of it")]
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, ExitStatus};
 
 /// The installed tree to test instead of the repository's headers and library, if any.
 pub(crate) fn tree_under_test() -> Option<PathBuf> {
@@ -37,11 +37,19 @@ pub(crate) fn root() -> PathBuf {
 /// Seconds after which a program is taken to hang. Far more than any needs, also under valgrind on a busy machine.
 pub(crate) const HANG_LIMIT: &str = "900";
 
+/// Fails the test as out of time if a program has the exit code of `timeout`, which `out_of_time` in check.h has too.
+pub(crate) fn check_time(status: ExitStatus, what: &str, said: &str) {
+    if status.code() == Some(124) {
+        quark_testbed::out_of_time(format_args!("{what}\n{said}"));
+    }
+}
+
 /// Runs a command that must succeed and returns its output.
 pub(crate) fn check(command: &mut Command, what: &str) -> String {
     let output = command.output().unwrap_or_else(|error| panic!("{what}: {error}"));
     let text =
         format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    check_time(output.status, what, &text);
     assert!(output.status.success(), "{what}: {}\n{text}", output.status);
     text
 }

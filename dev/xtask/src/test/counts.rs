@@ -13,6 +13,8 @@ pub(super) struct Counts {
     passed: usize,
     failed: usize,
     skipped: usize,
+    /// Tests that have run out of time, and passed at their second try.
+    unstable: usize,
     /// Descriptions of the skips. pytest reports skips at the same source line as one.
     skips: Vec<String>,
 }
@@ -57,10 +59,22 @@ impl Counts {
         self.failed
     }
 
+    pub(super) fn unstable(&self) -> usize {
+        self.unstable
+    }
+
+    /// Counts so many of the passed tests as unstable instead.
+    pub(super) fn mark_unstable(&mut self, tests: usize) {
+        let tests = tests.min(self.passed);
+        self.passed -= tests;
+        self.unstable += tests;
+    }
+
     pub(super) fn add(&mut self, other: Self) {
         self.passed += other.passed;
         self.failed += other.failed;
         self.skipped += other.skipped;
+        self.unstable += other.unstable;
         self.skips.extend(other.skips);
     }
 
@@ -86,7 +100,11 @@ impl Counts {
 /// The last line of the output, for people and for CI.
 impl fmt::Display for Counts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} passed, {} failed, {} skipped", self.passed, self.failed, self.skipped)
+        write!(f, "{} passed, {} failed, {} skipped", self.passed, self.failed, self.skipped)?;
+        if self.unstable > 0 {
+            write!(f, ", {} unstable", self.unstable)?;
+        }
+        Ok(())
     }
 }
 

@@ -1,12 +1,14 @@
 //! `test`: runs the tests in Rust, C, C++ and Python side by side, with one Redis and one PostgreSQL, and prints their counts in the last
 //! line.
 //!
-//! `rust` and `python` make the jobs, `pool` runs them, and `counts` reads their output.
+//! `rust` and `python` make the jobs, `pool` runs them, `counts` reads their output, and `second_try` decides which may
+//! run again.
 
 mod counts;
 mod pool;
 mod python;
 mod rust;
+mod second_try;
 
 use std::fs;
 use std::time::Duration;
@@ -20,7 +22,7 @@ use crate::process::{self, Failure, Result, step, target};
 use crate::python::{Needs, Profile, Venv};
 use crate::{dist, dist_wheel, json_headers, postgres, redis};
 
-/// Failed jobs are run a second time only if there are at most this many.
+/// Jobs that have run out of time run again only if there are at most this many.
 const MAX_RETRIES: usize = 8;
 /// A job that takes longer hangs.
 const LIMIT: Duration = Duration::from_secs(400);
@@ -47,7 +49,8 @@ struct Selection {
 }
 
 pub(crate) fn run(mut args: Args) -> Result<()> {
-    let [only_build, dist, deep] = ["--no-run", "--dist", "--deep"].map(|name| args.flag(name));
+    let [only_build, dist, deep, strict] =
+        ["--no-run", "--dist", "--deep", "--strict"].map(|name| args.flag(name));
     if let Some(name) = args.value("--program")? {
         args.finish()?;
         let depth = DEEP.into_iter().filter(|(name, _)| deep && std::env::var_os(name).is_none());
@@ -65,7 +68,7 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     std::thread::scope(|scope| {
         // Beside the tests, because it uses one core.
         let installation = installs_sources.then(|| scope.spawn(dist_wheel::install_sources));
-        let tested = run_with_servers(if dist { "dist-test" } else { "test" }, jobs, deep);
+        let tested = run_with_servers(if dist { "dist-test" } else { "test" }, jobs, deep, strict);
         let installed = installation.map_or(Ok(()), |thread| thread.join().expect("it does not panic"));
         installed.map_err(|failure| failure.within("installation of the source distribution")).and(tested)
     })
@@ -87,10 +90,10 @@ pub(crate) fn with_python(
     for job in &mut jobs {
         job.command.args(["-m", "not one_python"]).envs(variables.iter().copied());
     }
-    run_with_servers(name, jobs, false)
+    run_with_servers(name, jobs, false, false)
 }
 
-fn run_with_servers(name: &str, mut jobs: Vec<Job>, deep: bool) -> Result<()> {
+fn run_with_servers(name: &str, mut jobs: Vec<Job>, deep: bool, strict: bool) -> Result<()> {
     // Some tests start servers of their own.
     redis::install()?;
     let redis;
@@ -112,13 +115,13 @@ fn run_with_servers(name: &str, mut jobs: Vec<Job>, deep: bool) -> Result<()> {
     }
     let mut pool =
         Pool::new(target().join(format!("{name}-times.txt")), if deep { DEEP_LIMIT } else { LIMIT });
-    let mut counts = step("tests", || run_jobs(&mut pool, jobs))?;
+    let mut counts = step("tests", || run_jobs(&mut pool, jobs, if strict { 0 } else { MAX_RETRIES }))?;
     counts.check_skips()?;
     println!("\n{counts}");
     let summary = target().join(format!("{name}-summary.txt"));
     fs::write(&summary, format!("{counts}\n"))
         .map_err(|e| Failure::new(format!("{}: {e}", summary.display())))?;
-    match (counts.passed(), counts.failed()) {
+    match (counts.passed() + counts.unstable(), counts.failed()) {
         (_, 1..) => Err(Failure::new("there were failures")),
         (0, _) => Err(Failure::new("no test was run").hint("check the filter")),
         _ => Ok(()),
@@ -168,9 +171,9 @@ impl Selection {
     }
 }
 
-/// Runs the jobs, and the failed ones again, each alone: tests with timeouts and killed processes can fail on a busy
-/// machine. One that passes only then is reported, but does not fail the run.
-fn run_jobs(pool: &mut Pool, jobs: Vec<Job>) -> Result<Counts> {
+/// Runs the jobs. Those that have only run out of time run once more, each alone, because a machine can be slow; but none does
+/// if there are more than `most_retries` of them. A test that passes only then is unstable, which does not fail the run.
+fn run_jobs(pool: &mut Pool, jobs: Vec<Job>, most_retries: usize) -> Result<Counts> {
     let (mut all, mut failed) = (Counts::default(), Vec::new());
     let (total, mut done) = (jobs.len(), 0);
     pool.run(jobs, |ended| {
@@ -184,15 +187,23 @@ fn run_jobs(pool: &mut Pool, jobs: Vec<Job>) -> Result<Counts> {
         }
         all.add(counts);
     })?;
-    let retries = failed.len() <= MAX_RETRIES;
-    for (Ended { job, output, .. }, mut counts) in failed {
-        let name = job.name.clone();
-        if retries && !Counts::has_password(&output) {
-            pool.run(vec![job], |ended| counts = count(&ended))?;
+    let out_of_time = |ended: &Ended| second_try::tests_out_of_time(&ended.output, ended.ending);
+    let may_retry = failed.iter().filter_map(|(ended, _)| out_of_time(ended)).count() <= most_retries;
+    for (ended, mut counts) in failed {
+        let name = ended.job.name.clone();
+        match out_of_time(&ended) {
+            Some(late) if may_retry => {
+                pool.run(vec![ended.job], |again| counts = count(&again))?;
+                if counts.failed() > 0 {
+                    println!("FAILED, out of time at first, and failed alone too: {name}");
+                } else {
+                    counts.mark_unstable(late);
+                    println!("UNSTABLE, out of time at first, and passed alone: {name}");
+                }
+            }
+            Some(_) => println!("FAILED, out of time: {name}"),
+            None => println!("FAILED: {name}"),
         }
-        let verdict =
-            if counts.failed() > 0 { "FAILED" } else { "UNSTABLE, failed at first and passed alone" };
-        println!("{verdict}: {name}");
         all.add(counts);
     }
     Ok(all)
@@ -200,7 +211,7 @@ fn run_jobs(pool: &mut Pool, jobs: Vec<Job>) -> Result<Counts> {
 
 /// Counts the tests of a job, and shows its output if one has failed.
 fn count(ended: &Ended) -> Counts {
-    let Ended { job, status, output, took } = ended;
+    let Ended { job, status, output, took, .. } = ended;
     let counts = Counts::of(output, status.success() || status.code() == Some(NOTHING_MATCHES));
     if counts.failed() > 0 {
         println!("\n-- {} ended with {status} after {} s", job.name, took.as_secs());
@@ -210,4 +221,44 @@ fn count(ended: &Ended) -> Counts {
         }
     }
     counts
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use quark_testbed::Folder;
+
+    use super::*;
+
+    const LATE: &str = "echo 'OUT OF TIME: a'; echo '1 failed, 2 passed in 1.0s'; exit 1";
+    const WRONG: &str = "echo 'WRONG RESULT: a'; echo '1 failed, 2 passed in 1.0s'; exit 1";
+    const PASSES: &str = "echo '3 passed in 1.0s'";
+
+    /// Runs a job that follows one script at its first try and another later. Returns the last line, and the number of tries.
+    fn tried(first: &str, later: &str, most_retries: usize) -> (String, usize) {
+        let folder = Folder::new();
+        let script = format!("if [ -e tries ]; then echo >>tries; {later}; else echo >tries; {first}; fi");
+        let mut command = Command::new("sh");
+        command.args(["-c", &script]).current_dir(folder.path());
+        let mut pool = Pool::new(folder.path().join("times"), LIMIT);
+        let counts = run_jobs(&mut pool, vec![Job { name: "a".to_owned(), command }], most_retries).unwrap();
+        (counts.to_string(), fs::read(folder.path().join("tries")).unwrap().len())
+    }
+
+    #[test]
+    fn a_test_that_passes_after_a_timeout_counts_as_unstable() {
+        assert_eq!(tried(LATE, PASSES, MAX_RETRIES), ("2 passed, 0 failed, 0 skipped, 1 unstable".into(), 2));
+    }
+
+    #[test]
+    fn there_is_no_third_try() {
+        assert_eq!(tried(LATE, LATE, MAX_RETRIES), ("2 passed, 1 failed, 0 skipped".into(), 2));
+    }
+
+    #[test]
+    fn a_wrong_result_runs_once_and_so_does_everything_in_a_strict_run() {
+        assert_eq!(tried(WRONG, PASSES, MAX_RETRIES), ("2 passed, 1 failed, 0 skipped".into(), 1));
+        assert_eq!(tried(LATE, PASSES, 0), ("2 passed, 1 failed, 0 skipped".into(), 1));
+    }
 }

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use quark_testbed::Folder;
 
+use super::second_try::Ending;
 use crate::process::{self, Failure, Result};
 
 /// So many programs always run for each core.
@@ -29,6 +30,7 @@ pub(super) struct Job {
 pub(super) struct Ended {
     pub(super) job: Job,
     pub(super) status: ExitStatus,
+    pub(super) ending: Ending,
     /// Standard output and standard error.
     pub(super) output: String,
     pub(super) took: Duration,
@@ -91,7 +93,12 @@ impl Pool {
             let Running { job, output, began, .. } = running.swap_remove(at);
             let output = String::from_utf8_lossy(&fs::read(output).unwrap_or_default()).into_owned();
             self.times.insert(job.name.clone(), (began.elapsed().as_secs_f64(), busy));
-            ended(Ended { job, status, output, took: began.elapsed() });
+            let ending = match status.signal() {
+                None => Ending::Exit,
+                Some(libc::SIGKILL) if began.elapsed() > self.limit => Ending::Limit,
+                Some(_) => Ending::Crash,
+            };
+            ended(Ended { job, status, ending, output, took: began.elapsed() });
         }
         self.save()
     }
@@ -193,7 +200,20 @@ mod tests {
     #[test]
     fn a_job_that_hangs_is_killed() {
         let folder = Folder::new();
-        let ended = results(vec![job("a", "exec sleep 600", &folder)], &folder, Duration::from_millis(50));
-        assert_eq!(ended, [("a".into(), None, String::new())]);
+        assert_eq!(ending("exec sleep 600", &folder, Duration::from_millis(50)), Some(Ending::Limit));
+    }
+
+    #[test]
+    fn a_job_that_is_killed_before_its_limit_has_crashed() {
+        let (folder, limit) = (Folder::new(), Duration::from_secs(600));
+        assert_eq!(ending("kill -KILL $$", &folder, limit), Some(Ending::Crash));
+        assert_eq!(ending("exit 1", &folder, limit), Some(Ending::Exit));
+    }
+
+    fn ending(script: &str, folder: &Folder, limit: Duration) -> Option<Ending> {
+        let mut ending = None;
+        let see = |ended: Ended| ending = Some(ended.ending);
+        Pool::new(folder.path().join("times"), limit).run(vec![job("a", script, folder)], see).unwrap();
+        ending
     }
 }
