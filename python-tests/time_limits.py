@@ -6,8 +6,6 @@ import socket
 import subprocess
 import time
 
-import pytest
-
 #: What the waits of the standard library raise. Subclasses do not count: a `QuarkTimeoutError` is a result.
 OF_WAITS = (
     TimeoutError,
@@ -39,6 +37,6 @@ def is_out_of_time(error):
 
 
 def _is_timeout(error):
-    if isinstance(error, pytest.fail.Exception):
+    if not isinstance(error, Exception):  # Such as that of `pytest.fail`, which pytest-timeout calls.
         return str(error).endswith("from pytest-timeout.")
     return isinstance(error, OutOfTime) or type(error) in OF_WAITS
