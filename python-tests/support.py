@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import fcntl
 import hashlib
 import json
 import os
@@ -12,6 +13,8 @@ import sys
 import textwrap
 import time
 from typing import Any, Callable, Iterator, Optional, Sequence, Tuple
+
+from time_limits import OutOfTime, keep_waiting
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 #: The folder of the library for C and of the Rust programs, which `cargo xtask test` builds.
@@ -32,11 +35,14 @@ def compiled(source: pathlib.Path) -> pathlib.Path:
     command += [str(source), f"-L{BUILT}", "-lquark", "-pthread", f"-Wl,-rpath,{BUILT}"]
     texts = [file.read_bytes() for file in (source, *sorted((ROOT / "include").rglob("*.h*")))]
     program = BUILT / "programs" / f"{source.name}-{hashlib.sha256(repr([command, texts]).encode()).hexdigest()[:16]}"
-    if not program.exists():
-        program.parent.mkdir(exist_ok=True)
-        unfinished = program.with_name(f"unfinished-{os.getpid()}")
-        subprocess.run([*command, "-o", str(unfinished)], check=True)
-        unfinished.rename(program)
+    program.parent.mkdir(exist_ok=True)
+    # Files of tests run side by side. One compiles, and the others wait for it.
+    with program.with_name(f"{source.name}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not program.exists():
+            unfinished = program.with_name(f"unfinished-{os.getpid()}")
+            subprocess.run([*command, "-o", str(unfinished)], check=True)
+            unfinished.rename(program)
     return program
 
 
@@ -99,7 +105,7 @@ async def until(what: str, holds: Callable[[], bool]) -> None:
     """Waits until a condition holds. Fails after LIMIT seconds, and names the condition by `what`."""
     end = time.monotonic() + LIMIT
     while not holds():
-        assert time.monotonic() < end, f"not within {LIMIT} s: {what}"
+        keep_waiting(end, what)
         await asyncio.sleep(0.002)
 
 
@@ -130,7 +136,7 @@ def run_child(
         except subprocess.TimeoutExpired:
             os.killpg(child.pid, signal.SIGABRT)  # Includes its children, one of which may be hanging.
             out, error = child.communicate(timeout=timeout)
-            raise AssertionError(f"not within {timeout} s\n{out[-2000:]}\n{error[-4000:]}") from None
+            raise OutOfTime(f"not within {timeout} s\n{out[-2000:]}\n{error[-4000:]}") from None
     return subprocess.CompletedProcess(command, child.returncode, out, error)
 
 

@@ -34,6 +34,7 @@ mod readme;
 mod redis;
 mod reference;
 mod released;
+mod ruff;
 mod sbom;
 mod simulate;
 mod site;
@@ -52,10 +53,11 @@ cargo xtask COMMAND
 
   demo [--release] [--membership URL]
                                  builds and runs the demo
-  test [rust|c|python] [FILTER] [--deep] [--dist] [--no-run]
+  test [rust|c|python] [FILTER] [--deep] [--dist] [--strict] [--no-run]
                                  runs the tests with temporary servers, all of them by default; --deep adds all
                                  compilers and Pythons, valgrind, and many exits and seeds; --dist tests what
-                                 `dist` has built; --no-run only builds
+                                 `dist` has built; with --strict, not even a test that ran out of time runs again;
+                                 --no-run only builds
   test --program NAME [--deep]   builds and runs only the Rust tests in tests/NAME.rs, without servers, and shows
                                  what they print
   gen [--check]                  writes the generated files; --check only compares them
@@ -122,7 +124,7 @@ cargo xtask COMMAND
   reference [rust|c|python]      builds the reference manuals of the public interfaces into target/reference
   site                           builds the manual and these references as a site with search into target/site, and
                                  checks its links
-  ci-checks [--deep] [NAME]      runs one or all checks: formatting, lints, features, generated, released,
+  ci-checks [--deep] [NAME]      runs one or all checks: formatting, ruff, lints, features, generated, released,
                                  site, typing, packages, targets, readme (the examples of the README and of docs/)
   released                       compares the interfaces for Python, C, C++, Rust and the shell with those of the
                                  release, in dev/released/
