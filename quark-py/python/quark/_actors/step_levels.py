@@ -2,7 +2,7 @@
 
 import contextlib
 import time
-from typing import TYPE_CHECKING, Any, Awaitable, Dict, List, NamedTuple, Optional, Set, TypeVar
+from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, List, NamedTuple, Optional, Set, TypeVar
 
 from .. import _quark
 from .._runtime.owner import running, running_step
@@ -55,6 +55,14 @@ class Level:
         self.unawaited: Dict[int, str] = {}
         #: The name of one that never will.
         self.dropped: Optional[str] = None
+        #: The names of those that have begun.
+        self.begun: Set[str] = set()
+        #: Gets the name of each that is about to begin, and may raise to prevent that.
+        self.before_step: Optional[Callable[[str], None]] = None
+
+    @property
+    def outermost(self) -> "Level":
+        return self._chain[-1] if self._chain else self
 
     def check_awaited(self, is_over: bool) -> None:
         name = next(iter(self.unawaited.values()), self.dropped) if is_over else self.dropped

@@ -135,6 +135,9 @@ class _Entry(Coroutine[Any, Any, _Result]):
         if self._annotation is EMPTY:
             self._annotation = self._declared()
         self._results = results_of(type(level.actor), self._annotation)
+        if level.before_step is not None:
+            level.before_step(self._plan.name)
+        level.begun.add(self._plan.name)
         return level.steps.begin(self._plan, holds_thread, self._arguments() if level.steps.compares_arguments else b"")
 
     def _result(self, data: bytes) -> _Result:

@@ -4,11 +4,12 @@ Prompts and the validation of tool calls are no steps. So each response is store
 """
 
 import copy
+import dataclasses
 import hashlib
 import weakref
 from typing import Any, Dict, List, Optional, Tuple
 
-from pydantic_ai import ModelRetry, RunContext, ToolCallPart, UserError
+from pydantic_ai import ModelRetry, RunContext, ToolCallPart, ToolsetTool, UserError
 
 from .._actors.retries import Retry
 from .._actors.step_levels import Level, current_level
@@ -16,14 +17,21 @@ from .._actors.step_work import warn_once
 from .._actors.steps import step
 from .._values.messages import shortened
 from ._names import current_names
+from ._rounds import current_rounds
 
 #: The key of the note in a stored response. Running jobs depend on it, and on the form of the note.
 NOTE = "quark"
+#: The notes of Quark 0.2 lack this key.
+KINDS = "kinds"
 
 
 def note_on(result: Any, context: RunContext[Any]) -> Dict[str, Any]:
-    """Returns a digest of the run's prompt, and for each tool call of a model's result whether a tool takes it."""
-    return {"prompt": _digest(context), "taken": [_is_taken(call, context) for call in _calls(result)]}
+    """Returns a digest of the run's prompt, and for each tool call of a model's result whether a tool takes it. And the kinds of
+    those tools, which say whether they need an approval.
+    """
+    calls, tools = _calls(result), _tools(context)
+    kinds = {call.tool_name: tools[call.tool_name].tool_def.kind for call in calls if call.tool_name in tools}
+    return {"prompt": _digest(context), "taken": [is_taken(call, context) for call in calls], KINDS: kinds}
 
 
 class Changes:
@@ -40,7 +48,16 @@ class Changes:
         # A prompt may differ, as one with the time does. But if its old text turns up in a later run, the runs have shifted.
         if self._displaced and (name := self._displaced.get(_digest(context))):
             problem = f"{name!r} was stored for the prompt of this run, but an earlier run has taken it"
-            await self._fail(f"{problem}: runs of an agent are counted, so a new one needs a quark.step of its own")
+            await self.fail(f"{problem}: runs of an agent are counted, so a new one needs a quark.step of its own")
+        await self.check_has_not_ended("ask the model again")
+
+    async def check_has_not_ended(self, deed: str) -> None:
+        """Fails if the agent had ended at this response and the job had gone on, as before a deploy that raises a usage limit."""
+        present = current_rounds().of(self._agent)
+        if present.has_response and not present.has_worked:
+            await present.recall()
+            if not present.is_over and (skipped := await present.skipped_waits([])):
+                await self.fail_for_skipped(skipped, deed)
 
     async def compare(self, name: str, note: Dict[str, Any], result: Any, context: RunContext[Any]) -> None:
         """Compares the note of a stored response with the one that it would get now."""
@@ -49,20 +66,33 @@ class Changes:
             text = "the step %r was stored for another prompt, and keeps its answer; that is wrong if a deploy has added or removed a run of the agent"
             warn_once(f"prompt of {self._agent}", text, name)
         for call, was_taken in zip(_calls(result), note["taken"]):
-            if was_taken == _is_taken(call, context):
+            if was_taken == is_taken(call, context):
                 continue
             called = f"{name!r} has called the tool {shortened(call.tool_name)}"
             if was_taken:
-                await self._fail(f"{called}, which is gone or no longer takes those arguments")
+                await self.fail(f"{called}, which is gone or no longer takes those arguments")
             if context.tools[call.tool_name].kind == "output":
-                await self._fail(f"{called} with an output that was rejected, and would now be taken")
+                await self.fail(f"{called} with an output that was rejected, and would now be taken")
             self._rejected.append(_key(call, context))
+        await self._restore_kinds(name, note.get(KINDS, {}), _tools(context))
+
+    async def _restore_kinds(self, name: str, kinds: Dict[str, Any], tools: Dict[str, ToolsetTool[Any]]) -> None:
+        """The library gets its tools anew for each request, so this holds for the calls of one response."""
+        for tool_name, kind in kinds.items():
+            if (tool := tools.get(tool_name)) is None or tool.tool_def.kind == kind:
+                continue
+            if kind == "output" or tool.tool_def.kind in ("output", "external"):
+                await self.fail(f"{name!r} has called the tool {shortened(tool_name)}, whose kind was {kind} and is {tool.tool_def.kind}")
+            tools[tool_name] = dataclasses.replace(tool, tool_def=dataclasses.replace(tool.tool_def, kind=kind))
 
     def keep_rejected(self, call: ToolCallPart, context: RunContext[Any]) -> None:
         if _key(call, context) in self._rejected:
             raise ModelRetry("The tool has not run, because it was unknown or took other arguments. You may call it again.")
 
-    async def _fail(self, problem: str) -> None:
+    async def fail_for_skipped(self, waits: List[str], deed: str) -> None:
+        await self.fail(f"the agent {self._agent!r} would {deed} without coming to {waits[0]!r}, which the job has stored at this point")
+
+    async def fail(self, problem: str) -> None:
         """As the failure of a step, this ends the job at once, and `quark jobs retry` forgets it."""
 
         async def fail() -> None:
@@ -91,16 +121,21 @@ def _digest(context: RunContext[Any]) -> str:
     return hashlib.sha256("\0".join(part for part in parts if isinstance(part, str)).encode(errors="replace")).hexdigest()[:16]
 
 
-def _is_taken(call: ToolCallPart, context: RunContext[Any]) -> bool:
-    tools = context.tool_manager.tools if context.tool_manager else None
-    if not tools or call.tool_name not in tools:
-        return False
-    validator = tools[call.tool_name].args_validator
+def _tools(context: RunContext[Any]) -> Dict[str, ToolsetTool[Any]]:
+    return (context.tool_manager.tools if context.tool_manager else None) or {}
+
+
+def is_taken(call: ToolCallPart, context: RunContext[Any]) -> bool:
     try:
-        if isinstance(call.args, str):
-            validator.validate_json(call.args or "{}", context=context.validation_context)
-        else:
-            validator.validate_python(copy.deepcopy(call.args or {}), context=context.validation_context)
+        arguments_of(call, context)
     except Exception:
         return False
     return True
+
+
+def arguments_of(call: ToolCallPart, context: RunContext[Any]) -> Any:
+    """Validates the arguments by the schema of their tool alone."""
+    validator = _tools(context)[call.tool_name].args_validator
+    if isinstance(call.args, str):
+        return validator.validate_json(call.args or "{}", context=context.validation_context)
+    return validator.validate_python(copy.deepcopy(call.args or {}), context=context.validation_context)

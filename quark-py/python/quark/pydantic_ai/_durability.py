@@ -7,7 +7,7 @@ from typing import Any, Callable, ClassVar, Mapping, Optional
 
 from pydantic_ai import AgentRunResult, FunctionToolset, RunContext, ToolCallPart, ToolDefinition, UserError
 from pydantic_ai.agent import EventStreamHandler
-from pydantic_ai.capabilities import RawToolArgs, WrapRunHandler
+from pydantic_ai.capabilities import RawToolArgs, WrapOutputProcessHandler, WrapRunHandler
 from pydantic_ai.durable_exec import (
     JSON_CODEC,
     BaseDurabilityCapability,
@@ -17,6 +17,7 @@ from pydantic_ai.durable_exec import (
     replay_scope,
 )
 from pydantic_ai.models import Model
+from pydantic_ai.output import OutputContext
 from pydantic_ai.tool_manager import ToolManager
 from pydantic_ai.tools import AgentDepsT
 
@@ -29,7 +30,10 @@ from .._runtime.types import Seconds
 from .._values.messages import shortened
 from ._changes import changes_of
 from ._chunks import writing_chunks
+from ._decisions import decide_output, keep_decisions
+from ._gates import current_gate
 from ._names import current_names
+from ._rounds import current_rounds
 from ._steps import TOOL_KEY, Backend, LimitOf, Options
 
 
@@ -101,7 +105,17 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
         mode = ToolManager(FunctionToolset[AgentDepsT]()).get_parallel_execution_mode()
         mode = "parallel_ordered_events" if self._has_handler and mode == "parallel" else mode
         with current_names().run_of(self.name), replay_scope(), ToolManager.parallel_execution_mode(mode):
+            current_rounds().begin(self.name)
+            if ctx.tool_manager is not None:
+                keep_decisions(ctx.tool_manager)
             return await super().wrap_run(ctx, handler=handler)
+
+    async def wrap_output_process(
+        self, ctx: RunContext[AgentDepsT], *, output_context: OutputContext, output: Any, handler: WrapOutputProcessHandler
+    ) -> Any:
+        if not in_job() or ctx.partial_output or current_gate(self.name):
+            return await handler(output)
+        return await decide_output(self.name, ctx, lambda: handler(output))
 
     async def before_tool_validate(self, ctx: RunContext[AgentDepsT], *, call: ToolCallPart, tool_def: ToolDefinition, args: RawToolArgs) -> RawToolArgs:
         if in_job():

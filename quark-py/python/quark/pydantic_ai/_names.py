@@ -50,9 +50,17 @@ class Names:
             self._running.remove(agent)
             self._runs[agent] += 1
 
+    def run_name(self, agent: str) -> str:
+        """Returns what the names of the agent's present run begin with."""
+        return _numbered(agent, self._runs[agent] + 1)
+
+    def take(self, name: str) -> None:
+        """Counts a name that was not got from here."""
+        self._used[unnumbered(name)] += 1
+
     def next(self, agent: str, purpose: str) -> str:
         """Returns a new name, such as ``support: model 2``; in the agent's next run ``support #2: model 2``."""
-        name = f"{_numbered(agent, self._runs[agent] + 1)}: {purpose}"
+        name = f"{self.run_name(agent)}: {purpose}"
         self._used[name] += 1
         return _numbered(name, self._used[name])
 
@@ -81,7 +89,10 @@ def purpose_of(operation: library.DurableOperationId, parameters: Any) -> str:
         subject = f"{operation.capability_id}.{operation.operation}"
     elif isinstance(operation, library.EventStreamHandlerId):
         subject, call = parameters.event.event_kind, getattr(parameters.event, "tool_call_id", None)
-    words = _WORDS.get(type(operation), type(operation).__name__), subject, context.run_step, call
+    return purpose(_WORDS.get(type(operation), type(operation).__name__), subject, context.run_step, call)
+
+
+def purpose(*words: object) -> str:
     # A model chooses the id of a call, so that may have any length and characters.
     return " ".join(ascii(str(word))[1:-1][:200] for word in words if word)
 

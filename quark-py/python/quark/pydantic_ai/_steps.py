@@ -9,6 +9,7 @@ from pydantic_ai.durable_exec import (
     DurableOperation,
     DurableOperationBackend,
     ModelRequestId,
+    ToolsetCallToolId,
     durable_unit_scope,
     record_durable_unit,
 )
@@ -22,10 +23,12 @@ from .._actors.steps import step
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.types import Seconds
 from .._values.messages import shortened
-from ._changes import NOTE, changes_of, note_on
+from ._changes import KINDS, NOTE, changes_of, note_on
 from ._chunks import ModelCall, model_call
 from ._failures import Failures, for_agent, hide_body
+from ._gates import current_gate
 from ._names import context_of, current_names, purpose_of
+from ._rounds import current_rounds
 
 #: The key of a tool's metadata that has its options.
 TOOL_KEY = "quark"
@@ -105,9 +108,14 @@ class _AsStep(_Bound):
         self._is_request = isinstance(operation.operation_id, ModelRequestId)
 
     async def __call__(self, params: Any, *, config: Optional[object] = None) -> Any:
+        if isinstance(self.operation.operation_id, ToolsetCallToolId) and (gate := current_gate(self._agent)):
+            await gate.before_tool(context_of(params))
+            if gate.feigns_approval:
+                params = dataclasses.replace(params, ctx=dataclasses.replace(params.ctx, tool_call_approved=False))
         name = current_names().next(self._agent, purpose_of(self.operation.operation_id, params))
         if self._is_request:
             await changes_of(self._agent).before_request(context_of(params))
+        present = current_rounds().begin(self._agent, name) if self._is_request else current_rounds().of(self._agent)
         try:
             stored, has_run = await self._step(name, params, config if isinstance(config, Options) else self._options)
         except StepFailed as failed:
@@ -116,6 +124,9 @@ class _AsStep(_Bound):
         record_durable_unit(executed=has_run)
         note = stored.pop(NOTE, None) if self._is_request else None
         result = self.operation.result_codec.load(stored)
+        if self._is_request:
+            present.is_new, present.has_decisions = has_run, KINDS in (note or {})
+        present.has_worked |= has_run and (self._is_request or isinstance(self.operation.operation_id, ToolsetCallToolId))
         if note and not has_run:
             await changes_of(self._agent).compare(name, note, result, context_of(params))
         return result
