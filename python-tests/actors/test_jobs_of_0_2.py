@@ -1,0 +1,231 @@
+"""The jobs that Quark 0.2.0 has left in each store go on. `jobs_of_0_2.py` is their program."""
+
+import asyncio
+import codecs
+import json
+import re
+import shutil
+import subprocess
+import time
+from datetime import datetime, timedelta
+
+import pytest
+import redis
+
+import jobs_of_0_2
+import quark
+from command_for_tests import printed
+from jobs_of_0_2 import CLUSTER, KEPT, LONG, STARTED, Declined, Order, Part
+from quark.testing import Cluster
+from support import LIMIT, OwnRedis, own_postgres, postgres_program
+
+pytestmark = pytest.mark.one_python
+
+#: The statuses as they are stored. Jobs that have not reached their actor are not listed.
+STORED = sorted(
+    [
+        *((name, "cancelled" if name == "cancelled" else status) for name, (status, *_) in STARTED.items()),
+        ("before another", "queued"),
+        ("plain running", "running"),
+        ("cron", "waiting"),
+        ("child of waits for child", "waiting"),
+        ("child of outcome in inbox", "done"),
+    ]
+)
+
+# Below, a job is its actor and method, with its status, its result or error, and its steps. Those that are done have
+# only their name.
+SIMPLE = ("done", "tea", ["first", "turn", "call"])
+
+#: The jobs that have ended, or that end as soon as a silo runs.
+ENDED = {
+    ("done", "simple"): SIMPLE,
+    ("queued", "simple"): SIMPLE,
+    ("refused", "refuse"): ("refused", Declined, ["first"]),
+    ("failed with undos", "saga"): ("failed", quark.JobFailed, ["reserve: undone", "pay: undone", "ship: failed"]),
+    ("unknown outcome", "saga"): ("failed", quark.JobFailed, ["reserve: undone", "pay: failed"]),
+    **{
+        (name, "saga"): ("cancelled", quark.JobCancelled, ["reserve: undone", "pay: undone", "noted: cancelled"])
+        for name in ("cancelled", "cancellation in inbox")
+    },
+    **{
+        (name, method): ("done", f"second of {name}", ["first", "second"])
+        for name, method in [
+            ("running", "troubled"),
+            ("retry in inbox", "troubled"),
+            ("holds slot", "limited"),
+            ("waits for slot", "limited"),
+        ]
+    },
+    ("running with undo", "saga"): ("done", "pay of running with undo", ["reserve", "pay", "ship"]),
+    ("overslept", "sleep"): ("done", "second of overslept", ["first", "night", "second"]),
+    ("outcome in inbox", "parent"): ("done", "made", ["first", "child"]),
+    ("child of outcome in inbox", "make"): ("done", "made", ["cut", "noted"]),
+}
+
+#: The other jobs, which stay as they are until something happens.
+OPEN = {
+    ("failed", "troubled"): ("failed", quark.JobFailed, ["first", "second: failed"]),
+    ("sleeping", "sleep"): ("waiting", None, ["first", "night: waiting"]),
+    ("waits", "wait"): ("waiting", None, ["first", "noted: waiting"]),
+    ("waits with timeout", "wait"): ("waiting", None, ["first", "noted: waiting"]),
+    ("waits within step", "wait_within_step"): ("waiting", None, ["outer/inner", "outer/noted: waiting"]),
+    ("has timeout", "wait_for_timeout"): ("waiting", None, ["first", "noted: waiting"]),
+    ("waits for child", "parent"): ("waiting", None, ["first", "child: waiting"]),
+    ("child of waits for child", "make"): ("waiting", None, ["cut", "noted: waiting"]),
+    ("job pauses", "fail_outside_of_steps"): ("waiting", None, ["first"]),
+    ("step pauses", "troubled"): ("waiting", None, ["first", "second: waiting"]),
+    ("before another", "wait"): ("waiting", None, ["first", "noted: waiting"]),
+    ("before another", "simple"): ("queued", None, []),
+    ("cron", "_nightly"): ("waiting", None, ["count", "yearly", "first", "noted: waiting"]),
+}
+
+#: Their ends, after notes, retries and decades.
+LATER = {
+    ("failed", "troubled"): ("done", "second of failed", ["first", "second"]),
+    ("sleeping", "sleep"): ("done", "second of sleeping", ["first", "night", "second"]),
+    ("waits", "wait"): ("done", ["go"], ["first", "noted"]),
+    ("waits with timeout", "wait"): ("done", ["too late"], ["first", "noted"]),
+    ("waits within step", "wait_within_step"): ("done", ["go"], ["outer/inner", "outer/noted", "outer"]),
+    ("has timeout", "wait_for_timeout"): ("cancelled", quark.JobCancelled, ["first", "noted: cancelled"]),
+    ("waits for child", "parent"): ("done", "go", ["first", "child"]),
+    ("child of waits for child", "make"): ("done", "go", ["cut", "noted"]),
+    ("job pauses", "fail_outside_of_steps"): ("done", "code of job pauses", ["first"]),
+    ("step pauses", "troubled"): ("done", "second of step pauses", ["first", "second"]),
+    ("before another", "wait"): ("done", ["go"], ["first", "noted"]),
+    ("before another", "simple"): SIMPLE,
+    ("behind message", "simple"): SIMPLE,
+    ("cron", "_nightly"): ("done", ["go"], ["count", "yearly", "first", "noted"]),
+}
+
+#: The work that was not stored, and so runs once. All other work must not run.
+RUNS_AT_ONCE = [
+    *((name, "second") for name in ("running", "retry in inbox", "holds slot", "waits for slot", "overslept")),
+    ("running with undo", "pay"),
+    ("running with undo", "ship"),
+    ("plain running", "plain"),
+    ("queued", "first"),
+]
+RUNS_LATER = [
+    *((name, "second") for name in ("failed", "sleeping", "step pauses")),
+    ("job pauses", "code"),
+    ("plain given up", "plain"),
+    ("before another", "first"),
+    ("behind message", "message"),
+    ("behind message", "first"),
+]
+
+
+@pytest.fixture
+def sqlite(tmp_path):
+    return f"sqlite:{shutil.copy(KEPT / 'jobs.db', tmp_path)}"
+
+
+@pytest.fixture
+def redis_dump():
+    with OwnRedis() as server, redis.Redis.from_url(server.url) as client:
+        commands = client.pipeline(transaction=False)
+        for line in (KEPT / "jobs.redis").read_bytes().splitlines():
+            words = [codecs.escape_decode(word)[0] for word in re.findall(rb'"([^"]*)"', line)]
+            commands.execute_command(line.split()[0].decode(), *words)
+        commands.execute()
+        yield server.url
+
+
+@pytest.fixture
+def postgres_dump():
+    with own_postgres() as url:
+        psql = [postgres_program("psql"), "--no-psqlrc", "-q1", "--set=ON_ERROR_STOP=1", url]
+        subprocess.run(psql, input=(KEPT / "jobs.postgres.sql").read_bytes(), stdout=subprocess.DEVNULL, check=True)
+        yield url
+
+
+@pytest.fixture
+def export(tmp_path):
+    store = f"sqlite:{tmp_path}/imported.db"
+    printed("state", "import", "--storage", store, "--cluster", CLUSTER, input=(KEPT / "jobs.jsonl").read_text())
+    return store
+
+
+async def listed(silo):
+    """Returns the oldest job of each actor and method."""
+    jobs = sorted([job for kind in (Order, Part) async for job in silo.jobs(kind)], key=lambda job: job.sent)
+    return {(job.id.split(":")[1], job.method): job for job in reversed(jobs)}
+
+
+async def described(silo, job):
+    handle, outcome = silo.job(job.id), None
+    if job.ended:
+        try:
+            outcome = await handle.result(timeout=LIMIT)
+        except (Declined, quark.JobFailed, quark.JobCancelled) as error:
+            outcome = next(kind for kind in (Declined, quark.JobFailed, quark.JobCancelled) if isinstance(error, kind))
+    steps = [step.name if step.status == "done" else f"{step.name}: {step.status}" for step in await handle.steps()]
+    return job.status, outcome, steps
+
+
+async def check_comes_to(silo, expected, runs):
+    statuses, deadline = {name: status for name, (status, *_) in expected.items()}, time.monotonic() + LIMIT
+    while time.monotonic() < deadline:
+        jobs = await listed(silo)
+        if {name: job.status for name, job in jobs.items()} == statuses and len(jobs_of_0_2.runs) >= len(runs):
+            break
+        await asyncio.sleep(0.05)
+    assert {name: await described(silo, job) for name, job in jobs.items()} == expected
+    assert sorted(jobs_of_0_2.runs) == sorted(runs)
+    return jobs
+
+
+async def advance_to(cluster, moment):
+    await cluster.advance(max(moment - quark.now(), timedelta()))
+
+
+@pytest.mark.parametrize("kept", ["sqlite", "redis_dump", "postgres_dump", "export"])
+async def test_jobs_in_every_state_are_as_they_were_left_and_go_on_without_repeating_a_step(request, kept):
+    storage, ended, runs = request.getfixturevalue(kept), dict(ENDED), list(RUNS_AT_ONCE)
+    if kept == "postgres_dump":
+        ended["in intake", "simple"] = SIMPLE
+        runs.append(("in intake", "first"))
+    jobs_of_0_2.runs.clear()
+
+    async def command(*arguments):
+        return await asyncio.to_thread(printed, *arguments, "--storage", storage, "--cluster", CLUSTER)
+
+    stored = [json.loads(line) for line in (await command("jobs", "list", "--json")).splitlines()]
+    assert sorted((job["id"].split(":")[1], job["status"]) for job in stored) == STORED
+    written = max(datetime.fromisoformat(job["sent"]) for job in stored)
+
+    async with Cluster() as cluster:
+        options = {"actors": [Order, Part], "storage": storage, "cluster": CLUSTER}
+        await advance_to(cluster, written + timedelta(days=1))
+        async with cluster.silo("today", **options) as silo:
+            jobs = await check_comes_to(silo, {**ended, **OPEN}, runs)
+            assert {name: job.doubts for (name, _), job in jobs.items() if job.doubts} == {"unknown outcome": ("pay",)}
+            assert jobs["child of waits for child", "make"].parent == jobs["waits for child", "parent"].id
+            steps = await silo.job(jobs["done", "simple"].id).steps()
+            assert [step.result for step in steps] == ["first of done", 1, 1]
+            again = await quark.start(silo.actor(Order, "done", idempotency_key="request 1").simple, "tea")
+            assert again.id == jobs["done", "simple"].id
+
+            for name in ("waits", "waits within step", "before another", "cron"):
+                await silo.actor(Order, name).note("go")
+            await silo.actor(Part, "child of waits for child").note("go")
+        await command("jobs", "retry", jobs["failed", "troubled"].id)
+        await command("messages", "retry", "Order", "plain given up")
+
+        await advance_to(cluster, written + timedelta(days=1, seconds=LONG))
+        async with cluster.silo("later", **options) as silo:
+            await check_comes_to(silo, {**ended, **LATER}, runs + RUNS_LATER)
+            await cluster.settle()
+            for name in ("failed with undos", "cancelled", "cancellation in inbox"):
+                assert await silo.actor(Order, name).notes() == [f"pay of {name}", f"reserve of {name}"]
+            assert await silo.actor(Order, "unknown outcome").notes() == ["reserve of unknown outcome"]
+            for name in ("done", "queued", "before another", "behind message"):
+                assert await silo.actor(Part, f"stock of {name}").notes() == ["tea"]
+            nights = len(await silo.actor(Order, "cron").notes())
+
+        await cluster.advance(days=366)
+        async with cluster.silo("next year", **options) as silo:
+            await cluster.advance(60)
+            await cluster.settle()
+            assert (await silo.actor(Order, "cron").notes())[nights:] == ["night"], "the reminder starts another job"
