@@ -100,6 +100,7 @@ class StoredSteps:
 
 def _job_id(level: Level) -> str:
     """The form of these ids is frozen."""
+    assert level.job.request is not None
     actor_type = level.actor.type_name.replace("%", "%25").replace(":", "%3A")
     return f"{actor_type}:{level.actor.id}:{level.job.request._operation_id}"
 

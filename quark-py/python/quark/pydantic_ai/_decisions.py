@@ -59,7 +59,7 @@ class _DecidingManager(ToolManager[Any]):
         return await decisions.validate(call, options.get("approved", False), options.get("metadata"), validate)
 
     async def execute_tool_call(self, validated: ValidatedToolCall[Any], **options: Any) -> Any:
-        execute = functools.partial(super().execute_tool_call, **options)
+        execute: Callable[..., Awaitable[Any]] = functools.partial(super().execute_tool_call, **options)
         if not (decisions := await self._decisions(options)) or _stop_of(validated):
             return await execute(validated)
         outcome = await decisions.execute(validated, execute)
