@@ -1,4 +1,4 @@
-"""Updates a cluster with jobs from a release that knows no steps, and back and forth again.
+"""Updates a cluster with jobs from an earlier version, and back and forth again. On one before 0.2, the jobs have no steps.
 
 It is started as `mixed_jobs.py EARLIER_PYTHON FOLDER MEMBERSHIP STORAGE`, and starts itself on both wheels as
 `mixed_jobs.py silo ID MEMBERSHIP STORAGE LEDGER KILLS`. KILLS is 0, or the process of the silo that it replaces.
@@ -67,13 +67,13 @@ class Order(quark.Actor[Facts]):
         await quark.step("ship", functools.partial(work, self._record, self.id, "ship"))
         await quark.step("closed", self._note, "closed")
 
-    async def approve(self) -> bool:
+    async def approve(self) -> str:
         self.state.is_approved = True
-        return HAS_STEPS
+        return sys.executable
 
-    async def cancel(self) -> bool:
+    async def cancel(self) -> str:
         self.cancel_jobs()
-        return HAS_STEPS
+        return sys.executable
 
     async def notes(self) -> List[str]:
         return self.state.notes
@@ -111,6 +111,7 @@ class Update:
         self._orders: List[str] = []
         self._cancelled: Set[str] = set()
         self._is_quiet = False
+        self._earlier_has_steps = subprocess.run([earlier, "-c", "from quark import step"], capture_output=True, check=False).returncode == 0
 
     async def run(self) -> None:
         await self._join(self._earlier, *SILOS)
@@ -123,7 +124,8 @@ class Update:
         await self._until("the parked jobs are suspended", lambda: [one for one, lines in self._lines(parked) if "suspended" not in lines])
 
         await self._replace(self._earlier, *SILOS[:-1])
-        await self._until("quark status names the jobs that wait", self._lacks_problem)
+        if not self._earlier_has_steps:
+            await self._until("quark status names the jobs that wait", self._lacks_problem)
         await self._replace(self._earlier, SILOS[-1])
         self._say("the released silos are alone with due journals, for longer than they take to look")
         await asyncio.sleep(12)
@@ -139,6 +141,12 @@ class Update:
         # Its successor starts at once, so that the others may see both changes in one view.
         await self._replace(self._earlier, SILOS[-1])
         await self._signal(first[1::2])
+        if self._earlier_has_steps:
+            # The kill would rightly repeat the steps that it interrupts.
+            self._is_quiet = True
+            await load
+            ending = [order for order in self._orders if order in first or order not in parked]
+            await self._until("the released silo has ended its jobs", lambda: self._unfinished(ending))
         replaced = self._silos["replaced"] = self._silos[SILOS[-1]]
         await self._join(sys.executable, SILOS[-1], kills=replaced.pid)
         await self._silos.pop("replaced").wait()
@@ -181,8 +189,8 @@ class Update:
     async def _signal(self, orders: List[str]) -> None:
         self._say(f"a released silo approves {len(orders[::2])} orders and cancels {len(orders[1::2])}")
         self._cancelled.update(orders[1::2])
-        has_steps = [await (self._proxy(one).cancel if one in self._cancelled else self._proxy(one).approve)() for one in orders]
-        require(len(orders) > 1 and not any(has_steps), "the signals have not reached a released silo")
+        pythons = [await (self._proxy(one).cancel if one in self._cancelled else self._proxy(one).approve)() for one in orders]
+        require(len(orders) > 1 and sys.executable not in pythons, "the signals have not reached a released silo")
 
     async def _check(self) -> None:
         ways: Dict[str, int] = collections.Counter()
@@ -199,7 +207,7 @@ class Update:
             }
             require((steps, notes) == expected[way], f"{order}, {way}, has run {runs} and stored {notes}")
             ways[way] += 1
-        require(len(ways) == 3, f"the run shows too little: {ways}")
+        require(len(ways) == (2 if self._earlier_has_steps else 3), f"the run shows too little: {ways}")
         require(not (left := queues(self._storage, CLUSTER)), f"queues are left: {left}")
         self._say(f"all jobs have ended, and no step ran twice: {dict(ways)}")
 

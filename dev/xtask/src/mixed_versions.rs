@@ -13,9 +13,9 @@ use crate::{postgres, redis};
 
 /// Handlers, or actors with this store.
 const LOADS: [&str; 4] = ["handlers", "sqlite", "redis", "none"];
-/// Actors in PostgreSQL, and actors that also get messages and keyed calls. Commits before the release may know neither.
+/// Actors in PostgreSQL, and actors that also get messages and keyed calls. Commits before version 0.1.1 may know neither.
 const LATER_LOADS: [&str; 4] = ["messages-sqlite", "messages-redis", "postgres", "messages-postgres"];
-/// Jobs that have steps only in the current version.
+/// Jobs with steps and waits, which go on in each version that knows steps.
 const JOB_LOADS: [&str; 3] = ["jobs-sqlite", "jobs-redis", "jobs-postgres"];
 const JOBS: &str = "dev/chaos/mixed_jobs.py";
 
