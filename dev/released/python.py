@@ -30,7 +30,11 @@ class Common:
 #: Members that every class has, that no program relies on, or that only some Python versions add.
 COMMON = {*dir(Common), "__annotations__", "__del__", "__match_args__", "__replace__"}
 #: Public classes whose objects only Quark creates.
-NOT_CONSTRUCTED = {"quark.Enqueued", "quark.Entries", "quark.States"}
+NOT_CONSTRUCTED = {"quark.Enqueued", "quark.Entries", "quark.JobHandle", "quark.Jobs", "quark.States", "quark.Step", "quark.Wait"}
+#: Classes that programs only create. Their members are the hooks of another library.
+ONLY_CONSTRUCTED = {"quark.pydantic_ai.QuarkDurability"}
+#: The public modules.
+MODULES = ["quark", *(f"quark.{name}" for name in "blocking testing storage otel prometheus sql sqlalchemy django pydantic_ai".split())]
 #: Classes that programs get from public members, such as `Log.blocking`, but cannot import.
 RESULTS = ("AsyncParts", "BlockingParts", "BlockingLog", "BlockingMap")
 #: The variants of each overloaded function, by its module and name.
@@ -65,6 +69,25 @@ def load(tree: Path) -> Any:
     return quark
 
 
+class StandIn(type):
+    """A class that stands for anything of a library that is not imported."""
+
+    def __getattr__(cls, name: str) -> Any:
+        if name.startswith("__"):
+            raise AttributeError(name)
+        return StandIn(name, (Exception,), {"__init__": lambda *_, **__: None})
+
+    def __getitem__(cls, _: object) -> Any:
+        return cls
+
+
+def stand_in_for_pydantic_ai(tree: Path) -> None:
+    """It needs Python 3.11, and the facts must be the same on each version."""
+    for source in (tree / "quark-py/python/quark/pydantic_ai").glob("*.py"):
+        for name in re.findall(r"^ *from (pydantic[\w.]*) import", source.read_text(), re.MULTILINE):
+            sys.modules[name] = StandIn(name, (), {})  # type: ignore[assignment]
+
+
 def note_overload(function: Any) -> Any:
     OVERLOADS.setdefault(key_of(function), []).append(function)
     return function
@@ -91,7 +114,7 @@ def of_module(module: Any) -> Iterator[str]:
     """Yields everything that a module exports."""
     for name in module.__all__:
         shown, value = f"{module.__name__}.{name}", getattr(module, name)
-        if isinstance(value, type):
+        if isinstance(value, type) and shown not in ONLY_CONSTRUCTED:
             yield from of_class(shown, value, shown not in NOT_CONSTRUCTED)
         elif callable(value):
             yield from of_callable(shown, value)
@@ -182,7 +205,8 @@ def of_result(name: str) -> Iterator[str]:
 
 def main(tree: Path) -> None:
     load(tree)
-    for name in ("quark", "quark.blocking", "quark.testing", "quark.storage", "quark.otel", "quark.prometheus"):
+    stand_in_for_pydantic_ai(tree)
+    for name in MODULES:
         print("\n".join(of_module(importlib.import_module(name))))
     for name in RESULTS:
         print("\n".join(of_result(name)))

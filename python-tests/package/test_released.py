@@ -147,7 +147,7 @@ def test_a_header_has_the_same_facts_when_it_is_split_into_files(tmp_path: Path,
     assert printed(split) == whole
 
 
-def test_the_views_in_postgresql_have_the_released_columns(postgres_url: str) -> None:
+def test_the_views_and_functions_in_postgresql_are_as_released(postgres_url: str) -> None:
     schema = subprocess.check_output([sys.executable, "-m", "quark", "schema"], text=True)
     psql = [str(postgres_program("psql")), "--no-psqlrc", "-qtA", "--set=ON_ERROR_STOP=1", postgres_url]
     today = subprocess.check_output(psql, input=schema + (RELEASED / "views.sql").read_text(), text=True)

@@ -61,8 +61,8 @@ fn write(commit: &str) -> Result<()> {
 }
 
 /// Returns the facts of a source tree and its documentation, as file names with their contents. The exported
-/// symbols need no file: a test of quark-ffi compares them with `quark.h`. The views in PostgreSQL need a server, so
-/// `test_released.py` compares `views.txt`.
+/// symbols need no file: a test of quark-ffi compares them with `quark.h`. The views and functions in PostgreSQL need a
+/// server, so `test_released.py` compares `views.txt`.
 fn interfaces(tree: &Path, documentation: &Path) -> Result<Vec<(&'static str, String)>> {
     // The package is imported, and with it its dependencies.
     let venv = Venv::ready(Needs::Tests)?;
