@@ -11,6 +11,8 @@ use quark_core::{Request, Silo};
 use quark_testbed::{Network, Place, Redis};
 
 const LIMIT: Duration = Duration::from_secs(40);
+/// The timeout of a call that may fail. One that must succeed, with `reach`, has the whole limit.
+const ATTEMPT: Duration = Duration::from_secs(2);
 const ID: &str = "QUARK_PARTITION_SILO";
 const GOSSIP_PORT: u16 = 7946;
 /// Duration of a cut; longer than links and probes take to time out.
@@ -103,8 +105,8 @@ fn a_silo() {
                 |actor: &String| silo.owner("T", actor).unwrap().is_some_and(|silo| silo.as_str() == owner);
             (0..1000).map(|i| i.to_string()).find(owned)
         };
-        let call = |actor: String, method: &'static str| {
-            let call = silo.call(("T", actor), method, "").timeout(Duration::from_secs(2));
+        let call = |actor: String, timeout: Duration| {
+            let call = silo.call(("T", actor), "", "").timeout(timeout);
             async move { shown(call.await) }
         };
         let mut hanging = None;
@@ -122,21 +124,16 @@ fn a_silo() {
                     .map_or(0, |info| info.incarnation)
                     .to_string(),
                 ["actor", owner] => owned(owner).unwrap(),
-                ["call", owner] => call(owned(owner).unwrap(), "").await,
-                ["call-actor", actor] => call(actor.to_owned(), "").await,
+                ["call", owner] => call(owned(owner).unwrap(), ATTEMPT).await,
+                ["reach", owner] => call(owned(owner).unwrap(), LIMIT).await,
+                ["call-actor", actor] => call(actor.to_owned(), ATTEMPT).await,
                 ["hang", owner] => {
                     let call = silo.call(("T", owned(owner).unwrap()), "hang", "").timeout(LIMIT);
                     hanging = Some(tokio::spawn(call.into_future()));
                     "begun".to_owned()
                 }
                 ["running"] => running.load(Ordering::SeqCst).to_string(),
-                ["ended"] => {
-                    let call = hanging.take().unwrap();
-                    match tokio::time::timeout(Duration::from_secs(1), call).await {
-                        Ok(ended) => shown(ended.unwrap()),
-                        Err(_) => "not within a second".to_owned(),
-                    }
-                }
+                ["ended"] => shown(hanging.take().unwrap().await.unwrap()),
                 _ => panic!("{line:?}"),
             };
             println!(">>> {answer}");
@@ -188,7 +185,7 @@ impl Cluster {
 fn row_4_two_silos_that_are_cut_from_each_other_both_stay_and_are_unreachable_to_each_other_only() {
     let Some(mut cluster) = Cluster::start("row_4", Meeting::Redis) else { return };
     let Cluster { silos: [a, b, c], places, .. } = &mut cluster;
-    assert_eq!((a.ask("call b").as_str(), b.ask("call a").as_str()), ("ok b", "ok a"));
+    assert_eq!((a.ask("reach b").as_str(), b.ask("reach a").as_str()), ("ok b", "ok a"));
 
     let deaf = [(0, 1), (1, 0)].map(|(one, other)| places[one].drop_packets_from(&places[other]).unwrap());
     let cut = Instant::now();
@@ -198,10 +195,10 @@ fn row_4_two_silos_that_are_cut_from_each_other_both_stay_and_are_unreachable_to
             assert_eq!(silo.ask("silos"), ALL, "nobody is evicted, {:?} after the cut", cut.elapsed());
         }
         last = (a.ask("call b"), b.ask("call a"));
-        for other in ["call a", "call b"] {
+        for other in ["reach a", "reach b"] {
             assert!(c.ask(other).starts_with("ok"), "the third silo reaches both");
         }
-        assert_eq!((a.ask("call c").as_str(), b.ask("call c").as_str()), ("ok c", "ok c"));
+        assert_eq!((a.ask("reach c").as_str(), b.ask("reach c").as_str()), ("ok c", "ok c"));
         std::thread::sleep(Duration::from_millis(100));
     }
     assert_eq!((last.0.as_str(), last.1.as_str()), ("UNREACHABLE no", "UNREACHABLE no"));
@@ -241,7 +238,7 @@ fn row_1_calls_to_a_killed_silo_fail_at_once_with_gossip() {
 fn stopped(meeting: Meeting, test: &str) {
     let Some(mut cluster) = Cluster::start(test, meeting) else { return };
     let [a, b, c] = &mut cluster.silos;
-    assert_eq!((a.ask("call b").as_str(), c.ask("call b").as_str()), ("ok b", "ok b"));
+    assert_eq!((a.ask("reach b").as_str(), c.ask("reach b").as_str()), ("ok b", "ok b"));
     let (life, actor) = (b.ask("life"), b.ask("actor b"));
     b.signal("STOP");
     let stopped = Instant::now();
@@ -282,7 +279,7 @@ fn cut_off(meeting: Meeting, test: &str) {
     until("a knows that it is cut off", || a.ask("health") == "isolated");
     assert_eq!(a.ask(&format!("call-actor {actor}")), "ISOLATED no");
     until("b and c continue without a", || b.ask("silos") == "b,c" && c.ask("silos") == "b,c");
-    assert_eq!((b.ask("health").as_str(), c.ask("call b").as_str()), ("healthy", "ok b"));
+    assert_eq!((b.ask("health").as_str(), c.ask("reach b").as_str()), ("healthy", "ok b"));
     drop(deaf);
     until("a is back", || {
         a.ask("health") == "healthy" && [&mut *a, &mut *b, &mut *c].map(|s| s.ask("silos")) == [ALL; 3]

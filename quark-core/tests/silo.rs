@@ -351,19 +351,17 @@ async fn a_planned_leave_fails_no_accepted_call() {
 
 #[tokio::test]
 async fn when_an_owner_dies_its_calls_end_and_its_actors_answer_elsewhere() {
-    let (a, b) = (
-        echo_silo("a", "death").await,
-        silo("b", "death")
-            .handler(|_: Request| std::future::pending::<Result<String>>())
-            .start()
-            .await
-            .unwrap(),
-    );
+    let (tell, mut arrived) = tokio::sync::mpsc::unbounded_channel();
+    let never = move |_: Request| {
+        tell.send(()).unwrap();
+        std::future::pending::<Result<String>>()
+    };
+    let (a, b) = (echo_silo("a", "death").await, silo("b", "death").handler(never).start().await.unwrap());
     until("a sees b", || a.silos().len() == 2).await;
     let theirs =
         (0..).map(|i| i.to_string()).find(|id| a.owner("T", id).unwrap().unwrap().as_str() == "b").unwrap();
     let waiting = tokio::spawn(a.call(("T", theirs.clone()), "", "").timeout(LIMIT).into_future());
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    tokio::time::timeout(LIMIT, arrived.recv()).await.in_time("the request arrives");
     drop(b);
     let error = waiting.await.unwrap().unwrap_err();
     assert_eq!((error.kind(), error.delivered()), (ErrorKind::ConnectionLost, Delivered::Unknown));
@@ -479,7 +477,7 @@ async fn a_call_made_in_a_handler_ends_when_its_own_caller_stops_waiting() {
     let outer = silo.call(("Outer", "1"), "", "").timeout(Duration::from_millis(200)).await;
     assert_eq!(outer.unwrap_err().kind(), ErrorKind::Timeout);
     let inner = tokio::time::timeout(LIMIT, told.recv()).await;
-    assert_eq!(inner.expect("in time").unwrap().unwrap_err().kind(), ErrorKind::Timeout);
+    assert_eq!(inner.in_time("the inner call ends").unwrap().unwrap_err().kind(), ErrorKind::Timeout);
     let bad = silo.call(("Outer", "1"), "", "").traceparent("not-one").await.unwrap_err();
     assert!(bad.message().starts_with("traceparent=\"not-one\""), "{bad}");
 }

@@ -11,6 +11,7 @@ use quark_actors::{
     WithActors as _, actor,
 };
 use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
@@ -23,6 +24,8 @@ struct Basket {
 struct Seen {
     activated: AtomicUsize,
     ended: std::sync::Mutex<Vec<EndReason>>,
+    holds: Notify,
+    may_go_on: Notify,
 }
 
 struct Cart(Arc<Seen>);
@@ -80,6 +83,12 @@ impl Cart {
         tokio::time::sleep(Duration::from_millis(millis)).await;
     }
 
+    async fn hold(&self, basket: &mut Turn<Basket>) -> u32 {
+        self.0.holds.notify_one();
+        self.0.may_go_on.notified().await;
+        basket.items.values().sum()
+    }
+
     async fn ask(
         &self,
         basket: &mut Turn<Basket>,
@@ -88,7 +97,7 @@ impl Cart {
         back: String,
     ) -> Result<u32> {
         tokio::time::sleep(Duration::from_millis(20)).await;
-        let other = ActorRef::new(basket.silo(), "Cart", other).timeout(Duration::from_secs(5));
+        let other = ActorRef::new(basket.silo(), "Cart", other).timeout(Duration::from_secs(3600));
         match method.as_str() {
             "ask" => other.call("ask", (back, "total", "")).await,
             _ => other.call("add", ("pear", 1)).await,
@@ -146,17 +155,18 @@ async fn a_failed_turn_changes_nothing() {
 
 #[tokio::test]
 async fn interleaved_methods_run_beside_a_turn_and_take_turns() {
-    let (silo, _) = one("beside").await;
+    let (silo, seen) = one("beside").await;
     let cart = Cart::at(&silo, "ann");
     cart.add("apple".to_owned(), 2).await.unwrap();
     let (long, added) = (cart.clone(), cart.clone());
-    let long = tokio::spawn(async move { long.wait(300).await });
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    let long = tokio::spawn(async move { long.hold().await });
+    seen.holds.notified().await;
     let added = tokio::spawn(async move { added.add_later("pear".to_owned()).await });
     assert_eq!(cart.total().await.unwrap(), 2);
+    tokio::time::sleep(Duration::from_millis(50)).await; // Time for a second turn, which must not begin.
     assert!(!long.is_finished() && !added.is_finished());
-    assert_eq!(added.await.unwrap().unwrap(), 3);
-    assert!(long.is_finished());
+    seen.may_go_on.notify_one();
+    assert_eq!((long.await.unwrap().unwrap(), added.await.unwrap().unwrap()), (2, 3));
 }
 
 #[tokio::test]
@@ -173,7 +183,6 @@ async fn a_failed_start_refuses_with_the_reason_and_pauses() {
 #[tokio::test]
 async fn cycles_end_at_once_and_name_the_actors() {
     let (silo, _) = one("cycles").await;
-    let begun = tokio::time::Instant::now();
     let asks = |from: &str, to: &str, method: &str, back: &str| {
         let cart = Cart::at(&silo, from);
         let words = [to, method, back].map(str::to_owned);
@@ -190,7 +199,6 @@ async fn cycles_end_at_once_and_name_the_actors() {
     assert!(one.is_ok() != other.is_ok(), "one of two goes on: {one:?} {other:?}");
     let error = one.err().or(other.err()).unwrap();
     assert!(error.message().contains("wait for each other"), "{error}");
-    assert!(begun.elapsed() < Duration::from_secs(4), "{:?}", begun.elapsed());
 }
 
 #[tokio::test]

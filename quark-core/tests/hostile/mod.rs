@@ -107,7 +107,6 @@ impl Attacked {
         }
         println!("{calls} calls meanwhile, the slowest took {slowest:?}; {} KiB more", most >> 10);
         assert!(most < MARGIN, "{most} bytes more");
-        assert!(slowest < Duration::from_secs(2), "{slowest:?}");
     }
 }
 

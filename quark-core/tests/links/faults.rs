@@ -17,7 +17,7 @@ struct Cut {
     busy: bool,
 }
 
-/// Row 3: cuts a link, and checks that both ends notice it within ten seconds.
+/// Row 3: cuts a link, and checks that both ends notice it long before their calls time out.
 async fn is_noticed(cut: Cut) {
     let (a, b) = (Host::new("a").await, Host::new("b").await);
     let proxy = Proxy::before(&b.endpoint()).await;
@@ -51,7 +51,7 @@ async fn is_noticed(cut: Cut) {
             std::future::pending::<()>().await;
         };
         tokio::select! {
-            ended = timeout(Duration::from_secs(10), ends) => ended,
+            ended = timeout(LIMIT, ends) => ended,
             () = cutting => unreachable!(),
         }
     };
@@ -59,7 +59,7 @@ async fn is_noticed(cut: Cut) {
         ended = both_ends => ended,
         () = traffic => unreachable!(),
     };
-    let (at_a, at_b) = ended.unwrap_or_else(|_| panic!("{cut:?} was not noticed within ten seconds"));
+    let (at_a, at_b) = ended.unwrap_or_else(|_| quark_testbed::out_of_time(format!("{cut:?} is noticed")));
     for error in [at_a.unwrap_err(), at_b.unwrap_err()] {
         let (kind, delivered) = (error.kind(), error.delivered());
         assert_eq!((kind, delivered), (ErrorKind::ConnectionLost, Delivered::Unknown), "{cut:?}");

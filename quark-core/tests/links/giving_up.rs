@@ -16,12 +16,19 @@ async fn a_handler_notices_a_dropped_call_and_a_passed_deadline() {
     let (a, b) = (Host::new("a").await, Host::new("b").await);
     a.knows(&b).await;
     let call = |limit| a.send("b", Envelope::request("T", "1", "watch", ""), limit);
-    let dropped = timeout(Duration::from_millis(50), call(LIMIT)).await;
-    assert!(dropped.is_err());
+    tokio::select! {
+        ended = call(3 * LIMIT) => panic!("the call has ended: {ended:?}"),
+        () = until("the request has arrived", || b.inside.count() == 1) => {}
+    }
     until("the handler notices the drop", || b.inside.given_up.load(Ordering::SeqCst) == 1).await;
-    let error = call(Duration::from_millis(50)).await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Timeout);
-    until("the handler notices the deadline", || b.inside.given_up.load(Ordering::SeqCst) == 2).await;
+    // On a slow machine, a request can expire before it reaches the handler.
+    let mut limit = Duration::from_millis(50);
+    while b.inside.count() == 1 {
+        assert_eq!(call(limit).await.unwrap_err().kind(), ErrorKind::Timeout);
+        limit *= 2;
+    }
+    let notices = || b.inside.given_up.load(Ordering::SeqCst) == b.inside.count();
+    until("the handler notices the deadline", notices).await;
 }
 
 #[tokio::test]
@@ -111,9 +118,11 @@ async fn a_cancelled_call_is_noticed_by_local_handlers_and_behind_a_forwarder() 
     let mut info = stranger.info_at(a.endpoint());
     info.silo_id = "a".parse().unwrap();
     stranger.transport.connect(&info).await.unwrap();
-    let call = stranger.send("a", Envelope::request("There", "1", "", ""), LIMIT);
-    assert!(timeout(Duration::from_millis(200), call).await.is_err());
-    assert_eq!(timeout(LIMIT, events.recv()).await.in_time("the handler reports"), Some("began"));
+    let call = stranger.send("a", Envelope::request("There", "1", "", ""), 3 * LIMIT);
+    tokio::select! {
+        ended = call => panic!("the call has ended: {ended:?}"),
+        event = events.recv() => assert_eq!(event, Some("began")),
+    }
     assert_eq!(timeout(LIMIT, events.recv()).await.in_time("the handler reports"), Some("given up"));
 }
 
@@ -122,6 +131,7 @@ async fn a_queued_request_whose_caller_gave_up_never_reaches_the_handler() {
     // The silo's runtime has a single thread, so the second request is queued while the first blocks that thread.
     let ran = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
     let count = ran.clone();
+    let (end, ended) = tokio::sync::oneshot::channel::<()>();
     let server = std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async move {
@@ -133,7 +143,7 @@ async fn a_queued_request_whose_caller_gave_up_never_reaches_the_handler() {
                 std::future::ready(quark_core::Result::Ok(""))
             });
             let silo = silo.start().await.unwrap();
-            tokio::time::sleep(Duration::from_secs(2)).await;
+            let _ = ended.await;
             silo.stop(LIMIT).await;
         });
     });
@@ -150,5 +160,6 @@ async fn a_queued_request_whose_caller_gave_up_never_reaches_the_handler() {
     client.call(("T", "3"), "", "").await.unwrap();
     assert_eq!(ran.load(Ordering::SeqCst), 2, "the second request did not reach the handler");
     client.stop(LIMIT).await;
+    drop(end);
     server.join().unwrap();
 }

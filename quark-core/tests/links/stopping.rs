@@ -103,9 +103,15 @@ async fn row_31_a_rolling_restart_under_load_fails_no_call() {
 #[tokio::test]
 async fn a_stop_holds_its_deadline_against_handlers_that_never_return_and_strangers_that_stay() {
     let url = "memory://strangers";
+    let began = Arc::new(AtomicBool::new(false));
+    let theirs = began.clone();
     let silo = Silo::builder("a")
         .membership(url.parse().unwrap())
-        .handler(|_: Request| std::future::pending::<quark_core::Result<&'static str>>())
+        .configure(|config| config.transport.handshake_timeout = 10 * LIMIT)
+        .handler(move |_: Request| {
+            theirs.store(true, Ordering::SeqCst);
+            std::future::pending::<quark_core::Result<&'static str>>()
+        })
         .start()
         .await
         .unwrap();
@@ -114,11 +120,11 @@ async fn a_stop_holds_its_deadline_against_handlers_that_never_return_and_strang
     let stranger = tokio::net::TcpStream::connect((endpoint.host(), endpoint.port())).await.unwrap();
     let client = Client::builder().membership(url.parse().unwrap()).start().await.unwrap();
     until("the client sees the silo", || client.silos().len() == 1).await;
-    let call = tokio::spawn(client.call(("T", "1"), "", "").timeout(LIMIT).into_future());
-    tokio::time::sleep(Duration::from_millis(50)).await;
-    tokio::time::timeout(Duration::from_secs(10), silo.stop(Duration::from_millis(200)))
+    let call = tokio::spawn(client.call(("T", "1"), "", "").timeout(3 * LIMIT).into_future());
+    until("the request has arrived", || began.load(Ordering::SeqCst)).await;
+    tokio::time::timeout(LIMIT, silo.stop(Duration::from_millis(200)))
         .await
-        .expect("the stop ends soon after its deadline");
+        .in_time("the stop ends soon after its deadline");
     assert_eq!(call.await.unwrap().unwrap_err().kind(), ErrorKind::ConnectionLost);
     drop(stranger);
     std::net::TcpListener::bind((endpoint.host(), endpoint.port())).expect("the port is free");
@@ -166,12 +172,19 @@ async fn a_stop_does_not_wait_for_links_opened_while_it_drains() {
 #[tokio::test]
 async fn what_waits_for_a_silo_that_leaves_goes_to_the_others_before_it_is_gone() {
     let url = "memory://leaving?lag_ms=300";
+    // The slow handler meets the test there twice: when it has begun, and when it may end.
+    let meeting = Arc::new(tokio::sync::Barrier::new(2));
     let handler = |id: &'static str| {
-        move |request: Request| async move {
-            if request.method_name() == "slow" {
-                tokio::time::sleep(Duration::from_secs(4)).await;
+        let meeting = meeting.clone();
+        move |request: Request| {
+            let meeting = meeting.clone();
+            async move {
+                if request.method_name() == "slow" {
+                    meeting.wait().await;
+                    meeting.wait().await;
+                }
+                Ok(id)
             }
-            Ok(id)
         }
     };
     let silo = |id| Silo::builder(id).membership(url.parse().unwrap()).handler(handler(id)).start();
@@ -183,7 +196,7 @@ async fn what_waits_for_a_silo_that_leaves_goes_to_the_others_before_it_is_gone(
     let call =
         |method| tokio::spawn(client.call(("T", actor.clone()), method, "").timeout(LIMIT).into_future());
     let slow = call("slow");
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    meeting.wait().await;
     // `b` leaves once its slow request is answered. New calls wait at the client until its view changes.
     let leaving = tokio::spawn(async move { b.stop(LIMIT).await });
     tokio::time::sleep(Duration::from_millis(20)).await;
@@ -191,6 +204,7 @@ async fn what_waits_for_a_silo_that_leaves_goes_to_the_others_before_it_is_gone(
         assert_eq!(call("").await.unwrap().unwrap(), "a");
     }
     assert!(!slow.is_finished(), "the silo is still draining");
+    meeting.wait().await;
     assert_eq!(slow.await.unwrap().unwrap(), "b", "received requests are answered");
     leaving.await.unwrap();
 }

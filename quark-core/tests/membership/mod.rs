@@ -158,8 +158,7 @@ mod contract {
         b.announce(SiloStatus::ShuttingDown).await.unwrap();
         b.stop().await.unwrap();
         // The endpoint of `b` still answers probes, so `a` cannot evict it and has to learn of the leave.
-        let limit = std::time::Duration::from_secs(5);
-        assert!(tokio::time::timeout(limit, sees(&a, &["a"])).await.is_ok(), "the silo announced its leave");
+        sees(&a, &["a"]).await;
     }
 
     async fn a_silo_that_shuts_down_owns_nothing_but_is_in_the_view(mut cluster: Cluster) {
@@ -281,7 +280,7 @@ mod contract {
 
 /// Tests of gossip alone.
 mod gossip {
-    use std::time::{Duration, Instant};
+    use std::time::Duration;
 
     use quark_core::{ErrorKind, Membership, Role, SiloId};
     use quark_testbed::InTime as _;
@@ -435,15 +434,13 @@ mod gossip {
     #[tokio::test]
     async fn a_suspected_silo_is_evicted_before_its_heartbeat_is_missed() {
         let mut cluster = Cluster::new(Kind::Gossip);
-        // Slow enough for the heartbeat-based detection to take 10 s.
-        cluster.config.gossip_interval = Duration::from_secs(1);
+        // Slow enough for the heartbeat-based detection to take 50 s, far longer than the test waits.
+        cluster.config.gossip_interval = Duration::from_secs(5);
         let a = cluster.member("a").await;
         let b = cluster.member("b").await;
         let suspected = sees(&a, &["a", "b"]).await.silo("b").unwrap().clone();
         b.crash();
-        let began = Instant::now();
         a.suspect(&suspected);
         sees(&a, &["a"]).await;
-        assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
     }
 }

@@ -11,9 +11,10 @@ mod sentinel;
 mod servers;
 mod tls;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quark_core::{Error, ErrorKind, Health, Membership, Role, SiloId};
+use quark_testbed::InTime as _;
 
 use crate::support::{Cluster, LIMIT, info, listener};
 
@@ -40,11 +41,8 @@ async fn healthy(membership: &Membership) {
 
 /// Returns the error of a start that must fail immediately, even with a long time limit.
 async fn refused_at_once(mut cluster: Cluster) -> Error {
-    cluster.config.start_timeout = Duration::from_secs(60);
-    let began = Instant::now();
-    let error = refused(cluster).await;
-    assert!(began.elapsed() < Duration::from_secs(5), "{:?}: {error}", began.elapsed());
-    error
+    cluster.config.start_timeout = Duration::from_secs(3600);
+    tokio::time::timeout(LIMIT, refused(cluster)).await.in_time("the start is refused")
 }
 
 async fn refused(mut cluster: Cluster) -> Error {

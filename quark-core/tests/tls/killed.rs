@@ -3,7 +3,7 @@
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration as Wait, Instant};
+use std::time::Duration as Wait;
 
 use quark_core::{Endpoint, Envelope, ErrorKind, SiloInfo, Tls, TransportConfig, Transports};
 
@@ -15,8 +15,9 @@ const AUTHORITY: &str = "QUARK_TEST_KILLED_AUTHORITY";
 const LISTEN: &str = "QUARK_TEST_KILLED_LISTEN";
 const DIAL: &str = "QUARK_TEST_KILLED_DIAL";
 
-/// The time after which QUIC alone would detect the loss.
-const SILENCE: Wait = Wait::from_secs(5);
+/// The time after which QUIC alone would detect the loss. On Linux that is far longer than a call waits, because Linux reports
+/// an error when a datagram is sent to a closed port. Of two peers, the one with the shorter time decides.
+const SILENCE: Wait = Wait::from_secs(if cfg!(target_os = "linux") { 3600 } else { 5 });
 
 /// Silo b in a separate process.
 struct Process {
@@ -75,7 +76,10 @@ fn the_process() {
     };
     let tls =
         Tls::new(std::env::var(AUTHORITY).unwrap()).certificate(certificate, std::env::var(KEY).unwrap());
-    let config = but(with(tls), |config| config.transport = Transports::HTTP3);
+    let config = but(with(tls), |config| {
+        config.transport = Transports::HTTP3;
+        config.probe_timeout = SILENCE;
+    });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         let host = Host::try_listening("b", &std::env::var(LISTEN).unwrap(), config).await.unwrap();
@@ -91,7 +95,11 @@ fn the_process() {
 }
 
 fn config(certificates: &Certificates) -> TransportConfig {
-    but(certificates.silo("a"), |config| config.connect_timeout = Wait::from_millis(500))
+    but(certificates.silo("a"), |config| {
+        // `connect` tries for all of this time before it reports a refusal.
+        config.connect_timeout = Wait::from_secs(5);
+        config.probe_timeout = SILENCE;
+    })
 }
 
 async fn say(a: &Host) -> quark_core::Result<()> {
@@ -99,12 +107,10 @@ async fn say(a: &Host) -> quark_core::Result<()> {
     a.transport.send("b", request, LIMIT).await?.into_result().map(drop)
 }
 
-/// Makes a call over the link to a killed process, and returns the time until it fails.
-async fn time_to_detection(a: &Host) -> Wait {
-    let begun = Instant::now();
+/// Makes a call over the link to a killed process, which must notice the loss before its timeout.
+async fn detects_the_loss(a: &Host) {
     let error = say(a).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::ConnectionLost, "{error}");
-    begun.elapsed()
 }
 
 #[tokio::test]
@@ -115,10 +121,7 @@ async fn a_killed_process_is_detected_at_once_and_found_again_after_a_restart() 
     a.transport.connect(&b.info()).await.unwrap();
     say(&a).await.unwrap();
     b.kill();
-    let took = time_to_detection(&a).await;
-    // Linux reports an error when a datagram is sent to a closed port.
-    let limit = if cfg!(target_os = "linux") { SILENCE / 2 } else { SILENCE * 2 };
-    assert!(took < limit, "{took:?}");
+    detects_the_loss(&a).await;
     let error = a.transport.connect(&b.info()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unreachable);
     assert!(error.message().contains("refused"), "{error}");
@@ -128,8 +131,7 @@ async fn a_killed_process_is_detected_at_once_and_found_again_after_a_restart() 
     // A restarted process resets the connections of its predecessor immediately.
     again.kill();
     let _third = Process::start(&certificates, &again.endpoint.to_string(), None);
-    let took = time_to_detection(&a).await;
-    assert!(took < SILENCE / 2, "{took:?}");
+    detects_the_loss(&a).await;
     tokio::time::timeout(LIMIT, say(&a)).await.unwrap().unwrap();
 }
 
@@ -141,7 +143,5 @@ async fn a_killed_process_that_had_opened_the_link_is_detected_too() {
     let mut b = Process::start(&certificates, "127.0.0.1:0", Some(&a.endpoint()));
     say(&a).await.unwrap();
     b.kill();
-    let took = time_to_detection(&a).await;
-    let limit = if cfg!(target_os = "linux") { SILENCE / 2 } else { SILENCE * 2 };
-    assert!(took < limit, "{took:?}");
+    detects_the_loss(&a).await;
 }

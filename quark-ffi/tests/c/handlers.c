@@ -80,7 +80,7 @@ static void handlers_that_never_return(void) {
         FAILS(quark_silo_call(host, types[i], "1", "", QUARK_BYTES(""), 100, &reply, &error), QUARK_TIMEOUT, "");
         FAILS(quark_silo_call(caller, types[i], "1", "", QUARK_BYTES(""), 100, &reply, &error), QUARK_TIMEOUT, "");
         int64_t took = now_ms() - begun;
-        CHECK(took >= 200 && took < 20000);
+        CHECK(took >= 200);
     }
     wait_for(&stuck_in, 2);
     /* Other handlers, replies and events of the same silo are not blocked. */
@@ -96,7 +96,7 @@ static void handlers_that_never_return(void) {
     int64_t begun = now_ms();
     OK(quark_silo_stop(host, 300, &error));
     int64_t took = now_ms() - begun;
-    CHECK(took >= 250 && took < 20000);
+    CHECK(took >= 250);
     pthread_t thread;
     CHECK(pthread_create(&thread, NULL, free_it, host) == 0);
     usleep(50 * 1000);

@@ -100,10 +100,8 @@ mod tests {
 
     #[test]
     fn a_caller_that_hangs_is_killed_and_named() {
-        let began = Instant::now();
-        let failure = call(sh("exec sleep 60"), Duration::from_millis(100)).unwrap_err().to_string();
-        assert!(failure.contains("sleep 60: no end within"), "{failure}");
-        assert!(began.elapsed() < Duration::from_secs(10));
+        let failure = call(sh("exec sleep 3600"), Duration::from_millis(100)).unwrap_err().to_string();
+        assert!(failure.contains("sleep 3600: no end within"), "{failure}");
     }
 
     #[test]
@@ -114,11 +112,13 @@ mod tests {
 
     #[test]
     fn a_server_tells_its_address_and_ends_with_its_input() {
-        let (server, address) = serve(sh("echo ready here; exec cat")).unwrap();
+        let folder = quark_testbed::Folder::new();
+        let mut command = sh("echo ready here; cat; touch ended");
+        command.current_dir(folder.path());
+        let (server, address) = serve(command).unwrap();
         assert_eq!(address, "here");
-        let began = Instant::now();
         drop(server);
-        assert!(began.elapsed() < Duration::from_secs(1));
+        assert!(folder.path().join("ended").exists(), "it was not killed");
         assert!(serve(sh("echo no")).is_err());
     }
 }
