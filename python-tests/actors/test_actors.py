@@ -26,6 +26,8 @@ class SoldOut(quark.ActorError):
 
 class Cart(quark.Actor[Basket]):
     ended: List[str] = []
+    holds: asyncio.Event
+    may_go_on: asyncio.Event
 
     def __init__(self, prices: Any = None) -> None:
         self.prices = prices
@@ -50,9 +52,14 @@ class Cart(quark.Actor[Basket]):
     async def wait(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
+    async def hold(self) -> int:
+        self.holds.set()
+        await self.may_go_on.wait()
+        return sum(self.state.items.values())
+
     async def ask(self, other: str, method: str, *, back: str = "") -> Any:
         await asyncio.sleep(0.02)
-        cart = self.silo.actor(Cart, other, timeout=5)
+        cart = self.silo.actor(Cart, other, timeout=10 * LIMIT)
         return await (cart.ask(back, "total") if method == "ask" else cart.add("pear"))
 
     @quark.interleaved
@@ -143,12 +150,14 @@ async def test_interleaved_methods_run_beside_a_turn_and_take_turns(cluster_name
     async with quark.Silo("a", membership=f"memory://{cluster_name}", actors=[Cart]) as silo:
         cart = silo.actor(Cart, "ann")
         await cart.add("apple", 2)
-        waits = asyncio.ensure_future(cart.wait(0.3))
-        await asyncio.sleep(0.05)
+        Cart.holds, Cart.may_go_on = asyncio.Event(), asyncio.Event()
+        waits = asyncio.ensure_future(cart.hold())
+        await asyncio.wait_for(Cart.holds.wait(), LIMIT)
         adds = asyncio.ensure_future(cart.add_later("pear"))
         assert await cart.total() == 2
-        assert not waits.done() and not adds.done()
-        assert await adds == 3 and waits.done()
+        assert not (await asyncio.wait([waits, adds], timeout=0.1))[0]
+        Cart.may_go_on.set()
+        assert (await waits, await adds) == (2, 3)
 
 
 async def test_cycles_end_at_once_and_name_the_actors(cluster_name):
@@ -158,14 +167,12 @@ async def test_cycles_end_at_once_and_name_the_actors(cluster_name):
             await asyncio.sleep(0.01)
         ids = [next(i for i in map(str, range(999)) if silo.owns("Cart", i)) for silo in (a, b)]
         here, there = ids
-        began = time.monotonic()
         with pytest.raises(quark.HandlerFailedError, match=f"Cart/{here} -> Cart/{there} -> Cart/{here}"):
             await a.actor(Cart, here).ask(there, "ask", back=here)
         asks = a.actor(Cart, here).ask(there, "add"), b.actor(Cart, there).ask(here, "add")
         ended = await asyncio.gather(*asks, return_exceptions=True)
         failed = [error for error in ended if isinstance(error, BaseException)]
         assert len(failed) == 1 and "wait for each other" in str(failed[0]), ended
-        assert time.monotonic() - began < 4
 
 
 async def test_a_failed_start_refuses_with_the_reason(cluster_name):

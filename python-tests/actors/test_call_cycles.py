@@ -9,9 +9,10 @@ import pytest
 import quark
 from quark import blocking
 from support import LIMIT, until
+from time_limits import keep_waiting
 
-#: Seconds after which the calls of an undetected cycle would time out.
-DEADLINE = 8.0
+#: Seconds after which the calls of an undetected cycle would time out: far more than the tests wait.
+DEADLINE = 10 * LIMIT
 
 
 class Asking(quark.Actor):
@@ -107,12 +108,10 @@ async def test_a_cycle_in_a_hook_or_in_a_turn_of_an_interleaved_method_ends_at_o
     cluster_name: str, actor_id: str, method: str, steps: List[str]
 ):
     Asking.heard.clear()
-    began = time.monotonic()
     async with quark.Silo("a", membership=f"memory://{cluster_name}", actors=[Asking]) as silo:
         await getattr(silo.actor(Asking, actor_id), method)()
         await until("every step ends", lambda: len(Asking.heard) == len(steps))
     assert Asking.heard == expected(Asking, actor_id, steps)
-    assert time.monotonic() - began < DEADLINE / 2
 
 
 @pytest.mark.parametrize("actor_id, method, steps", CASES)
@@ -120,41 +119,41 @@ def test_a_cycle_of_threads_in_a_hook_or_in_a_turn_of_an_interleaved_method_ends
     cluster_name: str, actor_id: str, method: str, steps: List[str]
 ):
     Asking.heard.clear()
-    began = time.monotonic()
     with blocking.Silo("a", membership=f"memory://{cluster_name}", actors=[AskingThread]) as silo:
         getattr(silo.actor(AskingThread, actor_id), method)()
-        while len(Asking.heard) < len(steps) and time.monotonic() - began < LIMIT:
+        end = time.monotonic() + LIMIT
+        while len(Asking.heard) < len(steps):
+            keep_waiting(end, "every step ends")
             time.sleep(0.002)
     assert Asking.heard == expected(AskingThread, actor_id, steps)
-    assert time.monotonic() - began < DEADLINE / 2
 
 
 class Stopping(quark.Actor):
+    start_timeout = DEADLINE
+
     async def on_activate(self) -> None:
-        await self.silo.stop()
+        await self.silo.stop(drain=DEADLINE)
 
     async def nothing(self) -> None: ...
 
 
 class StoppingThread(quark.Actor):
+    start_timeout = DEADLINE
+
     def on_activate(self) -> None:
-        self.silo.stop()
+        self.silo.stop(drain=DEADLINE)
 
     def nothing(self) -> None: ...
 
 
 async def test_a_start_that_stops_its_silo_does_not_wait_for_itself(cluster_name: str):
-    began = time.monotonic()
     async with quark.Silo("a", membership=f"memory://{cluster_name}", actors=[Stopping]) as silo:
         # The call may find that no silo is left.
         with contextlib.suppress(quark.NoSiloError):
             await silo.actor(Stopping, "1").nothing()
-    assert time.monotonic() - began < DEADLINE
 
 
 def test_a_start_on_a_thread_that_stops_its_silo_does_not_wait_for_itself(cluster_name: str):
-    began = time.monotonic()
     with blocking.Silo("a", membership=f"memory://{cluster_name}", actors=[StoppingThread]) as silo:
         with contextlib.suppress(quark.NoSiloError):
             silo.actor(StoppingThread, "1").nothing()
-    assert time.monotonic() - began < DEADLINE

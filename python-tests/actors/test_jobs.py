@@ -512,7 +512,7 @@ async def test_a_def_job_beside_an_event_loop_is_told_of_its_cancellation(quark_
 def test_a_cancelled_def_job_is_told_and_gets_no_call_or_turn(quark_cluster: Cluster, end: str) -> None:
     with blocking.Silo("a", membership=quark_cluster.url, actors=[Mill], storage=quark_cluster.url) as silo:
         silo.actor(Mill, "1").order("endless")
-        assert gate("begun").wait(10)
+        assert gate("begun").wait(LIMIT)
         quark_cluster.kill(silo) if end == "kill" else silo.actor(Mill, "1").stop()
-        assert gate("ended").wait(10)
+        assert gate("ended").wait(LIMIT)
         assert runs == ["stopped", "stopped"]

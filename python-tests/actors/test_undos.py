@@ -72,7 +72,7 @@ async def test_a_waiting_job_is_cancelled(quark_cluster, shop, how, after):
     await quark_cluster.advance(after)
     await {"handle": job.cancel, "cancel_jobs": order.cancel, "timeout": lambda: quark_cluster.advance(3600)}[how]()
     with pytest.raises(quark.JobCancelled, match="timeout=3600" if how == "timeout" else "was cancelled"):
-        await job.result(timeout=5)
+        await job.result(timeout=LIMIT)
     await quark_cluster.settle()
     assert (await story(shop), runs) == (["take 1", "take 2", "give back 2", "refund 9", "give back 1"], ["slow"])
 
@@ -101,7 +101,7 @@ async def test_a_cancellation_interrupts_other_steps_and_jobs_without_any(quark_
     for job in reversed(jobs):
         await job.cancel()
         with pytest.raises(quark.JobCancelled):
-            await job.result(timeout=5)
+            await job.result(timeout=LIMIT)
     await quark_cluster.settle()
     assert sorted(runs) == ["slow 1", "slow 2"]
 

@@ -60,7 +60,7 @@ class World:
 
     async def finish(self, job, **time):
         await self.advance(**time or {"hours": 1})
-        return await job.result(timeout=10)
+        return await job.result(timeout=60)
 
     async def run(self, work):
         return await self.finish(await self.start(work))
@@ -347,7 +347,7 @@ async def test_text_goes_to_the_log_while_it_arrives_and_a_further_attempt_repla
 
     job = await world.start(asking(agent_of(FunctionModel(stream_function=stream), log="chunks")))
     async with world.actor.chunks.follow(start=0) as entries:
-        _, first = await asyncio.wait_for(anext(entries), 10)
+        _, first = await asyncio.wait_for(anext(entries), 60)
     assert first == Chunk(first.call, True, "half")
     go_on.set()
     answer = await world.finish(job)
@@ -561,7 +561,7 @@ async def test_a_cancel_interrupts_the_model(world):
     await until("the model is asked", lambda: states)
     await job.cancel()
     with pytest.raises(quark.JobCancelled):
-        await job.result(timeout=10)
+        await job.result(timeout=60)
     assert states == ["asked", "interrupted"]
 
 

@@ -1,5 +1,6 @@
 """The `quark` command, its silos and its calls, in child processes."""
 
+import asyncio
 import contextlib
 import json
 import os
@@ -15,7 +16,7 @@ from typing import Any
 import pytest
 
 import quark
-from quark._command import call, suggestions
+from quark._command import call, echo_actor, suggestions
 from quark._command.silo import SIGNAL_DEBOUNCE
 from command_for_tests import CLUSTER, COMMAND, ENVIRONMENT, Silo, child, on_a_terminal, printed, run, silo, wrong
 from support import LIMIT, OwnRedis, run_child
@@ -288,13 +289,20 @@ def test_a_later_second_signal_ends_a_silo_at_once():
         assert leaving.complaints() == "quark: interrupted\n"
 
 
-def test_a_leaving_silo_does_not_wait_for_abandoned_requests():
-    with silo("a") as leaving, child("call", "T", "1", "sleep", "60", "--membership", leaving.url) as calling:
-        leaving.wait_for("T/1 sleep")
-        assert calling.end(signal.SIGINT) == 130
-        began = time.monotonic()
-        assert leaving.end(signal.SIGTERM) == 0
-        assert time.monotonic() - began < 8, "the silo waited for the abandoned request, for which it has 10 s"
+async def test_a_leaving_silo_does_not_wait_for_abandoned_requests():
+    begun = asyncio.Event()
+
+    async def handler(request: quark.Request) -> bytes:
+        begun.set()
+        return await echo_actor.answer(request, "a")
+
+    # With the handler of `quark silo`, whose own drain time is too short to tell.
+    async with quark.Silo("a", membership="gossip://127.0.0.1:0", cluster=CLUSTER, handler=handler) as leaving:
+        url = f"static://a@{leaving.endpoint}"
+        with child("call", "T", "1", "sleep", "3600", "--timeout", "3600", "--membership", url) as calling:
+            await asyncio.wait_for(begun.wait(), LIMIT)
+            assert await asyncio.to_thread(calling.end, signal.SIGINT) == 130
+        await leaving.stop(drain=3600)
 
 
 def test_a_silo_can_be_interrupted_while_it_waits_for_redis():

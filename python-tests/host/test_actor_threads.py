@@ -56,7 +56,8 @@ async def test_stuck_def_methods_take_no_threads_from_their_class_or_another(cap
         def read(self) -> int:
             return self.state
 
-    class Other(Stuck): ...
+    class Other(Stuck):
+        turn_timeout = LIMIT
 
     async with quark.Silo("a", membership="memory://stuck", actors=[Stuck, Other]) as silo:
         calls = asyncio.gather(*(silo.actor(Stuck, str(number)).hang() for number in range(32)), return_exceptions=True)

@@ -72,7 +72,7 @@ async def test_a_handler_can_see_that_its_caller_has_given_up(way: str):
 
     host, caller = await pair(f"giving-up-{way}", handlers={"T": watching})
     for round_number, silo in enumerate((caller, host), start=1):
-        call = asyncio.ensure_future(silo.call("T", "1", "", timeout=60 if way == "cancel" else 0.2))
+        call = asyncio.ensure_future(silo.call("T", "1", "", timeout=60 if way == "cancel" else 2))
         await until("the request has reached the handler", lambda: len(seen) == 2 * round_number - 1)
         if way == "cancel":
             call.cancel()

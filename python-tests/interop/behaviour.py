@@ -19,7 +19,7 @@ from time_limits import OutOfTime, is_out_of_time
 MARKS = [pytest.mark.one_python, pytest.mark.timeout(300)]
 
 #: A timeout that ordinary turns do not reach, even on a loaded machine, in milliseconds.
-SHORT = 1000
+SHORT = 3000
 
 Seen = collections.namedtuple("Seen", "count token object")
 

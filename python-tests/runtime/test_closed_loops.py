@@ -50,13 +50,14 @@ def test_row_26_timeouts_of_calls_whose_loop_is_closed_are_ignored(loops: str):
             """
 async def main():
     silo = await started(handlers={"Async": handler, "Plain": lambda request: time.sleep(0.2)})
-    calls = [silo.call("Async", str(i), "never", timeout=0.2) for i in range(100)]
+    calls = [silo.call("Async", str(i), "never", timeout=2) for i in range(100)]
     calls += [silo.call("Plain", str(i), "", timeout=0.1) for i in range(4)]
     calls = [asyncio.ensure_future(call) for call in calls]
     await soon(lambda: len(entered) == 100)
     return silo
 
 async def other():
+    await asyncio.sleep(2)  # Until all calls have timed out.
     async with quark.Client(membership=url) as client:
         assert await client.call("Plain", "1", "", timeout=20) == b""
     await nothing_pending(silo)

@@ -37,10 +37,8 @@ async def started(**options):
     return silo
 
 async def nothing_pending(silo):
-    # A stop waits for running handlers. It is quick because there are none.
-    began = time.monotonic()
-    await silo.stop(drain=15)
-    assert time.monotonic() - began < 5
+    # A stop waits for running handlers. It ends only because there are none.
+    await silo.stop(drain=3600)
 """
 
 

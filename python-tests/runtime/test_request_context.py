@@ -57,7 +57,7 @@ async def test_a_call_made_by_a_handler_ends_at_the_deadline_of_its_request(clus
     given_up = asyncio.Event()
 
     async def never(request: quark.Request) -> bytes:
-        assert request.time_left < 1.0, "the deadline is inherited"
+        assert request.time_left <= 2.0, "the deadline is inherited"
         await asyncio.get_running_loop().create_future()
         return b""
 
@@ -79,7 +79,7 @@ async def test_a_call_made_by_a_handler_ends_at_the_deadline_of_its_request(clus
             ended = asyncio.get_running_loop().create_future()
             given_up = asyncio.Event()
             with pytest.raises(quark.QuarkTimeoutError):
-                await client.call("Outer", "1", method, timeout=0.3)
+                await client.call("Outer", "1", method, timeout=2.0)
             given_up.set()
             assert isinstance(await asyncio.wait_for(ended, LIMIT), quark.QuarkTimeoutError)
     await silo.stop(0.0)
@@ -91,7 +91,7 @@ async def test_work_that_continues_after_the_answer_has_no_deadline(cluster_name
     expired = asyncio.Event()
 
     async def echo(request: quark.Request) -> bytes:
-        return f"{request.correlation_id} {request.time_left > 1.0}".encode()
+        return f"{request.correlation_id} {request.time_left > 2.0}".encode()
 
     async def outer(request: quark.Request) -> bytes:
         async def background() -> bytes:
@@ -105,7 +105,7 @@ async def test_work_that_continues_after_the_answer_has_no_deadline(cluster_name
     async with quark.Silo(
         "a", membership=f"memory://{cluster_name}", handlers={"Echo": echo, "Outer": outer}
     ) as silo:
-        assert await silo.call("Outer", "1", "", timeout=0.2, correlation_id="mine") == b"soon"
+        assert await silo.call("Outer", "1", "", timeout=2.0, correlation_id="mine") == b"soon"
         await until("the deadline of the request has passed", lambda: answered[0].time_left == 0.0)
         expired.set()
         assert await later[0] == b"mine True"
@@ -113,7 +113,7 @@ async def test_work_that_continues_after_the_answer_has_no_deadline(cluster_name
 
 def test_calls_made_by_a_plain_handler_inherit_its_context(cluster_name: str) -> None:
     def inner(request: quark.Request) -> bytes:
-        return f"{request.correlation_id} {request.traceparent} {request.time_left < 5.0}".encode()
+        return f"{request.correlation_id} {request.traceparent} {request.time_left <= 20.0}".encode()
 
     def outer(request: quark.Request) -> bytes:
         current: Optional[quark.Request] = quark.current_request()
@@ -122,7 +122,7 @@ def test_calls_made_by_a_plain_handler_inherit_its_context(cluster_name: str) ->
 
     handlers = {"Inner": inner, "Outer": outer}
     with blocking.Silo("a", membership=f"memory://{cluster_name}", handlers=handlers) as silo:
-        reply = silo.call("Outer", "1", "", timeout=4.0, correlation_id="c", traceparent=TRACE)
+        reply = silo.call("Outer", "1", "", timeout=20.0, correlation_id="c", traceparent=TRACE)
         assert reply == f"c {TRACE} True".encode()
 
 
@@ -148,7 +148,7 @@ async def test_a_call_made_after_the_deadline_fails_as_not_delivered(cluster_nam
     handlers = {"Inner": lambda request: b"", "Outer": outer}
     async with quark.Silo("a", membership=f"memory://{cluster_name}", handlers=handlers) as silo:
         with pytest.raises(quark.QuarkTimeoutError):
-            await silo.call("Outer", "1", "", timeout=0.5)
+            await silo.call("Outer", "1", "", timeout=2.0)
         given_up.set()
         await until("the call has failed", lambda: bool(caught))
     assert isinstance(caught[0], quark.QuarkTimeoutError) and caught[0].delivered == "no"

@@ -104,7 +104,7 @@ async def test_the_timeout_applies_to_each_call_separately(cluster_name: str) ->
 
     silo = quark.Silo("a", membership=f"memory://{cluster_name}", handler=half)
     await silo.start()
-    ended = await silo.call_many([("T", "quick", ""), ("T", "slow", "")], timeout=0.1, return_exceptions=True)
+    ended = await silo.call_many([("T", "quick", ""), ("T", "slow", "")], timeout=2, return_exceptions=True)
     assert ended[0] == b"x" and isinstance(ended[1], quark.QuarkTimeoutError)
     await silo.stop(0.0)
 

@@ -42,7 +42,7 @@ def test_several_requests_can_be_in_flight_on_one_stream() -> None:
 
     def second_ends_first(request: Any) -> Any:
         if request.payload == b"first":
-            assert first_may_end.wait(10)
+            assert first_may_end.wait(60)
         return upper(request)
 
     with StockServer(second_ends_first) as server, StockClient(server.address) as client:
@@ -50,7 +50,7 @@ def test_several_requests_can_be_in_flight_on_one_stream() -> None:
         assert client.call(payload=b"second").response_payload == b"SECOND"
         assert not first.done()
         first_may_end.set()
-        assert first.result(10).response_payload == b"FIRST"
+        assert first.result(60).response_payload == b"FIRST"
         assert len(server.metadata) == 1
 
 
@@ -58,7 +58,7 @@ def test_a_thousand_requests_are_each_answered_once() -> None:
     with StockServer(upper) as server, StockClient(server.address) as client:
         futures = {f"{number}": client.send({"payload": f"n{number}".encode()}) for number in range(1000)}
         for number, future in futures.items():
-            assert future.result(10).response_payload == f"N{number}".encode()
+            assert future.result(60).response_payload == f"N{number}".encode()
         assert client.unexpected.empty()
 
 
@@ -81,16 +81,16 @@ def test_responses_arrive_after_the_client_has_finished_sending() -> None:
     with StockServer(upper) as server, StockClient(server.address) as client:
         future = client.send({"payload": b"last"})
         client.finish_sending()
-        assert future.result(10).response_payload == b"LAST"
+        assert future.result(60).response_payload == b"LAST"
 
 
 def test_pending_calls_fail_when_the_server_closes() -> None:
     arrived = threading.Event()
     with StockServer(lambda request: arrived.set()) as server, StockClient(server.address) as client:
         future = client.send({"payload": b"x"})
-        assert arrived.wait(10)
+        assert arrived.wait(60)
         server.close()
-        assert isinstance(future.exception(10), (grpc.RpcError, ConnectionError))
+        assert isinstance(future.exception(60), (grpc.RpcError, ConnectionError))
 
 
 def test_a_call_to_a_closed_address_fails() -> None:

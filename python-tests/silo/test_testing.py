@@ -10,6 +10,7 @@ import pytest
 import quark
 from quark import blocking, testing
 from support import LIMIT, until
+from time_limits import keep_waiting
 
 
 def whose(silo_id: str) -> Any:
@@ -73,21 +74,22 @@ async def test_a_cut_is_noticed_after_the_patience_and_can_be_healed() -> None:
             assert await a.call("T", actor, "", timeout=LIMIT) == b"b"
 
 
-async def test_a_one_way_cut_lets_messages_through_in_the_other_direction(quark_cluster: testing.Cluster) -> None:
+async def test_a_one_way_cut_lets_messages_through_in_the_other_direction() -> None:
     handled: "asyncio.Queue[str]" = asyncio.Queue()
 
     async def handler(request: quark.Request) -> bytes:
         handled.put_nowait(request.actor_id)
         return b"x"
 
-    async with quark_cluster.silo("a", handlers={"None": whose("a")}) as a, quark_cluster.silo("b", handler=handler):
-        assert await a.call("T", "1", "") == b"x"
-        quark_cluster.cut("b", "a", one_way=True)
-        with pytest.raises(quark.QuarkTimeoutError):
-            await a.call("T", "2", "", timeout=0.2)
-        assert [handled.get_nowait(), handled.get_nowait()] == ["1", "2"], "the request arrived, its reply did not"
-        quark_cluster.heal()
-        assert await a.call("T", "3", "", timeout=LIMIT) == b"x"
+    async with testing.Cluster(patience=10 * LIMIT) as cluster:
+        async with cluster.silo("a", handlers={"None": whose("a")}) as a, cluster.silo("b", handler=handler):
+            assert await a.call("T", "1", "") == b"x"
+            cluster.cut("b", "a", one_way=True)
+            with pytest.raises(quark.QuarkTimeoutError):
+                await a.call("T", "2", "", timeout=2)
+            assert [handled.get_nowait(), handled.get_nowait()] == ["1", "2"], "the request arrived, its reply did not"
+            cluster.heal()
+            assert await a.call("T", "3", "", timeout=LIMIT) == b"x"
 
 
 @pytest.mark.parametrize("count, size", [(1_500, 900), (5, 100_000)])
@@ -108,15 +110,20 @@ async def test_messages_can_be_delayed_everywhere_or_between_two_silos(quark_clu
         assert await caller.call("T", owned_by(caller, target), "", timeout=LIMIT) == target.encode()
         return time.monotonic() - began
 
+    async def is_not_delayed(caller: Any, target: str, delay: float) -> None:
+        end = time.monotonic() + LIMIT
+        while await round_trip(caller, target) >= delay:
+            keep_waiting(end, f"a call to {target} is faster than the delay")
+
     async with quark_cluster.silo("a", handler=whose("a")) as a, quark_cluster.silo("b", handler=whose("b")) as b:
         async with quark_cluster.silo("c", handler=whose("c")):
             quark_cluster.delay(0.1, one=a, other=b)
             assert await round_trip(a, "b") >= 0.2 and await round_trip(b, "a") >= 0.2
-            assert min([await round_trip(a, "c") for _ in range(5)]) < 0.2
+            await is_not_delayed(a, "c", 0.2)
             quark_cluster.delay(0.15, jitter=0.01)
             assert await round_trip(a, "c") >= 0.3
             quark_cluster.delay(0)
-            assert min([await round_trip(a, "c") for _ in range(5)]) < 0.3
+            await is_not_delayed(a, "c", 0.3)
     for bad in (-1.0, float("nan"), "1"):
         with pytest.raises((ValueError, TypeError), match="seconds="):
             quark_cluster.delay(bad)  # type: ignore[arg-type]
