@@ -10,6 +10,7 @@ from boxes import Closed, fresh, gate, runs  # noqa: F401
 from flows import DAY, Flow, no_results, results, silo, start, work  # noqa: F401
 from quark.testing import Cluster
 from support import LIMIT, until
+from time_limits import keep_waiting
 
 ONE = quark.Limit("one a day", rate=1, per=DAY)
 
@@ -158,7 +159,7 @@ async def test_no_step_begins_while_an_error_waits_for_steps_with_an_undo(quark_
     async def reaches(name, status):
         end = time.monotonic() + LIMIT
         while (await statuses(silo)).get(name) != status:
-            assert time.monotonic() < end
+            keep_waiting(end, f"{name} is {status}")
             await asyncio.sleep(0.01)
 
     flow = await start(silo, script)
@@ -278,7 +279,7 @@ async def test_a_thread_is_told_that_the_timeout_of_its_step_has_passed(quark_cl
     def grind() -> None:
         end = time.monotonic() + LIMIT
         while quark.current_step().attempt == 1 and not quark.current_request().is_abandoned:
-            assert time.monotonic() < end
+            keep_waiting(end, "it is told")
             time.sleep(0.001)
         runs.append(quark.current_step().attempt)
 

@@ -75,3 +75,18 @@ async def a_job_gives_its_result_and_one_that_is_cancelled_sends_its_undos(stage
         await job.result(LIMIT)
     await stage.until_stored(6, "card")
     assert ([step.status for step in await job.steps()][0], stage.stored("card")["count"]) == ("undone", 6)
+
+
+@scenario()
+async def a_move_lets_a_job_without_steps_end_if_it_cannot_be_interrupted(stage):
+    first = await stage.run(f"job:ann {stage.runs} {stage.gate} turn add")
+    await stage.gate.reached()
+    await stage.start("b")
+    stopping = asyncio.ensure_future(stage.stop("a"))
+    while (await stage.run()).object == first.object:
+        await asyncio.sleep(0.01)
+    stage.gate.open()
+    await stopping
+    await stage.run("job:ann turn refuse")
+    await stage.reaches(101)
+    assert stage.runs.take() == ("11" if stage.host.name in ("async", "rust") else "1")

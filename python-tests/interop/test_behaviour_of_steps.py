@@ -4,8 +4,9 @@ import asyncio
 import contextlib
 import time
 
+import quark
 from behaviour import MARKS, Host, Stage, scenario
-from support import until
+from support import LIMIT, until
 
 pytestmark = MARKS
 
@@ -93,3 +94,21 @@ async def a_turn_step_takes_effect_once_although_attempts_have_timed_out(stage):
         await busy
         await stage.outcomes.are("2 3")
         assert (await stage.run()).count == 3
+
+
+@scenario()
+async def a_stored_step_that_a_later_run_leaves_out_is_skipped_and_named(stage):
+    work = stage.client.actor("Probe", "ann", timeout=LIMIT).work
+    job = await quark.start(work, "@turn=kept=add first @turn=optional=add fail")
+    await job.result(LIMIT)
+    assert [(step.name, step.status) for step in await job.steps()] == [("kept", "done"), ("optional", "skipped")]
+    await until("it is logged", lambda: 'steps=["optional"]' in stage.host.log.read_text())
+
+
+@scenario()
+async def the_next_attempt_of_a_step_waits_again_where_the_last_has_timed_out(stage):
+    await stage.run(f"job:ann @step=a=@until=b=50,{stage.outcomes},{stage.gate},first,fail")
+    await stage.outcomes.are("none")
+    await stage.run("add add")
+    stage.gate.open()
+    await stage.outcomes.are("2")
