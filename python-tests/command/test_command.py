@@ -341,9 +341,34 @@ def test_the_log_is_printed_only_on_request():
             assert ("INFO quark.silo started" in log and "Failed: as asked" in log) if speaks else log == ""
 
 
+WITH_PASSWORDS = [
+    "redis://u:canary-secret@h",
+    "valkey://:canary-secret@h",
+    "redis+sentinel://h:1/s?sentinel_password=canary-secret",
+    "postgresql://u:canary-secret@h/shop",
+    "jdbc:postgresql://h/shop?user=u&password=canary-secret",
+    "host=h password='canary-secret \\' x'",
+    "Server=h;Pwd=canary-secret",
+]
+
+
+@pytest.mark.parametrize("url", WITH_PASSWORDS)
+def test_a_url_in_the_wrong_place_is_refused_without_its_password(url: str):
+    for words in (["version", url], ["status", f"--membrship={url}"], ["silo", "--virtual-nodes", url]):
+        said = wrong(*words, code=2)
+        assert "…" in said and "secret" not in said
+    for mistake in (lambda: quark.Client(membership=url.encode()), lambda: quark.Limit("x", at_once=url)):
+        with pytest.raises(TypeError, match="=…: must be"):
+            mistake()
+
+
+def test_the_help_names_each_kind_of_membership():
+    assert all(f"{scheme}://" in printed("silo", "--help") for scheme in ("postgresql", "redis", "gossip", "static"))
+
+
 def test_suggested_commands_hide_passwords_and_suit_the_membership():
     here = quark.SiloInfo("a", "127.0.0.1:1")
-    for url in ("redis://u:canary-secret@h", "redis+sentinel://h:1/s?sentinel_password=canary-secret"):
+    for url in WITH_PASSWORDS:
         secret = suggestions.lines(url, "quark", here, [], [])
         assert "secret" not in "".join(secret) and all('"$QUARK_MEMBERSHIP"' in line for line in secret[1:])
     assert "--membership redis://h --cluster c" in suggestions.lines("redis://h", "c", here, [], [])[0]

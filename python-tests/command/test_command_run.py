@@ -12,6 +12,7 @@ import sys
 import time
 from pathlib import Path
 from typing import Any, Callable, ContextManager, Dict
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -60,6 +61,14 @@ def test_a_file_with_a_class_answers_calls_and_keeps_its_states() -> None:
         second.wait_for("^running Cart")
         assert printed("call", "Cart", "ann", "add") == "2\n"
     assert "no `quark run` runs in this folder" in wrong("call", "Cart", "ann", "add", code=2), "it was killed"
+
+
+def test_a_connection_string_is_not_printed_as_the_name_of_the_store(postgres_url: str, cluster_name: str) -> None:
+    url = urlsplit(postgres_url)
+    storage = f"host={url.hostname} port={url.port} user={url.username} dbname={url.path[1:]} password={url.password or 'unused'}"
+    with running("shop", "--cluster", cluster_name, QUARK_STORAGE=storage) as silo:
+        silo.wait_for("^running Cart")
+        assert "states are in postgresql\n" in silo.text and "password" not in silo.text
 
 
 def test_a_client_is_told_how_to_find_a_run_and_goes_on_with_the_next_after_a_kill(monkeypatch: pytest.MonkeyPatch) -> None:

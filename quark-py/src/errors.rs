@@ -2,7 +2,7 @@
 
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyBytes, PyDict};
+use pyo3::types::{PyBytes, PyDict, PyString};
 use quark_core::{Error, ErrorKind};
 
 use crate::interpreter_state::call_python;
@@ -40,6 +40,12 @@ impl<T> OrRaise<T> for quark_core::Result<T> {
     fn or_raise(self, py: Python<'_>) -> PyResult<T> {
         self.map_err(|error| raise(py, &error))
     }
+}
+
+/// Returns true if a string may contain a password or a private key.
+#[pyfunction]
+pub(crate) fn holds_secret(text: &Bound<'_, PyString>) -> bool {
+    quark_core::host::holds_secret(&text.to_string_lossy())
 }
 
 /// Returns all error codes with their name, description, default delivery state and whether they are retryable.

@@ -107,6 +107,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(constructor_options::variable, module)?)?;
     module.add_function(wrap_pyfunction!(constructor_options::new_silo_id, module)?)?;
     module.add_function(wrap_pyfunction!(errors::error_kinds, module)?)?;
+    module.add_function(wrap_pyfunction!(errors::holds_secret, module)?)?;
     module.add_function(wrap_pyfunction!(actor_options_and_supervisor::actor_settings, module)?)?;
     module.add_function(wrap_pyfunction!(retry_policy::check_retry_policy, module)?)?;
     module.add_function(wrap_pyfunction!(retry_policy::retry_pause, module)?)?;

@@ -55,6 +55,8 @@ pub use crate::types::call_key::CallKey;
 #[doc(hidden)]
 pub use crate::types::error::{RetryAdvice, one_line};
 pub use crate::types::names::{check_cluster, name_from_utf8};
+#[doc(hidden)]
+pub use crate::types::secrets::holds_secret;
 pub use crate::types::trace_context::new_traceparent;
 pub use crate::wakeups::{DeferredWakeups, run as batch, run_foreign as batch_of_foreign};
 

@@ -2,15 +2,15 @@
 //!
 //! The wire and both bindings use these numbers; tests compare the lists in C and Python with [`ErrorKind::ALL`].
 
-mod truncation_and_redaction;
+mod truncation;
 
 use std::fmt;
 use std::num::NonZero;
 
 use bytes::Bytes;
 
-pub use self::truncation_and_redaction::one_line;
-pub(crate) use self::truncation_and_redaction::{shortened, truncated};
+pub use self::truncation::one_line;
+pub(crate) use self::truncation::{shortened, truncated};
 
 /// `Result` with Quark's [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -397,9 +397,8 @@ mod tests {
         for secret in [
             "-----BEGIN PRIVATE KEY-----\nS3cret",
             "redis://ann:S3cret@h",
-            "redis:/ann:S3cret@h",
-            "valkey://ann:S3cret@h",
-            "redis+sentinel://h:1/s?sentinel_password=S3cret",
+            "postgresql://ann:S3cret@h/shop",
+            "host=db password=S3cret",
         ] {
             assert_eq!(Error::invalid("listen", secret, "is wrong").message(), "listen=…: is wrong");
         }

@@ -10,4 +10,5 @@ pub(crate) mod error;
 pub(crate) mod health;
 pub(crate) mod names;
 pub(crate) mod parts_messages;
+pub(crate) mod secrets;
 pub(crate) mod trace_context;

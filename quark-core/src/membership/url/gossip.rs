@@ -1,13 +1,13 @@
 //! Parses `gossip://` URLs.
 
 use super::MembershipUrl;
-use super::password_redaction::redacted;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, Result};
+use crate::types::secrets::mistyped_url;
 
 pub(super) fn parse(text: &str, rest: &str) -> Result<MembershipUrl> {
     let (bind, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let invalid = |problem: &str| Error::invalid("membership", redacted(text), problem);
+    let invalid = |problem: &str| Error::invalid("membership", mistyped_url(text), problem);
     if rest.contains('@') {
         return Err(invalid("gossip:// takes neither user nor password"));
     }

@@ -1,7 +1,6 @@
 //! Membership URLs. The scheme selects the submodule that parses the rest.
 
 mod gossip;
-mod password_redaction;
 pub(super) mod postgres;
 pub(super) mod redis;
 mod static_and_memory;
@@ -10,13 +9,13 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use self::password_redaction::{redacted, scheme_only};
 pub use self::postgres::PostgresUrl;
 pub use self::redis::RedisUrl;
 use self::redis::is_redis_scheme;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, Result, shortened};
 use crate::types::names::SiloId;
+use crate::types::secrets::{is_scheme, mistyped_url, scheme_only};
 
 /// A membership URL. It selects the provider and contains its options.
 #[derive(Clone, PartialEq, Eq)]
@@ -63,7 +62,7 @@ impl FromStr for MembershipUrl {
             return PostgresUrl::new("membership", text).map(Self::Postgres);
         }
         let (scheme, rest) =
-            text.split_once("://").ok_or_else(|| Error::invalid("membership", redacted(text), FORMS))?;
+            text.split_once("://").ok_or_else(|| Error::invalid("membership", mistyped_url(text), FORMS))?;
         // The error must not quote the text, which may be a mistyped Redis URL with a password.
         let invalid = |problem: &str| Error::invalid("membership", scheme_only(text), problem);
         match scheme {
@@ -77,11 +76,6 @@ impl FromStr for MembershipUrl {
             _ => Err(invalid(&format!("unknown scheme; {FORMS}"))),
         }
     }
-}
-
-/// Returns true if the text contains only characters that are allowed in a URL scheme.
-fn is_scheme(text: &str) -> bool {
-    text.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
 }
 
 impl fmt::Display for MembershipUrl {

@@ -13,6 +13,7 @@ use std::time::Duration;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use crate::types::error::{Error, shortened};
+use crate::types::secrets::MASK;
 
 const DEFAULT_PORT: u16 = 5432;
 /// Where distributions, and PostgreSQL's own build, put the socket.
@@ -393,7 +394,7 @@ impl fmt::Display for PostgresUrl {
         let name = |name| utf8_percent_encode(self.get(name).unwrap_or_default(), IN_NAMES);
         write!(f, "postgresql://{}", name("user"))?;
         match (self.get("user"), self.get("password")) {
-            (_, Some(_)) => f.write_str(":***@")?,
+            (_, Some(_)) => write!(f, ":{MASK}@")?,
             (Some(_), None) => f.write_str("@")?,
             (None, None) => {}
         }

@@ -3,11 +3,10 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use super::is_scheme;
-use super::password_redaction::{redacted_redis_url, scheme_only};
 use crate::tls::pem;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, shortened};
+use crate::types::secrets::{MASK, is_scheme, scheme_only};
 
 /// The option for the password of the sentinels.
 const SENTINEL_PASSWORD: &str = "sentinel_password";
@@ -172,9 +171,24 @@ impl RedisUrl {
         if segments.next().is_some() {
             return Err(format!("has too many parts; the form is {example}"));
         }
-        let redacted = redacted_redis_url(scheme, userinfo, hosts_text, path, query);
+        let redacted = without_passwords(scheme, userinfo, hosts_text, path, query);
         Ok(Self { form, hosts, login, database, tls, ca, certificate, redacted })
     }
+}
+
+/// The URL without its passwords. The rest is unchanged, so that parsing it again gives the same settings.
+fn without_passwords(scheme: &str, userinfo: Option<&str>, hosts: &str, path: &str, query: &str) -> String {
+    let login = userinfo.and_then(|userinfo| userinfo.split_once(':'));
+    let login = login.map(|(user, _)| format!("{user}:{MASK}@")).unwrap_or_default();
+    let mut url = format!("{scheme}://{login}{hosts}{path}");
+    for (i, option) in query.split('&').filter(|option| !option.is_empty()).enumerate() {
+        url.push(if i == 0 { '?' } else { '&' });
+        match option.split_once('=') {
+            Some((SENTINEL_PASSWORD, _)) => url.extend([SENTINEL_PASSWORD, "=", MASK]),
+            _ => url += option,
+        }
+    }
+    url
 }
 
 fn parse_login(userinfo: &str) -> Result<Login, InvalidUrlReason> {

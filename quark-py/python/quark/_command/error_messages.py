@@ -3,9 +3,10 @@
 import os
 import sys
 import traceback
-from typing import Callable, List, Optional, Tuple, Type
+from typing import Callable, List, Optional, Sequence, Tuple, Type
 
 from .._actors.refusals import ActorError
+from .._quark import holds_secret
 from .._runtime import errors
 from . import output
 from .options import Options
@@ -19,6 +20,16 @@ def line(error: BaseException, options: Optional[Options]) -> str:
     """Returns the error message, followed by a hint if there is one."""
     hint = _hint(error, options)
     return output.printable(f"{_what(error)} (hint: {hint})" if hint else _what(error))
+
+
+def without_secrets(message: str, words: Sequence[str]) -> str:
+    """Removes the secrets among the words of a command line from a usage error, which quotes a word that is in the wrong place."""
+    for word in words:
+        value = word.partition("=")[2] if word.startswith("--") else word
+        if holds_secret(value):
+            for quoted in (value, repr(value)[1:-1]):
+                message = message.replace(output.printable(quoted), "…")
+    return message
 
 
 def show(message: str) -> None:

@@ -17,11 +17,12 @@ BROKEN_PIPE = 141
 
 def run(argv: Optional[Sequence[str]]) -> int:
     """Runs a command and returns its exit code."""
-    return run_with(lambda: parse(sys.argv[1:] if argv is None else argv))
+    words = sys.argv[1:] if argv is None else argv
+    return run_with(lambda: parse(words), words)
 
 
-def run_with(parsed: Callable[[], Options]) -> int:
-    """Same as `run`, with a function that provides the options."""
+def run_with(parsed: Callable[[], Options], words: Sequence[str] = ()) -> int:
+    """Same as `run`, with a function that provides the options. `words` are those of its command line."""
     output.prepare()
     options: Optional[Options] = None
     try:
@@ -34,7 +35,7 @@ def run_with(parsed: Callable[[], Options]) -> int:
     except SystemExit as ended:  # Raised by argparse after printing the help, or by the program of `quark run`.
         return _say(ended.code, FAILED) if isinstance(ended.code, str) else ended.code or OK
     except UsageError as error:
-        return _say(f"{error} (hint: {error.program} --help)", USAGE)
+        return _say(f"{error_messages.without_secrets(str(error), words)} (hint: {error.program} --help)", USAGE)
     except KeyboardInterrupt:
         return _say("interrupted", INTERRUPTED)
     except BrokenPipeError:

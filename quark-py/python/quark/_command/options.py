@@ -199,7 +199,7 @@ def add_cluster(sub: argparse.ArgumentParser, default: Optional[str] = None) -> 
         "--membership",
         metavar="URL",
         default=variable("QUARK_MEMBERSHIP") or default,
-        help="redis://HOST, gossip://BIND-HOST:PORT?seed=HOST:PORT or static://ID@HOST:PORT,..."
+        help="postgresql://USER@HOST/DATABASE, redis://HOST, gossip://BIND-HOST:PORT?seed=HOST:PORT or static://ID@HOST:PORT,..."
         + (f" (default: {default})" if default else ""),
     )
     sub.add_argument(

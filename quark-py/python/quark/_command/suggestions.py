@@ -6,6 +6,7 @@ import shutil
 import sys
 from typing import List, Optional, Sequence
 
+from .._quark import holds_secret
 from .._runtime.types import SiloInfo
 
 
@@ -26,12 +27,6 @@ def _reachable(path: str) -> str:
     return shlex.quote(name if is_same else path)
 
 
-def has_password(url: str) -> bool:
-    """Returns whether a URL contains a password and thus must not be shown."""
-    login = url.partition("://")[2].rpartition("@")[0]
-    return url.startswith("redis") and (":" in login or "sentinel_password=" in url)
-
-
 def membership(url: str, own: Optional[SiloInfo]) -> Optional[str]:
     """Returns the quoted URL by which other processes find this silo; None if they cannot. A URL with a password is
     replaced by ``"$QUARK_MEMBERSHIP"``.
@@ -44,7 +39,7 @@ def membership(url: str, own: Optional[SiloInfo]) -> Optional[str]:
         return shlex.quote(f"static://{own.silo_id}@{own.endpoint}" + (f",{rest}" if rest else ""))
     if scheme == "memory":
         return None
-    return '"$QUARK_MEMBERSHIP"' if has_password(url) else shlex.quote(url)
+    return '"$QUARK_MEMBERSHIP"' if holds_secret(url) else shlex.quote(url)
 
 
 def lines(
@@ -66,7 +61,7 @@ def lines(
     there = f"--membership {where}" + ("" if cluster == "quark" else f" --cluster {shlex.quote(cluster)}")
     there = " ".join([there, *map(shlex.quote, certificates), *(["--allow-plaintext"] if allow_plaintext else [])])
     actor_type = types[0] if types else "Echo"
-    said = ["# QUARK_MEMBERSHIP is the URL of this silo, which has a password"] if has_password(url) else []
+    said = ["# QUARK_MEMBERSHIP is the URL of this silo, which has a password"] if holds_secret(url) else []
     said += [
         f"{program()} call {shlex.quote(actor_type)} ann echo hello {there}",
         f"{program()} ring {shlex.quote(actor_type + '/ann')} {there}",

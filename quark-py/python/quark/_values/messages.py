@@ -2,6 +2,8 @@
 
 from typing import Any
 
+from .._quark import holds_secret
+
 _MAX_TEXT = 120
 
 
@@ -43,14 +45,13 @@ def problem(error: Exception) -> str:
 def shortened(value: object) -> str:
     """Returns the repr of a value, cut to a length that fits into a message.
 
-    Returns only ``…`` for private keys and for Redis URLs with a login.
+    Returns only ``…`` if it may contain a password or a private key.
     """
     try:
         text = repr(value)
     except Exception as error:
         return f"<{type(value).__name__} whose __repr__ raised {type(error).__name__}>"
-    has_login = "redis" in text and ":/" in text and ("@" in text or "password=" in text)
-    return "…" if has_login or "-----BEGIN " in text else cut(text)
+    return "…" if holds_secret(text) else cut(text)
 
 
 def cut(text: str) -> str:

@@ -71,7 +71,7 @@ class _Life:
     def __init__(self, service: Service, options: Dict[str, Any], tell: Callable[[str], object], greets: bool) -> None:
         self._service, self._tell, self._greets = service, tell, greets
         self._types = [getattr(actor, "func", actor).type_name for actor in options["actors"]]
-        self._storage = options.get("storage", variable("QUARK_STORAGE")) or "memory"
+        self._storage = options.get("storage", variable("QUARK_STORAGE")) or "memory://"
         self._signalled_at: Optional[float] = None
         try:
             self._silo = Silo.from_env(**{"start_timeout": service.start_timeout, **options})
@@ -122,9 +122,7 @@ class _Life:
                 print("\n".join(map(output.printable, self._greeting())), flush=True)
 
     def _greeting(self) -> List[str]:
-        storage = self._storage if isinstance(self._storage, str) else type(self._storage).__name__
-        place = storage.removeprefix("sqlite:") if storage.startswith("sqlite:") else storage.partition(":")[0]
-        lines = [f"running {', '.join(self._types)}; states are in {place}"]
+        lines = [f"running {', '.join(self._types)}; states are in {_place_of(self._storage)}"]
         if self._silo.http_endpoint:
             lines.append(f"the page is at http://{self._silo.http_endpoint}")
         if local_cluster.runs():
@@ -168,3 +166,13 @@ def tell_systemd(state: str) -> None:
     if address:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as to:
             to.sendto(state.encode(), address.replace("@", "\0", 1) if address.startswith("@") else address)
+
+
+def _place_of(storage: object) -> str:
+    """Names the file or the kind of a store, and nothing else of its address, which may have a password."""
+    if not isinstance(storage, str):
+        return type(storage).__name__
+    if storage.startswith("sqlite:"):
+        return storage.removeprefix("sqlite:")
+    # All other addresses are PostgreSQL's, some of them without a scheme.
+    return storage.partition(":")[0] if storage.startswith(("redis", "valkey", "memory:")) else "postgresql"

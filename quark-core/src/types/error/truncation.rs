@@ -1,8 +1,9 @@
-//! Truncates error messages and the values that they quote, and redacts secrets in those values.
+//! Truncates error messages and the values that they quote.
 
 use std::fmt;
 
 use crate::types::envelope::Text;
+use crate::types::secrets::holds_secret;
 
 /// Formats a value with `Debug`, cut to a length that fits into a message. Returns only `…` if the value may hold a
 /// secret, because a program may pass a secret as the wrong argument.
@@ -21,14 +22,6 @@ pub(crate) fn shortened(value: &impl fmt::Debug) -> String {
         text.push('…');
     }
     text
-}
-
-/// Detects private keys, certificates, and Redis URLs with a password other than `***`.
-fn holds_secret(text: &str) -> bool {
-    let login = text.rsplit_once('@').is_some_and(|(login, _)| !login.ends_with(":***"));
-    let option = text.split("password=").skip(1).any(|password| !password.starts_with("***"));
-    let is_redis = text.contains("redis") || text.contains("valkey");
-    text.contains("-----BEGIN ") || (is_redis && text.contains(":/") && (login || option))
 }
 
 /// Truncates an error message to the wire limit of 16 KiB.
