@@ -146,3 +146,9 @@ def ends_well(code: str, timeout: float = 30.0, **options: Any) -> str:
     well = (ended.returncode, ended.stderr) == (0, "")
     assert well, f"{ended.returncode}\n{ended.stdout}\n{ended.stderr}"
     return ended.stdout
+
+
+def gauge(caller: Any, name: str) -> float:
+    """Returns the sum of a metric of a silo or client, by its name in Prometheus."""
+    rows = (line.rsplit(" ", 1) for line in caller.metrics_text().splitlines())
+    return sum(float(row[1]) for row in rows if row[0].partition("{")[0] == name)

@@ -51,6 +51,7 @@ pub mod jobs;
 mod key_reader;
 mod letter;
 mod limit;
+mod long_poll;
 pub mod messages;
 mod operation;
 mod options;

@@ -400,6 +400,14 @@ impl Call {
         CallHandle { caller: self.caller, progress }
     }
 
+    /// Makes a call without a key that changes nothing, and whose answer may wait for news. It works while its own silo or client
+    /// stops, but the stop does not wait for it. Not a stable interface.
+    #[doc(hidden)]
+    pub fn long_poll(self) -> BoxFuture<'static, Result<Bytes>> {
+        let (Message { envelope, timeout, .. }, router) = (self.message, self.caller.0);
+        Box::pin(async move { router.long_poll(envelope, timeout).await?.into_result() })
+    }
+
     /// Reads the answer in parts. The call is sent by [`begin`](PartStream::begin) or with the first
     /// [`next`](PartStream::next), and its timeout applies to the first part.
     pub fn parts(self) -> PartStream {

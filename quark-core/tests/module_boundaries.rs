@@ -88,7 +88,7 @@ const ACTOR_LAYERS: &[&[&str]] = &[
     &["letter", "limit", "sets", "collection_rows"],
     &["reminder"],
     &["storage", "typed_calls", "refusal", "retry", "step_failed"],
-    &["clock", "codec", "cron"],
+    &["clock", "codec", "cron", "long_poll"],
     &["rehearsal", "haste"],
 ];
 

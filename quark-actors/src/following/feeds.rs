@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::window::{Batch, Head, MAX_ENTRIES, Poll, Window};
 use crate::collection_rows::{Index, ItemChanges, Kind, Query, Wanted, check_name};
+use crate::long_poll::hold_time;
 use crate::storage::{ActorKey, Committer};
 
 /// The longest time for which a poll waits.
@@ -69,7 +70,7 @@ impl Feeds {
         });
         async move {
             let actor = ActorKey::new(request.actor_type(), request.actor_id());
-            let deadline = Instant::now() + MAX_WAIT.min(request.time_left() / 2);
+            let deadline = Instant::now() + hold_time(&request, MAX_WAIT);
             let answer = async {
                 let (feed, poll) = found?;
                 feed.answer(&poll, (&store, &actor), MAX_BYTES.min(max_payload / 2), deadline).await

@@ -110,7 +110,8 @@ impl Follower {
 
     async fn poll(&mut self, timeout: Option<Duration>) -> Result<Vec<(u64, Item)>> {
         let request = self.poll.encode_to_vec().into();
-        let batch: Batch = decode(ask(&self.caller, &self.actor, FOLLOW, request, timeout).await?)?;
+        let batch: Batch =
+            decode(ask(&self.caller, &self.actor, FOLLOW, request, self.poll.waits, timeout).await?)?;
         let entries = batch.entries.into_iter().map(Item::from_stored).collect::<Result<Vec<_>>>()?;
         let Poll { generation, position, last, stamp, waits, began_at, .. } = &mut self.poll;
         *began_at = began_at.or(batch.end);

@@ -23,12 +23,14 @@ use crate::storage::ActorKey;
 pub(crate) const FOLLOW: &str = "quark.follow";
 pub(crate) const STATES: &str = "quark.states";
 
-/// Makes a request that changes nothing, and repeats it through crashes, moves and updates until the timeout.
+/// Makes a request that changes nothing, and repeats it through crashes, moves and updates until the timeout. It `waits` if its answer
+/// is held back until there is news.
 async fn ask(
     caller: &Caller,
     actor: &ActorKey,
     method: &'static str,
     request: Bytes,
+    waits: bool,
     timeout: Option<Duration>,
 ) -> Result<Bytes> {
     let attempt = |_: &CallKey, left| {
@@ -43,7 +45,8 @@ async fn ask(
                     "has a handler, and only actors have logs and states; a static list names no actors to a client",
                 ));
             }
-            call.await.map_err(|error| match error.kind() {
+            let answer = if waits { call.long_poll().await } else { call.await };
+            answer.map_err(|error| match error.kind() {
                 ErrorKind::InvalidArgument if error.message().starts_with("method=") => Error::new(
                     ErrorKind::Incompatible,
                     format!("a silo of {of} runs a version of Quark without this read; update it"),

@@ -43,7 +43,7 @@ impl StateListing {
     /// `INVALID_ARGUMENT` if the type has no store; those of a call that reaches no silo or store in time.
     pub async fn next(&mut self) -> Result<Vec<(Text, Item)>> {
         let (any, after) = (ActorKey::new(self.actor_type.clone(), STATES), self.after.clone().into());
-        let page: Page = decode(ask(&self.caller, &any, STATES, after, self.timeout).await?)?;
+        let page: Page = decode(ask(&self.caller, &any, STATES, after, false, self.timeout).await?)?;
         if let Some(last) = page.states.last() {
             self.after.clone_from(&last.id);
         }

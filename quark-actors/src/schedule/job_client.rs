@@ -46,7 +46,9 @@ impl JobClient {
                 if has_handler {
                     return Err(Error::invalid("actor_type", of, "has a handler, and only actors have jobs"));
                 }
-                call.await.map_err(|error| if is_unknown(ASK, &error) { too_old(of) } else { error })
+                let answer =
+                    if question.topic() == Topic::Outcome { call.long_poll().await } else { call.await };
+                answer.map_err(|error| if is_unknown(ASK, &error) { too_old(of) } else { error })
             }
         };
         let answer = caller.repeat(CallKey::made(), timeout, attempt).await?;

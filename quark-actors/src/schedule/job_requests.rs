@@ -13,6 +13,7 @@ use super::intake;
 use super::job_book::{self, Answer, Question, Topic};
 use super::job_client::{HOLD, JobClient};
 use crate::letter::Letter;
+use crate::long_poll::hold_time;
 use crate::operation::job::{JobRecord, JobStatus};
 use crate::type_context::{TypeContext, silo_ended};
 
@@ -53,7 +54,7 @@ async fn answer_question(dispatcher: &Arc<Dispatcher>, request: &Request) -> Res
         if !context.is_serving() {
             return Err(silo_ended());
         }
-        if let Ok(record) = tokio::time::timeout(HOLD.min(request.time_left() / 2), waiter.wait()).await {
+        if let Ok(record) = tokio::time::timeout(hold_time(request, HOLD), waiter.wait()).await {
             answer = match record.and_then(|record| JobRecord::decode(record).ok()) {
                 Some(record) => Answer { jobs: vec![record.shortened(true)], ..Answer::default() },
                 None => job_book::answer(link, &actor, &Question { is_known: false, ..question }).await?,

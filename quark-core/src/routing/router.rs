@@ -255,13 +255,31 @@ impl Router {
     }
 
     /// Sends a request and waits for the response.
-    pub(crate) async fn call(
+    pub(crate) fn call(
         &self,
         envelope: PooledEnvelope,
         timeout: Option<Duration>,
+    ) -> impl Future<Output = Result<PooledEnvelope>> {
+        self.call_for(envelope, timeout, Recipient::Future)
+    }
+
+    /// The same for a call that a stop does not wait for.
+    pub(crate) fn long_poll(
+        &self,
+        envelope: PooledEnvelope,
+        timeout: Option<Duration>,
+    ) -> impl Future<Output = Result<PooledEnvelope>> {
+        self.call_for(envelope, timeout, Recipient::LongPoll)
+    }
+
+    async fn call_for(
+        &self,
+        envelope: PooledEnvelope,
+        timeout: Option<Duration>,
+        recipient: fn(oneshot::Sender<Result<PooledEnvelope>>) -> Recipient,
     ) -> Result<PooledEnvelope> {
         let (sender, receiver) = oneshot::channel();
-        let ticket = match self.begin_call(envelope, timeout, Recipient::Future(sender))? {
+        let ticket = match self.begin_call(envelope, timeout, recipient(sender))? {
             CallStart::Sent(ticket) => ticket,
             CallStart::WaitsForCapacity(sending) => sending.await?,
         };

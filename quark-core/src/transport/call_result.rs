@@ -28,6 +28,8 @@ pub(crate) struct Completion {
 pub(crate) enum Recipient {
     /// Wakes a waiting future.
     Future(oneshot::Sender<Result<PooledEnvelope>>),
+    /// Like `Future`, for a call that only waits for news. A stop does not wait for it.
+    LongPoll(oneshot::Sender<Result<PooledEnvelope>>),
     /// Calls a function on the thread that ends the call. It must not block.
     Callback(Box<dyn FnOnce(Result<Bytes>) + Send>),
     /// Like `Callback`, but passes the whole response envelope.
@@ -43,6 +45,10 @@ impl From<Recipient> for Completion {
 }
 
 impl Completion {
+    pub(crate) fn is_long_poll(&self) -> bool {
+        matches!(self.recipient, Recipient::LongPoll(_))
+    }
+
     /// Measures the duration of the call.
     pub(crate) fn measure(&mut self, stopwatch: Stopwatch) {
         self.stopwatch = Some(stopwatch);
@@ -73,7 +79,7 @@ impl Completion {
         }
         match self.recipient {
             // The receiver is gone if the caller gave up.
-            Recipient::Future(sender) => drop(sender.send(result)),
+            Recipient::Future(sender) | Recipient::LongPoll(sender) => drop(sender.send(result)),
             Recipient::Callback(call) => call(result.and_then(PooledEnvelope::into_result)),
             Recipient::Response(call) => call(result),
             Recipient::Shared(shared) => shared.complete(result.and_then(PooledEnvelope::into_result)),

@@ -138,6 +138,11 @@ impl CallTable {
         self.len
     }
 
+    /// Iterates over the pending calls.
+    pub(crate) fn calls(&self) -> impl Iterator<Item = &CallRecord> {
+        self.slots.iter().filter_map(|slot| Some(&slot.entry.as_ref()?.call))
+    }
+
     /// Adds a call that ends at `deadline` at the latest.
     ///
     /// # Errors

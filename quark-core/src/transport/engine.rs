@@ -760,7 +760,7 @@ impl Engine {
             // Repeated on each iteration, because requests forwarded to new owners may open new links.
             links.iter().for_each(Link::request_quiesce);
             let is_drained = links.iter().all(|link| link.is_peer_quiesced() && link.is_idle());
-            if is_drained && self.calls.len() == 0 {
+            if is_drained && self.calls.has_only_long_polls() {
                 return;
             }
             poll.tick().await;

@@ -110,6 +110,11 @@ impl PendingCalls {
         self.lock().table.len()
     }
 
+    /// Returns true if no call is pending that a stop has to wait for.
+    pub(crate) fn has_only_long_polls(&self) -> bool {
+        self.lock().table.calls().all(|call| call.completion.is_long_poll())
+    }
+
     /// Locks the table while `work` adds calls whose permits were acquired before. Wakes the deadline task if
     /// the next deadline is now earlier.
     pub(crate) fn with_table<T>(&self, work: impl FnOnce(&mut PendingCallsState) -> T) -> T {
