@@ -305,6 +305,23 @@ async def test_followers_begin_where_they_ask_and_end_with_the_actor(silo: quark
         await take(early, 1)
 
 
+@pytest.mark.parametrize("has_early_follower", [False, True])
+@pytest.mark.parametrize("where", [{"start": 0}, {"last": 5}, {}])
+async def test_a_follower_of_an_empty_log_ends_if_its_actor_is_deleted_while_it_does_not_read(
+    silo: quark.Silo, where: Dict[str, int], has_early_follower: bool
+):
+    room = silo.actor(Room, "7")
+    if has_early_follower:  # The owner remembers that there is no actor.
+        await room.lines.follow(start=0).__aenter__()
+    await room.say(lines=[])
+    async with room.lines.follow(timeout=LIMIT, **where) as follower:
+        await room.run(script(lambda room: room.delete()))
+        async with room.lines.follow(timeout=LIMIT, **where) as later:
+            assert [entry async for entry in follower] == []
+            await room.say(lines=["again"])
+            assert await take(later, 1) == [(0, "again")]
+
+
 async def test_a_follower_that_does_not_read_delays_nobody_and_misses_nothing_in_silence(silo: quark.Silo):
     room = silo.actor(Room, "7")
     async with room.lines.follow(start=0) as slow, room.lines.follow(start=0) as too_slow:

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::window::{Batch, Head, MAX_ENTRIES, Poll, Window};
 use crate::collection_rows::{Index, ItemChanges, Kind, Query, Wanted, check_name};
 use crate::long_poll::hold_time;
+use crate::storage::commit::Found;
 use crate::storage::{ActorKey, Committer};
 
 /// The longest time for which a poll waits.
@@ -166,6 +167,16 @@ impl Feeds {
         }
     }
 
+    /// Records that a state of the actor is stored, which may be its first.
+    pub(crate) fn note_state(&self, id: &str) {
+        for feed in self.of(id) {
+            let is_news = !feed.tail.borrow().window.has_actor();
+            if is_news {
+                feed.outdate();
+            }
+        }
+    }
+
     /// Records that the deletion of an actor is stored.
     pub(crate) fn end(&self, id: &str) {
         self.of(id).iter().for_each(|feed| feed.tail.send_modify(|tail| tail.is_deleted = true));
@@ -248,8 +259,11 @@ impl Feed {
         let query = Query::page(&self.log, Wanted::Entries { start: Some(start), limit }, bytes);
         let entries;
         (*index, entries) = query.stored(store, actor, index.clone()).await?;
-        let window =
-            Window::of_page(Head::of(&index, &self.log)?, start, entries.into_iter().map(|(_, entry)| entry));
+        let head = match index.generation() {
+            0 => Head::without_generation(matches!(store.read(actor.clone()).await?, Found::Record(..))),
+            _ => Head::of(&index, &self.log)?,
+        };
+        let window = Window::of_page(head, start, entries.into_iter().map(|(_, entry)| entry));
         let answer = window.answer(poll, bytes);
         self.tail.send_if_modified(|tail| !changes.has_changed().unwrap_or(true) && tail.learn(window));
         answer?.ok_or_else(|| {
@@ -263,7 +277,8 @@ impl Tail {
     /// Returns the answer to a poll, unless the store must give it.
     fn answer(&self, poll: &Poll, bytes: usize, has_waited: bool) -> Option<Batch> {
         if self.is_closed {
-            let first = poll.position?;
+            // A new follower must learn whether the actor exists.
+            let first = poll.position.filter(|_| poll.waits)?;
             return Some(Batch { generation: poll.generation, first, stamp: poll.stamp, ..Batch::default() });
         }
         // A follower that has not seen this generation may have come after its end.

@@ -113,7 +113,8 @@ impl Follower {
         let batch: Batch =
             decode(ask(&self.caller, &self.actor, FOLLOW, request, self.poll.waits, timeout).await?)?;
         let entries = batch.entries.into_iter().map(Item::from_stored).collect::<Result<Vec<_>>>()?;
-        let Poll { generation, position, last, stamp, waits, began_at, .. } = &mut self.poll;
+        let Poll { generation, position, last, stamp, waits, began_at, has_seen_actor, .. } = &mut self.poll;
+        *has_seen_actor |= batch.has_actor;
         *began_at = began_at.or(batch.end);
         (*generation, *position, *waits) = (batch.generation, Some(batch.first + entries.len() as u64), true);
         *stamp = entries.last().map(|(_, stamp)| *stamp).or(batch.stamp);

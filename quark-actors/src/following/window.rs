@@ -34,6 +34,9 @@ pub(super) struct Poll {
     /// The end of the log when the follower began. No entry from there on may be skipped.
     #[prost(uint64, optional, tag = "7")]
     pub(super) began_at: Option<u64>,
+    /// An answer has said that the actor is stored. An actor without logs or maps has no generation that could show its deletion.
+    #[prost(bool, tag = "8")]
+    pub(super) has_seen_actor: bool,
 }
 
 #[derive(Clone, Message)]
@@ -57,21 +60,31 @@ pub(super) struct Batch {
     /// The end of the log, in the answer that tells a follower its place.
     #[prost(uint64, optional, tag = "7")]
     pub(super) end: Option<u64>,
+    /// The actor is stored.
+    #[prost(bool, tag = "8")]
+    pub(super) has_actor: bool,
 }
 
-/// What an index says about a log.
+/// What the store says about a log.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Head {
     generation: u64,
     positions: Range<u64>,
     stamp: Option<u32>,
+    has_actor: bool,
 }
 
 impl Head {
     pub(super) fn of(index: &Index, log: &str) -> Result<Self> {
         let collection = index.find(log, Kind::Log)?;
         let positions = collection.map(Collection::positions).unwrap_or_default();
-        Ok(Self { generation: index.generation(), positions, stamp: collection.map(Collection::last_stamp) })
+        let (generation, stamp) = (index.generation(), collection.map(Collection::last_stamp));
+        Ok(Self { generation, positions, stamp, has_actor: generation != 0 })
+    }
+
+    /// Returns the head of any log of an actor that has no generation.
+    pub(super) fn without_generation(has_actor: bool) -> Self {
+        Self { has_actor, ..Self::default() }
     }
 }
 
@@ -109,6 +122,10 @@ impl Window {
 
     pub(super) fn generation(&self) -> u64 {
         self.head.generation
+    }
+
+    pub(super) fn has_actor(&self) -> bool {
+        self.head.has_actor
     }
 
     pub(super) fn len(&self) -> usize {
@@ -153,8 +170,8 @@ impl Window {
     /// # Errors
     /// `INVALID_ARGUMENT` if the log does not go on where the follower is.
     pub(super) fn answer(&self, poll: &Poll, bytes: usize) -> Result<Option<Batch>> {
-        let Head { generation, positions, stamp: last_stamp } = &self.head;
-        let mut batch = Batch { generation: *generation, ..Batch::default() };
+        let Head { generation, positions, stamp: last_stamp, has_actor } = &self.head;
+        let mut batch = Batch { generation: *generation, has_actor: *has_actor, ..Batch::default() };
         let Some(mut position) = poll.position else {
             batch.end = Some(positions.end);
             batch.first = positions.end.saturating_sub(poll.last).max(positions.start);
@@ -170,7 +187,7 @@ impl Window {
         };
         let seen = poll.stamp.filter(|_| Some(position) == poll.position);
         let problem = match () {
-            () if poll.generation != 0 && *generation == 0 => {
+            () if poll.generation != 0 && *generation == 0 || poll.has_seen_actor && !has_actor => {
                 return Ok(Some(Batch { is_over: true, ..batch }));
             }
             () if poll.generation != 0 && poll.generation != *generation => {

@@ -250,6 +250,7 @@ async fn read_record<H: Host>(slot: HostSlot<H>) {
 
 async fn commit<H: Host>(slot: HostSlot<H>, draft: Draft) {
     let (items, deletes, settles) = (draft.rows().items().cloned(), draft.deletes(), draft.settles());
+    let changes_state = draft.changes_state();
     let Hosted { dispatcher, feeds, .. } = slot.runner();
     let tell = |outcome: quark_core::Result<Outcome>| {
         let is_stored = outcome.as_ref().is_ok_and(Outcome::is_stored);
@@ -257,6 +258,7 @@ async fn commit<H: Host>(slot: HostSlot<H>, draft: Draft) {
             _ if is_stored && deletes => feeds.end(slot.id()),
             Some(items) if is_stored => feeds.push(slot.id(), &items),
             _ if settles || !is_stored => feeds.outdate(slot.id()),
+            _ if changes_state => feeds.note_state(slot.id()),
             _ => {}
         }
         slot.tell(|actor, cx| actor.commit_ended(cx, outcome));
