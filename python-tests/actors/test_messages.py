@@ -10,7 +10,7 @@ import quark
 from boxes import Box, Bystander, Closed, act, gate, moving_to_b, on_both_stores, owned_by, runs
 from boxes import each_store, fresh, silo  # noqa: F401
 from quark.testing import Cluster
-from support import until
+from support import gauge, until
 
 
 @on_both_stores
@@ -207,6 +207,31 @@ async def test_retries_and_new_messages_share_their_actor(quark_cluster: Cluster
         texts = await silo.actor(Box, "a").texts()
     assert len(texts) == 30 + new
     assert texts[:first].count("new") >= min(new, 16) and texts[:first].count("fails") >= 16
+
+
+async def test_calls_alternate_with_the_retries_of_messages_and_keep_their_order(quark_cluster: Cluster) -> None:
+    class Hooks(quark.Actor[None]):
+        async def post(self) -> None:
+            if quark.current_request().attempt == 1:
+                raise ValueError("the endpoint is dead")
+            runs.append("retry")
+            await until("the gate opens", gate("open").is_set)
+
+        async def status(self, number: int) -> None:
+            runs.append(number)
+
+    async with quark_cluster.silo("a", actors=[Hooks]) as silo:
+        await asyncio.gather(*(quark.enqueue(silo.actor(Hooks, "a").post) for _ in range(10)))
+        await quark_cluster.settle()
+    await quark_cluster.advance(60)  # So that all are due at once.
+    async with quark_cluster.silo("b", actors=[Hooks]) as silo:
+        await until("one runs, and the others wait", lambda: runs and gauge(silo, "quark_queue_longest") == 9)
+        calls = asyncio.gather(*(silo.actor(Hooks, "a").status(number) for number in range(3)))
+        await until("the calls wait too", lambda: gauge(silo, "quark_queue_longest") == 12)
+        gate("open").set()
+        await calls
+        await quark_cluster.settle()
+    assert runs == ["retry", "retry", 0, "retry", 1, "retry", 2] + ["retry"] * 6
 
 
 async def test_a_client_enqueues_once_for_each_key(quark_cluster: Cluster, silo: quark.Silo) -> None:

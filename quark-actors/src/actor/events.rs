@@ -76,6 +76,11 @@ impl<T> Entry<T> {
         matches!(self, Self::Request(_, Purpose::Stored(_)))
     }
 
+    /// Returns true for a message or a job that has been tried before.
+    pub(super) fn is_retry(&self) -> bool {
+        matches!(self, Self::Request(_, Purpose::Stored(delivery)) if delivery.operation().attempt > 1)
+    }
+
     pub(super) fn is_tick(&self) -> bool {
         matches!(self, Self::Tick(_))
     }

@@ -148,13 +148,18 @@ impl<R> ActorLifecycle<R> {
         self.queue.push_back(request);
     }
 
+    /// Adds a request that takes a turn, at this position among those that wait.
+    pub(crate) fn insert(&mut self, position: usize, request: R) {
+        self.queue.insert(position, request);
+    }
+
     /// Adds an interleaved request.
     pub(crate) fn push_interleaved(&mut self, request: R) {
         self.interleaved_queue.push_back(request);
     }
 
     /// Iterates over the requests that wait for a turn.
-    pub(crate) fn queue(&self) -> impl Iterator<Item = &R> {
+    pub(crate) fn queue(&self) -> impl DoubleEndedIterator<Item = &R> + ExactSizeIterator {
         self.queue.iter()
     }
 

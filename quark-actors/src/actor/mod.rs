@@ -17,6 +17,8 @@
 //! 7. **Overlap.** The turn of a message, and with `overlap_saves` that of a call, may begin while earlier ones are in the
 //!    [`Pipeline`], and ends by joining them, unless it changes timers or ends its object. Any other task waits until they are
 //!    stored. If they are not, the object ends.
+//! 8. **Retries** of messages come many at once, and often take long to fail again. So calls, ticks and other turns alternate with
+//!    them: each passes the messages behind one retry. Messages keep their order, and so do the others.
 
 mod events;
 mod lifecycle;
@@ -198,7 +200,18 @@ impl<O: Clone, T> Actor<O, T> {
         if is_interleaved {
             self.lifecycle.push_interleaved(Entry::Request(request, purpose));
         } else {
-            self.lifecycle.push(Entry::Request(request, purpose));
+            self.queue_for_turn(Entry::Request(request, purpose));
+        }
+    }
+
+    /// Queues an entry under rule 8.
+    fn queue_for_turn(&mut self, entry: Entry<T>) {
+        let last_messages =
+            self.lifecycle.queue().enumerate().rev().take_while(|(_, other)| other.is_stored());
+        let first_retry = last_messages.filter(|(_, message)| message.is_retry()).last();
+        match first_retry.map(|(position, _)| position) {
+            Some(position) if !entry.is_stored() => self.lifecycle.insert(position + 1, entry),
+            _ => self.lifecycle.push(entry),
         }
     }
 
@@ -207,7 +220,7 @@ impl<O: Clone, T> Actor<O, T> {
         match self.check_generation(cx, ticket.claim.origin).and_then(|()| self.admit(cx, &ticket.chain)) {
             Err(error) => cx.refuse(vec![Entry::Ticket(ticket)], |_| error),
             Ok(()) if self.lifecycle.leaves() => cx.give_back(vec![Entry::Ticket(ticket)]),
-            Ok(()) => self.lifecycle.push(Entry::Ticket(ticket)),
+            Ok(()) => self.queue_for_turn(Entry::Ticket(ticket)),
         }
     }
 
@@ -967,7 +980,7 @@ impl<O: Clone, T> Actor<O, T> {
                 self.writer.wake();
             }
             for method in extras.timers.tick(now, takes_ticks) {
-                self.lifecycle.push(Entry::Tick(method));
+                self.queue_for_turn(Entry::Tick(method));
             }
         }
         if self.idle_check <= now {
