@@ -4,6 +4,7 @@ import functools
 import inspect
 import sys
 import weakref
+from numbers import Number
 from typing import Any, Callable, Dict, Iterable, List, Optional, Tuple, Type
 
 from .._actors.base import FREE_NAMES, SETTINGS, Actor, hidden_by_actor
@@ -118,16 +119,23 @@ def _settings(kind: Any, has_jobs: bool) -> Dict[str, Any]:
     """
     settings = {}
     for name, (is_valid, expected) in SETTINGS.items():
-        value = inspect.getattr_static(kind, name, None) if name in FREE_NAMES else getattr(kind, name)
         is_declared = hasattr(Actor, name)
+        if not is_declared and not any(name in vars(base) for base in kind.__mro__):
+            continue
+        value = inspect.getattr_static(kind, name) if name in FREE_NAMES else getattr(kind, name)
         if is_valid(value):
             settings[name] = value
-        elif not hasattr(value, "__get__") and (is_declared or isinstance(value, (int, float))):
-            problem = f"{kind.__name__}.{name}={value!r}: must be {expected}"
+        elif not hasattr(value, "__get__") and _may_be_meant_as_setting(name, value):
+            problem = f"{kind.__name__}.{name}={shortened(value)}: must be {expected}"
             if has_jobs and is_declared:
                 raise InvalidArgumentError(problem)
             logging.logger("quark.handler").warning("%s to be a setting; Quark uses %s", problem, getattr(Actor, name, "its default"))
     return settings
+
+
+def _may_be_meant_as_setting(name: str, value: object) -> bool:
+    """Many classes have ``threads`` of their own, so there it takes a number, or a string as read from a variable or a file."""
+    return name != "threads" or isinstance(value, (Number, str, bytes))
 
 
 def _retry_policy(kind: Any) -> Retry:
