@@ -111,6 +111,9 @@ class Job:
     def on_thread(self, function: Any) -> None:
         threading.Thread(target=function, daemon=True).start()
 
+    def leave_thread(self) -> None:
+        pass
+
     def set_running(self) -> None:
         pass
 

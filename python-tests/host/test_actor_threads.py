@@ -5,6 +5,8 @@ import logging
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+from decimal import Decimal
 from typing import Any
 
 import pytest
@@ -125,3 +127,74 @@ async def test_a_class_may_mean_something_else_by_threads(quark_cluster: Any, ow
     async with quark_cluster.silo("a", actors=[Forum]) as silo:
         assert await silo.actor(Forum, "1").has_its_own()
     assert ("Forum.threads=0: must be an int from 1 to 1024" in caplog.text) == ("threads" in caplog.text) == (own == 0)
+
+
+@pytest.mark.parametrize("name, value", [("keep_jobs", "3600"), ("keep_jobs", None), ("keep_jobs", timedelta(0)), ("threads", "4"), ("threads", Decimal(4))])
+async def test_a_setting_of_the_wrong_type_is_named_and_stops_no_silo(quark_cluster: Any, name: str, value: Any, caplog: Any) -> None:
+    class Order(quark.Actor[None]):
+        @quark.job
+        async def fulfil(self) -> None: ...
+
+    setattr(Order, name, value)
+    async with quark_cluster.silo("a", actors=[Order]):
+        assert f"Order.{name}={value!r}: must be" in caplog.text
+
+
+@pytest.mark.parametrize("has_loop", [False, True], ids=["only def", "with async def"])
+@pytest.mark.parametrize("has_steps", [False, True], ids=["plain", "steps"])
+async def test_max_jobs_limits_the_threads_of_def_jobs(quark_cluster: Any, has_loop: bool, has_steps: bool) -> None:
+    together, own, connections = threading.Barrier(4, timeout=LIMIT), threading.local(), []
+
+    class Work(quark.Actor[None]):
+        max_jobs = 4
+
+        @quark.job
+        def run(self) -> None:
+            if not hasattr(own, "connection"):
+                own.connection = object()
+                connections.append(own.connection)
+            if has_steps:
+                quark.step("first", int).blocking()
+            together.wait()
+
+        if has_loop:
+
+            async def ping(self) -> None: ...
+
+    async with quark_cluster.silo("a", actors=[Work]) as silo:
+        for job in await asyncio.gather(*(quark.start(silo.actor(Work, number).run) for number in range(100))):
+            await job.result(LIMIT)
+    assert len(connections) == 4
+
+
+async def test_jobs_get_threads_beyond_max_jobs_where_they_would_otherwise_wait_for_each_other(quark_cluster: Any) -> None:
+    side_by_side, begun, released = threading.Barrier(3, timeout=LIMIT), threading.Event(), threading.Event()
+
+    class Work(quark.Actor[None]):
+        max_jobs = 1
+        turn_timeout = 0.5
+
+        @quark.job
+        def ignore_cancellation(self) -> None:
+            begun.set()
+            released.wait(2 * LIMIT)
+
+        @quark.job
+        def nap(self) -> None:
+            quark.sleep("nap", 5).blocking()
+
+        @quark.job
+        async def fan_out(self) -> None:
+            await asyncio.gather(*(quark.step(f"meet {number}", side_by_side.wait) for number in range(3)))
+
+    async with quark_cluster.silo("a", actors=[Work]) as silo:
+        try:
+            stubborn = await quark.start(silo.actor(Work, "stubborn").ignore_cancellation)
+            await until("it runs", begun.is_set)
+            await stubborn.cancel()
+            naps = [await quark.start(silo.actor(Work, number).nap) for number in range(3)]
+            await (await quark.start(silo.actor(Work, "fan").fan_out)).result(LIMIT)
+            await quark_cluster.advance(5)
+            await asyncio.gather(*(nap.result(LIMIT) for nap in naps))
+        finally:
+            released.set()

@@ -46,7 +46,7 @@ impl ActorHost {
             callbacks: callbacks.clone(),
             executor: callbacks.request_executor(settings.threads),
             job_executor: (!settings.operations.jobs.is_empty())
-                .then(|| Arc::new(callbacks.request_executor(settings.operations.max_jobs))),
+                .then(|| Arc::new(callbacks.request_executor(settings.operations.max_jobs).for_jobs())),
             operations: settings.operations.clone(),
             silence_timeout: settings.silence_timeout,
             silo,

@@ -68,6 +68,14 @@ impl CallbackExecutor {
         }
     }
 
+    /// Makes jobs that block in a step count against the number of threads, as far as none then waits for another.
+    pub(crate) fn for_jobs(self) -> Self {
+        match self {
+            Self::Threads(workers) => Self::Threads(workers.frugal(0)),
+            Self::Loop(_) => self,
+        }
+    }
+
     pub(crate) fn push(&self, task: CallbackTask) {
         match self {
             Self::Threads(workers) => workers.push(task),

@@ -87,6 +87,7 @@ programs! {
     lifecycle_in_c: "quark-ffi/tests/c/lifecycle.c", "cc", "c11";
     keys_messages_and_jobs_in_c: "quark-ffi/tests/c/messages.c", "cc", "c11";
     steps_and_waits_in_c: "quark-ffi/tests/c/steps.c", "cc", "c11";
+    threads_of_jobs_in_c: "quark-ffi/tests/c/job_threads.c", "cc", "c11";
     logs_maps_and_followers_in_c: "quark-ffi/tests/c/collections.c", "cc", "c11";
     monitoring_in_c: "quark-ffi/tests/c/monitoring.c", "cc", "c11";
     ownership_in_c: "quark-ffi/tests/c/ownership.c", "cc", "c11";

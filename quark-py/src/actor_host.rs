@@ -72,8 +72,8 @@ impl PythonActors {
         let Settings { mut options, operations, silence_timeout, threads, .. } =
             self.settings.lock().expect("no panic while locked").take().unwrap_or_default();
         let (turns, interleaved) = (pool("quark-actor", threads), pool("quark-interleaved", threads));
-        // A job that was cancelled keeps its thread until it notices.
-        let jobs = pool("quark-job", operations.max_jobs.min(MAX_BLOCKED) + threads);
+        // The spare threads are for steps that run side by side, and for cancelled jobs that were given up and still run.
+        let jobs = pool("quark-job", operations.max_jobs.min(MAX_BLOCKED)).frugal(threads);
         (options.store, options.max_state, options.clock) = (store.cloned(), max_state, clock.clone());
         let actors = ActorType::new(
             self.name.as_str(),

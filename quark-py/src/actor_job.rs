@@ -231,6 +231,13 @@ impl Job {
         });
     }
 
+    /// Records that the function on this thread is about to return, so that the next job need not start another thread.
+    fn leave_thread(&self) {
+        if self.is_job {
+            host::callback_is_ending();
+        }
+    }
+
     /// Records that the step has got its thread.
     fn set_running(&self) {
         self.with(|job| job.set_running(true));

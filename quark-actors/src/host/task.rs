@@ -545,7 +545,10 @@ impl<H: Host> HostTask<H> {
                 return None;
             }
             Role::Interleaved(run) => {
-                job.inspect(|job| job.report(Event::Returned));
+                if let Some(job) = job {
+                    host::callback_is_ending();
+                    job.report(Event::Returned);
+                }
                 answer(Ok(true));
                 return self.end_interleaved(&run);
             }
@@ -726,6 +729,7 @@ impl<H: Host> HostTask<H> {
             {
                 host::report_unawaited(caller, context.name(), id, run.method(), &failure.error);
             }
+            host::callback_is_ending();
             job.report(if failure.is_on_purpose() { Event::Refused } else { Event::Failed }(
                 failure.error.clone(),
             ));

@@ -16,6 +16,7 @@ pub(super) trait BlockingPool {
     fn exhausted_limit(&self) -> Option<usize>;
     fn enter_blocking(&self);
     fn leave_blocking(&self);
+    fn callback_is_ending(&self);
 }
 
 thread_local! {
@@ -43,6 +44,14 @@ pub(super) fn run_blocking<R>(wait: impl FnOnce() -> R) -> R {
         pool.leave_blocking();
     }
     result
+}
+
+/// Tells a [frugal](super::Workers::frugal) pool that the callback on this thread is about to return, so that the next item can wait
+/// for this thread. Has no effect on other threads.
+pub fn callback_is_ending() {
+    if let Some(pool) = current_pool() {
+        pool.callback_is_ending();
+    }
 }
 
 /// Checks that this thread may block. A worker may not if too many threads of its pool are blocked already.

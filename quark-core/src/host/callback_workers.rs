@@ -4,7 +4,11 @@
 //! Items start in the order in which they were pushed, on up to `threads` threads at once. While a worker blocks in a
 //! call into Quark, another one takes over, so a handler may call its own silo, even its own actor, and wait for the
 //! reply. Short callbacks stay on one thread; see [`lead_worker`](super::lead_worker).
+//!
+//! A [frugal](Workers::frugal) pool is for callbacks whose number is limited elsewhere, such as jobs. It has more than `threads`
+//! threads, blocked ones included, only while more callbacks than that need one.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, Weak};
@@ -67,6 +71,13 @@ struct WorkerPool<T> {
     driver_waker: AtomicWaker,
     threads: usize,
     max_blocked: AtomicUsize,
+    /// Only for a frugal pool: the number of callbacks that may run at once beyond `threads`.
+    spare: OnceLock<usize>,
+}
+
+thread_local! {
+    /// This thread counts in [`PoolState::busy`].
+    static IS_BUSY: Cell<bool> = const { Cell::new(false) };
 }
 
 struct PoolState<T> {
@@ -78,6 +89,8 @@ struct PoolState<T> {
     /// Number of threads, idle ones included, except those blocked in a call.
     active: usize,
     blocked: usize,
+    /// Only in a frugal pool: the threads in a callback that is not about to return, blocked ones included.
+    busy: usize,
     /// Callbacks that nobody waits for any more. Their threads do not count towards the limit.
     stuck: isize,
     /// A wake-up is on its way.
@@ -102,6 +115,7 @@ impl<T> PoolState<T> {
             idle: 0,
             active: 0,
             blocked: 0,
+            busy: 0,
             stuck: 0,
             wakeup_pending: false,
             has_driver: false,
@@ -178,6 +192,7 @@ impl<T: Send + 'static> Workers<T> {
             driver_waker: AtomicWaker::new(),
             threads: threads.max(1),
             max_blocked: AtomicUsize::new(MAX_BLOCKED),
+            spare: OnceLock::new(),
         }))
     }
 
@@ -193,6 +208,14 @@ impl<T: Send + 'static> Workers<T> {
     #[must_use]
     pub fn blocking_up_to(self, callbacks: usize) -> Self {
         self.0.max_blocked.store(callbacks, Ordering::Relaxed);
+        self
+    }
+
+    /// Has the pool start a thread beyond `threads` only for an item that would otherwise wait for the end of another callback. Up
+    /// to `spare` further callbacks run at once, besides those that block. See also [`callback_is_ending`](super::callback_is_ending).
+    #[must_use]
+    pub fn frugal(self, spare: usize) -> Self {
+        let _ = self.0.spare.set(spare);
         self
     }
 
@@ -255,7 +278,17 @@ impl<T: Send + 'static> WorkerPool<T> {
 
     /// Returns the number of threads that may be active.
     fn limit(&self, state: &PoolState<T>) -> usize {
-        self.threads + state.stuck.max(0).cast_unsigned().min(MAX_BLOCKED)
+        let most = self.threads + state.stuck.max(0).cast_unsigned().min(MAX_BLOCKED);
+        let Some(spare) = self.spare.get() else { return most };
+        let needed = self.threads.max(state.busy + state.queue.len());
+        needed.saturating_sub(state.blocked).min(most + spare)
+    }
+
+    /// Records whether this thread is in a callback that goes on.
+    fn set_busy(&self, state: &mut PoolState<T>, is_busy: bool) {
+        if self.spare.get().is_some() && IS_BUSY.replace(is_busy) != is_busy {
+            state.busy = if is_busy { state.busy + 1 } else { state.busy.saturating_sub(1) };
+        }
     }
 
     /// Wakes or starts a worker if there are items.
@@ -332,6 +365,7 @@ impl<T: Send + 'static> WorkerPool<T> {
                 return;
             }
             let mut state = self.lock();
+            self.set_busy(&mut state, false);
             let absence = begun.elapsed();
             // During a backoff, competing with the I/O thread slows batches down. Such batches must not extend the
             // backoff.
@@ -360,10 +394,12 @@ impl<T: Send + 'static> WorkerPool<T> {
     /// Takes the next group of items. Returns false if there is none.
     fn next(&self, items: &mut Vec<T>) -> bool {
         let mut state = self.lock();
+        self.set_busy(&mut state, false);
         // After a blocking call there may be one thread too many.
         if state.active <= self.limit(&state) {
             self.grouping.take(&mut state.queue, items);
         }
+        self.set_busy(&mut state, !items.is_empty());
         !items.is_empty()
     }
 
@@ -373,6 +409,8 @@ impl<T: Send + 'static> WorkerPool<T> {
         loop {
             if state.active > self.limit(&state) || (state.closed && state.queue.is_empty()) {
                 state.active -= 1;
+                // This thread may have been woken for an item.
+                self.ensure_worker(state);
                 return false;
             }
             if state.needs_worker() {
@@ -484,6 +522,7 @@ impl<T: Send + 'static> BlockingPool for WorkerPool<T> {
 
     fn enter_blocking(&self) {
         let mut state = self.lock();
+        self.set_busy(&mut state, true);
         state.blocked += 1;
         state.active -= 1;
         state.drive_backoff.extend();
@@ -497,6 +536,12 @@ impl<T: Send + 'static> BlockingPool for WorkerPool<T> {
         let mut state = self.lock();
         state.blocked -= 1;
         state.active += 1;
+    }
+
+    fn callback_is_ending(&self) {
+        if self.spare.get().is_some() {
+            self.set_busy(&mut self.lock(), false);
+        }
     }
 }
 

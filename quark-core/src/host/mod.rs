@@ -25,6 +25,7 @@ pub use crate::requests::early_answer::EarlyAnswer;
 pub use crate::requests::per_actor_order::Starters;
 #[doc(hidden)]
 pub use allocator::CachingAllocator;
+pub use blocked_callbacks::callback_is_ending;
 pub use callback_batches::Grouping;
 pub use callback_workers::{WorkerHooks, Workers};
 pub use event_loop_queue::Mailbox;

@@ -124,3 +124,41 @@ fn dropping_the_pool_finishes_what_is_queued() {
     drop(workers);
     assert_eq!(receiver.iter().count(), 10);
 }
+
+#[test]
+fn a_frugal_pool_starts_no_thread_for_an_item_that_follows_a_callback_which_is_ending() {
+    const THREADS: usize = 3;
+    let (sender, ended) = mpsc::channel();
+    let all_blocked = std::sync::Barrier::new(THREADS);
+    let workers = Workers::new("test", THREADS, move |()| {
+        run_blocking(|| all_blocked.wait());
+        crate::host::callback_is_ending();
+        // The last ones come after the end of the test.
+        let _ = sender.send(std::thread::current().id());
+    })
+    .frugal(10);
+    (0..THREADS).for_each(|_| workers.push(()));
+    let next = |_| {
+        let thread = ended.recv().unwrap();
+        workers.push(());
+        thread
+    };
+    let threads: std::collections::HashSet<_> = (0..100 * THREADS).map(next).collect();
+    assert_eq!(threads.len(), THREADS);
+}
+
+#[test]
+fn a_frugal_pool_has_threads_for_callbacks_that_wait_for_each_other() {
+    // Two spare threads, and three that block.
+    let (sender, ended) = mpsc::channel();
+    let all_running = std::sync::Barrier::new(6);
+    let workers = Workers::new("test", 1, move |blocks: bool| {
+        let _ = if blocks { run_blocking(|| all_running.wait()) } else { all_running.wait() };
+        sender.send(()).unwrap();
+    })
+    .frugal(2);
+    for _ in 0..50 {
+        [true, true, true, false, false, false].into_iter().for_each(|blocks| workers.push(blocks));
+        (0..6).for_each(|_| ended.recv_timeout(Duration::from_secs(60)).unwrap());
+    }
+}

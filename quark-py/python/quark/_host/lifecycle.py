@@ -85,6 +85,8 @@ class Job(Protocol):
     def on_thread(self, function: Callable[[], object]) -> None:
         """Calls a function on a thread of the class. It must call `set_running` first."""
     def set_running(self) -> None: ...
+    def leave_thread(self) -> None:
+        """Says that the function on this thread is about to return, so that the next job can wait for the thread."""
     def set_timer(self, method: str, every: float, keep_alive: bool) -> None: ...
     def cancel_timer(self, method: str) -> None: ...
     def remind(self, method: str, times: Tuple[Any, ...], arguments: bytes, name: Optional[str]) -> None: ...
@@ -443,11 +445,17 @@ def _call_on_thread(job: Job, work: Callable[[], Any]) -> "asyncio.Future[Any]":
 
     result: "Future[Any]" = Future()
 
+    def work_and_leave() -> Any:
+        try:
+            return work()
+        finally:
+            job.leave_thread()
+
     def run() -> None:
         job.set_running()
         if result.set_running_or_notify_cancel():
             try:
-                result.set_result(work())
+                result.set_result(work_and_leave())
             except BaseException as error:
                 result.set_exception(error)
 
