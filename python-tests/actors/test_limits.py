@@ -3,6 +3,7 @@
 import asyncio
 from datetime import timedelta
 from typing import Any
+from uuid import uuid4
 
 import pytest
 
@@ -144,12 +145,17 @@ async def test_other_numbers_take_effect_in_a_deploy_but_not_beside_each_other(q
         (lambda: quark.Limit("x", rate=5, per=0), "per=0: must be above 0"),
         (lambda: quark.Limit("x"), "the limit needs at_once, or rate and per"),
         (lambda: quark.Limit("", at_once=1), 'name="": must have 1 to'),
-        (lambda: TWO[None], "key=None: must be str or int"),
+        (lambda: TWO[None], "key=None: must be str, int or UUID"),
     ],
 )
 def test_a_limit_that_cannot_work_is_named(make, problem):
     with pytest.raises((TypeError, quark.InvalidArgumentError), match=problem):
         make()
+
+
+def test_a_uuid_is_the_same_key_as_its_string():
+    customer = uuid4()
+    assert repr(TWO[customer]) == repr(TWO[str(customer)]) == f"quark.Limit('two', at_once=2)['{customer}']"
 
 
 @pytest.mark.parametrize("awaited", ["place", "child"])

@@ -1,12 +1,13 @@
 """The options of steps that reach beyond their job: limits, and undos."""
 
 import copy
-from typing import Any, Mapping, Optional, Sequence, Union
+from typing import Any, Mapping, Optional, Sequence
+from uuid import UUID
 
 from .. import _quark
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.requests import current
-from .._runtime.types import Seconds
+from .._runtime.types import ActorId, Seconds
 from .._values.messages import shortened
 from .messages import Letter, check_takes_messages, letter_for, target_in
 
@@ -31,9 +32,9 @@ class Limit:
         self._name, self._key, self._at_once, self._rate, self._per = name, "", at_once, rate, per
         _quark.check_limit(self)
 
-    def __getitem__(self, key: Union[str, int]) -> "Limit":
-        if not isinstance(key, (str, int)):
-            raise TypeError(f"key={shortened(key)}: must be str or int, not {type(key).__name__}")
+    def __getitem__(self, key: ActorId) -> "Limit":
+        if not isinstance(key, (str, int, UUID)):
+            raise TypeError(f"key={shortened(key)}: must be str, int or UUID, not {type(key).__name__}")
         keyed = copy.copy(self)
         keyed._key = key if isinstance(key, str) else str(key)
         _quark.check_limit(keyed)
