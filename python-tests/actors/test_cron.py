@@ -6,12 +6,14 @@ import subprocess
 import sys
 from datetime import datetime, timedelta, timezone
 from typing import List
+from zoneinfo import ZoneInfo
 
 import pytest
 
 import quark
 from quark import blocking
 from quark.testing import Cluster
+from support import until
 
 
 def due():
@@ -138,7 +140,9 @@ async def test_the_row_of_a_cron_reminder_repeats_and_names_no_method_for_earlie
     [
         ({"cron": "every night"}, 'cron="every night": must be minute, hour, day, month and weekday'),
         ({"cron": "0 0 30 2 *"}, 'cron="0 0 30 2 *": names a date that never comes'),
+        ({"cron": "0 22-2 * * *"}, "the range 22-2 ends before it begins; write 22-23,0-2"),
         ({"cron": 3}, "cron=3: must be"),
+        ({"cron": "0 3 * * *", "zone": timezone(timedelta(hours=2))}, "must have the name of a time zone"),
         ({"cron": "0 3 * * *", "zone": "Berlin"}, 'zone="Berlin": must be the name of a time zone'),
         ({"cron": "0 3 * * *", "zone": "Etc/Unknown"}, 'zone="Etc/Unknown": must be'),
         ({"cron": "0 3 * * *", "every": 60}, "every=60s: cannot be combined with a cron text"),
@@ -156,6 +160,44 @@ async def test_times_that_cannot_work_are_refused_at_once(quark_cluster, times, 
     async with quark_cluster.silo("a", actors=[Wrong]) as silo:
         with pytest.raises(quark.HandlerFailedError, match=re.escape(says)):
             await silo.actor(Wrong, "1").try_it()
+
+
+@pytest.mark.parametrize("zone, name", [(ZoneInfo("Asia/Tokyo"), "Asia/Tokyo"), (timezone.utc, "UTC")])
+async def test_a_zone_may_be_given_as_an_object(cluster, zone, name):
+    class Zoned(Diary):
+        @quark.cron("0 3 * * *", zone=zone)
+        async def _declared(self) -> None: ...
+
+        async def begin(self) -> None:
+            self.remind("_note", cron="0 4 * * *", zone=zone)
+
+    async with cluster.silo("a", actors=[Zoned]) as silo:
+        await silo.actor(Zoned, "1").begin()
+        await cluster.settle()
+    assert sorted(row[5] for row in stored(cluster).values()) == [f"quark.cron;0 3 * * *;{name};_declared", f"quark.cron;0 4 * * *;{name};_note"]
+
+
+def surprises(caplog):
+    return [record.getMessage() for record in caplog.records if "may not do what it seems to" in record.getMessage()]
+
+
+async def test_an_expression_that_misleads_goes_on_working_and_each_silo_says_once_what_it_does(cluster, caplog):
+    async with cluster.silo("a", actors=[Diary]) as silo:
+        for name, text in [("1", "*/90 * * * *"), ("2", "*/90 * * * *"), ("3", "*/30 * * * *")]:
+            await silo.actor(Diary, name).follow("_note", text)
+        await until("the silo that stores it warns", lambda: surprises(caplog))
+    async with cluster.silo("b", actors=[Diary]) as silo:
+        await cluster.advance(minutes=190)
+        assert [call.hour for call in await silo.actor(Diary, "1").calls()] == [13, 14, 15]
+        await until("the silo that finds it stored warns", lambda: len(surprises(caplog)) >= 2)
+    assert [all(part in said for part in ("*/90 * * * *", "means minute 0;")) for said in surprises(caplog)] == [True, True]
+
+
+async def test_a_declared_expression_that_misleads_is_named_when_the_silo_starts(cluster, caplog):
+    async with cluster.silo("a", actors=[release("0 16 */2 * SAT", [])]):
+        await until("the silo warns", lambda: surprises(caplog))
+    [said] = surprises(caplog)
+    assert "0 16 */2 * SAT" in said and "write +SAT" in said
 
 
 def release(text, runs):

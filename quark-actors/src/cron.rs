@@ -1,5 +1,7 @@
 //! Times that a cron text names in a time zone.
 
+mod pitfalls;
+
 use std::fmt;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -33,7 +35,8 @@ impl Cron {
             let parser = CronParser::builder().year(Year::Disallowed).fixed_time_rule(rule).build();
             parser.parse(text).map_err(|error| {
                 let form = "must be minute, hour, day, month and weekday, such as \"0 3 * * *\"";
-                Error::invalid("cron", text, &format!("{form}. {error}"))
+                let problem = pitfalls::backward_range(text).unwrap_or_else(|| format!("{form}. {error}"));
+                Error::invalid("cron", text, &problem)
             })
         };
         let mut times = parse(FixedTimeRule::All)?;
@@ -58,6 +61,16 @@ impl Cron {
         let seconds = Timestamp::try_from(after).ok()?.as_second();
         let after = Timestamp::from_second(seconds).ok()?.to_zoned_datetime(self.zone.clone());
         self.times.find_next_occurrence(&after, false).ok()?.timestamp().try_into().ok()
+    }
+
+    pub(crate) fn expression(&self) -> &str {
+        &self.text
+    }
+
+    /// Says what the expression really does, if its author will expect something else.
+    pub(crate) fn surprise(&self) -> Option<String> {
+        let surprises = pitfalls::surprises(&self.text);
+        (!surprises.is_empty()).then(|| surprises.join(". "))
     }
 
     /// Returns what a reminder stores as its method.
@@ -123,6 +136,30 @@ mod tests {
     fn what_comes_in_every_hour_goes_on_through_a_change_of_the_clocks() {
         assert_eq!(times("30 * * * *", "2027-03-28T00:00:00Z", 3), ["28T00:30", "28T01:30", "28T02:30"]);
         assert_eq!(times("30 * * * *", "2027-10-31T00:00:00Z", 3), ["31T00:30", "31T01:30", "31T02:30"]);
+    }
+
+    #[test]
+    fn the_error_for_a_range_that_ends_before_it_begins_says_what_to_write() {
+        for (text, range, instead) in [
+            ("0 22-2 * * *", "22-2", "22-23,0-2"),
+            ("0 12,22-4/2 * * *", "22-4/2", "22,0,2,4"),
+            ("0 0 0 31-3 * *", "31-3", "31,1-3"),
+            ("0 0 1 nov-feb FRI-SUN", "nov-feb", "NOV-DEC,JAN-FEB"),
+            ("0 0 * * FRI-MON", "FRI-MON", "FRI-SAT,SUN-MON"),
+            ("0 0 * * 5-0", "5-0", "5-6,0"),
+        ] {
+            let said = format!("cron={text:?}: the range {range} ends before it begins; write {instead}");
+            assert_eq!(Cron::new(text, "UTC").unwrap_err().message(), said);
+            Cron::new(&text.replace(range, instead), "UTC").unwrap();
+        }
+    }
+
+    #[test]
+    fn a_plus_makes_both_the_day_and_the_weekday_count() {
+        let start = "2027-01-01T00:00:00Z";
+        assert_eq!(times("0 16 */2 * SAT", start, 3), ["01T15:00", "02T15:00", "03T15:00"]);
+        assert_eq!(times("0 16 */2 * +SAT", start, 2), ["09T15:00", "23T15:00"]);
+        assert_eq!(times("0 16 1-7 * +*/7", start, 2), ["03T15:00", "07T15:00"]);
     }
 
     #[test]

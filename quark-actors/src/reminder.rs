@@ -228,6 +228,11 @@ impl ReminderOp {
         }
     }
 
+    /// Returns the cron expression that it sets.
+    pub(crate) fn cron(&self) -> Option<&Cron> {
+        if let Self::Set(NewReminder { first: First::Cron(cron), .. }) = self { Some(cron) } else { None }
+    }
+
     /// Returns the size of the arguments that it stores.
     pub(crate) fn bytes(&self) -> usize {
         match self {

@@ -11,6 +11,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::cron::Cron;
 use crate::letter::Body;
 use crate::options::Options;
 use crate::persist::{Policy, Signature, StoreLink};
@@ -267,6 +268,16 @@ impl TypeContext {
     /// Returns true the first time that a place in the program is named.
     pub(crate) fn is_first_warning(&self, place: &str) -> bool {
         self.warned.lock().expect("no panic while locked").insert(place.to_owned())
+    }
+
+    /// Warns once of a cron expression that does not mean what it seems to. It is not refused, because stored reminders have it.
+    pub(crate) fn check_meaning(&self, cron: &Cron) {
+        if let Some(surprise) = cron.surprise()
+            && self.is_first_warning(&format!("cron {}", cron.expression()))
+        {
+            tracing::warn!(target: quark_core::HANDLER, actor_type = %self.name(), cron = cron.expression(), %surprise,
+                "a cron expression may not do what it seems to");
+        }
     }
 
     pub(crate) fn is_serving(&self) -> bool {

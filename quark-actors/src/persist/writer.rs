@@ -135,6 +135,10 @@ impl Draft {
         &self.rows
     }
 
+    pub(crate) fn reminders(&self) -> &[ReminderOp] {
+        &self.reminders
+    }
+
     pub(crate) fn rows_mut(&mut self) -> &mut Rows {
         &mut self.rows
     }

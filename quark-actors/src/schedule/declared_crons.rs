@@ -59,6 +59,7 @@ pub(crate) fn keep(context: &Arc<TypeContext>, caller: &Caller) {
     if context.operations().crons.is_empty() {
         return;
     }
+    context.operations().crons.values().for_each(|cron| context.check_meaning(cron));
     let clock = &context.options().clock;
     let alarm = Alarm::new(clock.clone());
     let keeper = Arc::new(Keeper { context: context.clone(), caller: caller.clone(), alarm });

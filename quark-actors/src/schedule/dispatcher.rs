@@ -26,6 +26,7 @@ use crate::operation::Run;
 use crate::operation::job::{JobId, cancellation};
 use crate::operation::journal::{Places, Slow};
 use crate::persist::{Draft, StoreLink};
+use crate::reminder::ReminderOp;
 use crate::storage::ActorKey;
 use crate::storage::commit::{Outcome, RowChange};
 use crate::storage::queues::{MessageId, Queue};
@@ -212,6 +213,7 @@ impl Dispatcher {
             return tell(Err(silo_ended()));
         };
         let actor = context.key(id);
+        draft.reminders().iter().filter_map(ReminderOp::cron).for_each(|cron| context.check_meaning(cron));
         let (has_jobs, changes_state) = (!context.operations().jobs.is_empty(), draft.changes_state());
         let (cancels_jobs, mut completed) = (draft.rows().cancels_jobs(), Completed::default());
         let drops_jobs = deletes || cancels_jobs;

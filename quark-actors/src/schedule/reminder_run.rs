@@ -62,6 +62,7 @@ impl ReminderRun {
             Ok((cron, method)) => (cron, Text::from(method)),
             Err(error) => return amend(set_aside(&actor, reminder, error.message())).await.map(|_| None),
         };
+        cron.iter().for_each(|cron| context.check_meaning(cron));
         let (missed, next) = match &cron {
             Some(cron) => next_cron_time(due, cron, now),
             None => next_occurrence(due, reminder.every, now),

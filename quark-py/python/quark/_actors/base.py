@@ -3,7 +3,7 @@
 import inspect
 import math
 import sys
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, tzinfo
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, ClassVar, Dict, Generic
 from typing import List, Optional, Sequence, Tuple, Type, Union, overload
 
@@ -13,7 +13,7 @@ from .._runtime.owner import running
 from .._runtime.process import Done
 from .._runtime.types import Seconds
 from .interleaving import Turn, view_of
-from .times import unix_microseconds
+from .times import unix_microseconds, zone_name
 
 if TYPE_CHECKING:
     from typing import Literal
@@ -240,15 +240,15 @@ class Actor(Generic[StateT]):
         *,
         at: Optional[datetime] = None,
         cron: Optional[str] = None,
-        zone: Optional[str] = None,
+        zone: Union[str, tzinfo, None] = None,
     ) -> Awaitable[None]:
         """Calls a method ``after`` seconds from now, as a turn, even if the actor or its silo has ended by then. With
         ``every``, repeats the call at this interval. Needs a silo with ``storage=``. The method's name may begin with
         ``_``.
 
         In place of ``after``, ``at`` is a ``datetime`` with a zone, by the store's clock. ``cron="0 3 * * *"`` repeats the call at the
-        times of that text in ``zone``, by default UTC. The method may be a :func:`job`; a reminder that repeats starts none while
-        its last one has not ended.
+        times of that text in ``zone``, a name or a ``ZoneInfo``, by default UTC. The method may be a :func:`job`; a reminder that
+        repeats starts none while its last one has not ended, and catches up once if that fails.
 
         The reminder is stored with this turn, or not at all, and replaces the one with the same ``name`` (default: the method's).
         A call that fails is repeated, by the class's ``retry_policy``. In the method, ``quark.current_request().reminder`` has the
@@ -256,7 +256,7 @@ class Actor(Generic[StateT]):
         """
         self._quark_require_turn("remind() works")
         arguments = self._quark_runner.reminder_arguments(method, args)
-        times = after, every, None if at is None else unix_microseconds("at", at), cron, zone
+        times = after, every, None if at is None else unix_microseconds("at", at), cron, zone_name(zone)
         self._quark_turn.remind(method, times, arguments, name)
         return Done()
 
