@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use quark_core::host::{self, Activity, ActorWork};
-use quark_core::{Caller, Envelope, Error, Request, Result};
+use quark_core::{Caller, Envelope, Error, ErrorKind, Request, Result};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::sleep;
 
@@ -14,6 +14,7 @@ use super::failed_jobs;
 use super::holders::{self, Fate};
 use super::journal_store::{JournalStore, STORE_PAUSES};
 use super::new_job::NewJob;
+use super::reminder_jobs;
 use super::suspects::{LATE, Suspects};
 use super::waiters::Waiters;
 use super::wakeup::Receivers;
@@ -277,6 +278,11 @@ impl Courier<'_> {
             let commit = async {
                 match JournalStore::of(delivery) {
                     Some(store) if !store.send_first_undos().await? => Ok(false),
+                    _ if delivery.due_call().is_some() && is_failure(delivery, &ending) => {
+                        let (job, rows) = (delivery.message(), delivery.rows_for(&ending));
+                        reminder_jobs::end_with_catch_up(self.context, job, rows, |rows| self.commit(rows))
+                            .await
+                    }
                     _ => self.commit(delivery.rows_for(&ending)).await,
                 }
             };
@@ -307,4 +313,11 @@ impl Courier<'_> {
         }
         result
     }
+}
+
+/// Returns true if a job ends without success, and was not cancelled.
+fn is_failure(job: &Delivery, ending: &Ending) -> bool {
+    let Ending::GivenUp(error) = ending else { return false };
+    let verdict = job.journal().and_then(|journal| journal.verdict());
+    verdict.as_ref().unwrap_or(error).kind() != ErrorKind::Cancelled
 }

@@ -1,53 +1,153 @@
 //! Starts the job of a due reminder, in the commit that gives the reminder its next time.
+//!
+//! 1. A reminder that repeats starts no job while its last one has not ended. It notes the skipped time in a key of that job.
+//! 2. If that job fails, the commit of its end starts one job for all times that it has made the reminder skip.
+//! 3. The first commit requires that the job is still there, and the second that the key is still as free as it was. So a time that
+//!    is skipped in the instant of the failure is not lost.
+
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use quark_core::Result;
+use prost::Message as _;
+use quark_core::{Result, Text};
 
+use super::declared_crons;
+use crate::cron::Cron;
 use crate::letter::{Letter, StoredDueCall};
 use crate::operation::QueuedMessage;
 use crate::persist::Pages;
 use crate::reminder::DueCall;
-use crate::storage::ActorKey;
-use crate::storage::queues::Queue;
+use crate::rows::Rows;
+use crate::storage::commit::{Condition, RowChange};
+use crate::storage::queues::{Queue, StoredKey};
+use crate::storage::{ActorKey, Reminder};
 use crate::turn_changes::TurnChanges;
 use crate::type_context::{TypeContext, silo_ended};
 
 /// The number of messages that are read at a time.
 const PAGE: usize = 500;
+/// How long a skipped time is kept after the reminder's next one, which renews it.
+const SKIP_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
-/// Returns the changes that start the job. A reminder that repeats starts none while its last one has not ended.
+/// Returns the changes that start the job, or skip this time. `next` is the next time of a reminder that repeats.
 pub(super) async fn start(
     context: &TypeContext,
     actor: &ActorKey,
-    (method, arguments, encoding): (&str, Bytes, &str),
+    (reminder, method): (&Reminder, &str),
     call: &DueCall,
-    repeats: bool,
+    next: Option<SystemTime>,
 ) -> Result<TurnChanges> {
-    let (mut changes, ActorKey { actor_type, actor_id }) = (TurnChanges::default(), actor);
-    if repeats && has_job(context, actor, &call.reminder).await? {
-        tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, reminder = %call.reminder,
-            "a reminder leaves out a time, because its last job has not ended");
-        return Ok(changes);
-    }
-    let letter = Letter::encoded((actor_type.clone(), actor_id.clone()), method, arguments, encoding);
-    let mut letter = letter.seal(Some(actor), context.caller().ok_or_else(silo_ended)?)?;
-    letter.body.due_call = Some(Box::new(StoredDueCall::from(call)));
-    changes.rows().enqueue(&letter, Queue::of(actor), Queue::JOBS)?;
+    let rows = if let Some(next) = next
+        && let Some(last) = last_job(context, actor, &call.reminder).await?
+    {
+        skip(context, &last, call, next).await?
+    } else {
+        new_job(context, actor, (reminder, method), call)?
+    };
+    let mut changes = TurnChanges::default();
+    changes.rows().append(rows);
     Ok(changes)
 }
 
-async fn has_job(context: &TypeContext, actor: &ActorKey, reminder: &str) -> Result<bool> {
+/// Stores the `ending` of a job that has failed, together with the job for the times that it has made its reminder skip. Returns what
+/// `commit` returns for them.
+pub(super) async fn end_with_catch_up<F: Future<Output = Result<bool>>>(
+    context: &TypeContext,
+    job: &QueuedMessage,
+    mut ending: Rows,
+    commit: impl Fn(Rows) -> F,
+) -> Result<bool> {
+    let mut skipped = skipped_for(context, job).await?;
+    if skipped.is_none() {
+        let mut rows = ending.clone();
+        let is_free = Condition::KeyIsFree { name: skip_key(job), now: context.now() };
+        rows.append(Rows::new(vec![is_free], Vec::new()));
+        if commit(rows).await? {
+            return Ok(true);
+        }
+        skipped = skipped_for(context, job).await?;
+    }
+    if let Some(call) = skipped {
+        // An operator may retry the job, and its next failure must not start these times again.
+        ending.push(RowChange::Key(StoredKey::removed(skip_key(job))));
+        ending.append(catch_up(context, job.actor(), &call).await?);
+    }
+    commit(ending).await
+}
+
+/// Returns the rows that start a job for skipped times, unless the reminder has ended since, or starts no job any more.
+async fn catch_up(context: &TypeContext, actor: &ActorKey, call: &DueCall) -> Result<Rows> {
+    let Some(store) = context.options().store.as_ref().and_then(|store| store.reminders()) else {
+        return Ok(Rows::default());
+    };
+    let found = store.load_reminder(actor.clone(), call.reminder.clone()).await?;
+    if let Some(reminder) = found.filter(|reminder| reminder.every.is_some() && reminder.problem.is_empty())
+        && let Ok((_, method)) = Cron::split(&reminder.method)
+        && context.operations().is_job(method)
+        && !declared_crons::is_withdrawn(context, &reminder.name)
+    {
+        // The failed job must end also if its successor cannot be written; the reminder's next time reports that.
+        return Ok(new_job(context, actor, (&reminder, method), call).unwrap_or_default());
+    }
+    Ok(Rows::default())
+}
+
+fn new_job(
+    context: &TypeContext,
+    actor: &ActorKey,
+    (reminder, method): (&Reminder, &str),
+    call: &DueCall,
+) -> Result<Rows> {
+    let to = (actor.actor_type.clone(), actor.actor_id.clone());
+    let letter = Letter::encoded(to, method, reminder.arguments.clone(), reminder.encoding.clone());
+    let mut letter = letter.seal(Some(actor), context.caller().ok_or_else(silo_ended)?)?;
+    letter.body.due_call = Some(Box::new(StoredDueCall::from(call)));
+    let mut rows = Rows::default();
+    rows.enqueue(&letter, Queue::of(actor), Queue::JOBS)?;
+    Ok(rows)
+}
+
+/// Returns the rows that note a time which is skipped for this job.
+async fn skip(context: &TypeContext, job: &QueuedMessage, call: &DueCall, next: SystemTime) -> Result<Rows> {
+    let ActorKey { actor_type, actor_id } = job.actor();
+    tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, reminder = %call.reminder,
+        "a reminder leaves out a time, because its last job has not ended");
+    let skipped = match skipped_for(context, job).await? {
+        Some(first) => {
+            DueCall { missed: first.missed.saturating_add(call.missed).saturating_add(1), ..first }
+        }
+        None => call.clone(),
+    };
+    let body = Bytes::from(StoredDueCall::from(&skipped).encode_to_vec());
+    let key = StoredKey { name: skip_key(job), until: next + SKIP_LIFETIME, body };
+    Ok(job.rows_at(false, vec![RowChange::Key(key)]))
+}
+
+/// Returns the first time that was skipped for a job, with the number of the others.
+async fn skipped_for(context: &TypeContext, job: &QueuedMessage) -> Result<Option<DueCall>> {
+    let key = context.link()?.load_key(job.actor().clone(), skip_key(job)).await?;
+    let stored = key.filter(|key| !key.body.is_empty()).and_then(|key| StoredDueCall::decode(key.body).ok());
+    Ok(stored.as_ref().map(DueCall::from))
+}
+
+/// It is stored, so its form is frozen.
+fn skip_key(job: &QueuedMessage) -> Text {
+    format!("quark.skipped\n{}", job.id()).into()
+}
+
+/// Returns the job of this reminder that has not ended.
+async fn last_job(context: &TypeContext, actor: &ActorKey, reminder: &str) -> Result<Option<QueuedMessage>> {
     // In the order in which a job passes them, so that one which moves meanwhile is not missed.
     for queue in [Queue::of(actor), Queue::JOBS] {
         let mut pages = Pages::of(context.link()?, actor, queue.clone());
         while let Some(page) = pages.next(PAGE).await? {
             for stored in page {
-                let due_call = QueuedMessage::new(actor.clone(), queue.clone(), stored).due_call();
-                if due_call.is_some_and(|call| call.reminder == reminder) {
-                    return Ok(true);
+                let job = QueuedMessage::new(actor.clone(), queue.clone(), stored);
+                if job.due_call().is_some_and(|call| call.reminder == reminder) {
+                    return Ok(Some(job));
                 }
             }
         }
     }
-    Ok(false)
+    Ok(None)
 }

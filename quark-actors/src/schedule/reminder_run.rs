@@ -76,8 +76,7 @@ impl ReminderRun {
             return without_call(reminder, None, TurnChanges::default());
         }
         if context.operations().is_job(&method) {
-            let job = (&*method, reminder.arguments.clone(), &*reminder.encoding);
-            let changes = reminder_jobs::start(context, &actor, job, &call, next.is_some()).await?;
+            let changes = reminder_jobs::start(context, &actor, (&reminder, &*method), &call, next).await?;
             return without_call(reminder, next, changes);
         }
 
