@@ -107,3 +107,11 @@ async def test_a_log_and_a_map_pass_through_all_languages(hosts, server_url, clu
         finally:
             await stage.stop(host.name)
     assert notes == [1, 2, 3, 4, 5, 6]
+
+
+@scenario()
+async def a_follower_of_an_empty_log_ends_with_a_deletion(stage):
+    await stage.run("add")
+    async with stage.follow(start=0) as follower:
+        await stage.run("delete")
+        assert [entry async for entry in follower] == []

@@ -7,6 +7,7 @@ import pytest
 
 import quark
 from behaviour import MARKS, scenario
+from support import until
 
 pytestmark = MARKS
 
@@ -71,3 +72,14 @@ async def a_turn_after_a_move_sets_dates_and_cron_texts(stage):
     stored = stage.reminders()
     assert stored["_tick"] == (4102444800123, None)
     assert (stored["dates"][0] % 86_400_000, stored["dates"][1]) == (0, "0 0 29 2 * in UTC")
+
+
+@scenario()
+async def a_cron_expression_that_misleads_is_stored_and_explained_in_the_log(stage):
+    await stage.run("cron=*/90,*,*,*,*=UTC")
+    assert stage.reminders()["dates"][1] == "*/90 * * * * in UTC"
+    await until("the log explains it", lambda: "*/90 is not every 90 minutes" in stage.host.log.read_text())
+    with pytest.raises(
+        quark.HandlerFailedError, match="the range FRI-MON ends before it begins; write FRI-SAT,SUN-MON"
+    ):
+        await stage.run("cron=0,3,*,*,FRI-MON=UTC")
