@@ -62,6 +62,7 @@ impl ReminderRun {
             Ok((cron, method)) => (cron, Text::from(method)),
             Err(error) => return amend(set_aside(&actor, reminder, error.message())).await.map(|_| None),
         };
+        cron.iter().for_each(|cron| context.check_meaning(cron));
         let (missed, next) = match &cron {
             Some(cron) => next_cron_time(due, cron, now),
             None => next_occurrence(due, reminder.every, now),
@@ -75,8 +76,7 @@ impl ReminderRun {
             return without_call(reminder, None, TurnChanges::default());
         }
         if context.operations().is_job(&method) {
-            let job = (&*method, reminder.arguments.clone(), &*reminder.encoding);
-            let changes = reminder_jobs::start(context, &actor, job, &call, next.is_some()).await?;
+            let changes = reminder_jobs::start(context, &actor, (&reminder, &*method), &call, next).await?;
             return without_call(reminder, next, changes);
         }
 

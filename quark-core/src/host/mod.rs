@@ -25,6 +25,7 @@ pub use crate::requests::early_answer::EarlyAnswer;
 pub use crate::requests::per_actor_order::Starters;
 #[doc(hidden)]
 pub use allocator::CachingAllocator;
+pub use blocked_callbacks::callback_is_ending;
 pub use callback_batches::Grouping;
 pub use callback_workers::{WorkerHooks, Workers};
 pub use event_loop_queue::Mailbox;
@@ -55,6 +56,8 @@ pub use crate::types::call_key::CallKey;
 #[doc(hidden)]
 pub use crate::types::error::{RetryAdvice, one_line};
 pub use crate::types::names::{check_cluster, name_from_utf8};
+#[doc(hidden)]
+pub use crate::types::secrets::holds_secret;
 pub use crate::types::trace_context::new_traceparent;
 pub use crate::wakeups::{DeferredWakeups, run as batch, run_foreign as batch_of_foreign};
 
