@@ -1,6 +1,7 @@
-//! The formats in PostgreSQL. For each, `testdata` has a dump with the contents of the other stores' files, and with the rows of a
-//! silo that has left. It never changes.
+//! The formats in PostgreSQL. For each released one, `testdata` has a dump with the contents of the other stores' files, and with the
+//! rows of a silo that has left. It never changes. Databases of the other formats are made from those.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quark_actors::Silo;
@@ -11,10 +12,22 @@ use quark_testbed::Postgres;
 
 use crate::formats::{self, testdata};
 use crate::messages::poll;
+use crate::postgres::open_transaction;
 use crate::support::eventually;
 use crate::{kept_collections, kept_messages, refusal, store};
 
-const NEWEST: &str = "format-9.postgres.sql";
+const NEWEST: u8 = 9;
+/// What only silos of earlier formats call. A database keeps those that it has; the others are made empty.
+const RETIRED: [&str; 4] = ["sweep_1", "commit_3", "commit_7", "commit_8"];
+/// What the formats after 3 have added without a number in its name.
+const UNNUMBERED: [(u8, &str); 4] = [
+    (5, "INDEX quark.queue_time"),
+    (6, "TABLE quark.turn"),
+    (6, "VIEW quark.jobs"),
+    (6, "FUNCTION quark.enqueue, quark.start, quark.state_index"),
+];
+const GUEST: &str = "CREATE ROLE shop LOGIN PASSWORD 'word'; GRANT ALL ON SCHEMA quark TO shop;
+    GRANT ALL ON ALL TABLES IN SCHEMA quark TO shop; GRANT USAGE ON ALL SEQUENCES IN SCHEMA quark TO shop";
 const HAND_IN: &str = "SELECT quark.start('Cart', 'ann', 'add', '[7]', 'a key', 'intake')";
 
 fn store_of_records(server: &Postgres) -> std::sync::Arc<dyn Store> {
@@ -32,73 +45,123 @@ async fn visit(server: &Postgres) -> u64 {
     incarnation
 }
 
-fn definitions(dump: &str) -> Vec<&str> {
-    dump.lines()
-        .filter(|line| {
-            !line.starts_with("INSERT INTO quark.") && !line.starts_with("SELECT pg_catalog.setval")
-        })
-        .collect()
+fn dump_of(format: u8) -> std::path::PathBuf {
+    testdata(&format!("format-{format}.postgres.sql"))
 }
 
-#[tokio::test]
-async fn a_database_of_format_1_is_read_as_it_is_and_updated_by_its_first_writer() {
-    goes_on("format-1.postgres.sql", false).await;
+/// Replaces the schema by one of a format: the dump of the next released format, without what has come since.
+fn restore(server: &Postgres, format: u8) {
+    let run = |statements: &str| server.sql(statements).unwrap();
+    let released = if format <= 3 { 3 } else { NEWEST };
+    run("DROP SCHEMA IF EXISTS quark CASCADE");
+    run(&std::fs::read_to_string(dump_of(released)).unwrap());
+    for (_, object) in UNNUMBERED.iter().filter(|(since, _)| (format + 1..=released).contains(since)) {
+        run(&format!("DROP {object}"));
+    }
+    run(&run(&format!(
+        r"SELECT format('DROP %s quark.%s;', kind, name) FROM (
+            SELECT 'FUNCTION', proname FROM pg_proc WHERE pronamespace = 'quark'::regnamespace UNION ALL
+            SELECT 'TYPE', relname FROM pg_class WHERE relnamespace = 'quark'::regnamespace AND relkind = 'c') object (kind, name)
+        WHERE substring(name FROM '_(\d)$')::int4 > {format} ORDER BY kind"
+    )));
+    // Formats 1 and 2 had functions that the next one has dropped.
+    let dropped: &[_] = match format {
+        1 => &["commit_1", "read_answer_1", "read_due_1"],
+        2 => &["commit_2"],
+        _ => return,
+    };
+    for name in dropped {
+        run(&format!("CREATE FUNCTION quark.{name}() RETURNS void LANGUAGE sql AS ''"));
+    }
+    run(&format!("UPDATE quark.format SET format = {format} WHERE part = 'store'"));
 }
 
-#[tokio::test]
-async fn a_database_of_format_2_is_read_as_it_is_and_updated_by_its_first_writer() {
-    goes_on("format-2.postgres.sql", false).await;
-}
-
-#[tokio::test]
-async fn a_database_of_format_3_is_read_as_it_is_and_updated_by_its_first_writer() {
-    goes_on("format-3.postgres.sql", false).await;
-}
-
-#[tokio::test]
-async fn a_database_of_format_4_is_read_as_it_is_and_updated_by_its_first_writer() {
-    goes_on("format-4.postgres.sql", false).await;
-}
-
-#[tokio::test]
-async fn a_database_of_format_5_is_read_as_it_is_and_updated_by_its_first_writer() {
-    goes_on("format-5.postgres.sql", false).await;
-}
-
-#[tokio::test]
-async fn a_database_of_format_6_is_read_as_it_is_and_updated_by_its_first_writer() {
-    goes_on("format-6.postgres.sql", false).await;
-}
-
-#[tokio::test]
-async fn a_database_of_format_7_is_read_as_it_is_and_updated_by_its_first_writer() {
-    goes_on("format-7.postgres.sql", false).await;
-}
-
-#[tokio::test]
-async fn a_database_of_format_8_is_read_as_it_is_and_updated_by_its_first_writer() {
-    goes_on("format-8.postgres.sql", false).await;
-}
-
-#[tokio::test]
-async fn silos_of_formats_3_to_8_find_their_number_and_all_their_definitions_in_a_new_database() {
-    let server = Postgres::start("").unwrap();
-    server.sql(&postgres_schema()).unwrap();
-    let formats = "SELECT part, format FROM quark.format WHERE part IN ('membership', 'store') ORDER BY part";
-    assert_eq!(server.sql(formats).unwrap(), "membership|1\nstore|3");
-    let new = definitions(&server.dump().unwrap()).join("\n");
-    for dump in (3..=8).map(|format| format!("format-{format}.postgres.sql")) {
-        // Through the same server, because versions differ in how they print a view.
-        server.sql("DROP SCHEMA quark CASCADE").unwrap();
-        server.sql(&std::fs::read_to_string(testdata(&dump)).unwrap()).unwrap();
-        let old = server.dump().unwrap();
-        for definition in definitions(&old).join("\n").split("\nCREATE ").skip(1) {
-            // The dump has settings of its own before its first table.
-            let definition =
-                definition.split("\nALTER ").next().unwrap().split("\nSET default_").next().unwrap();
-            assert!(new.contains(definition), "{definition}");
+/// Returns the types, functions, tables, views, indexes, triggers and privileges. Of a retired function, it has only the name.
+fn definitions(server: &Postgres) -> Vec<String> {
+    let (mut lines, mut is_retired) = (Vec::new(), false);
+    for line in server.dump().unwrap().lines() {
+        if line.starts_with("CREATE ") {
+            let retired =
+                RETIRED.iter().find(|name| line.starts_with(&format!("CREATE FUNCTION quark.{name}(")));
+            lines.extend(retired.map(ToString::to_string));
+            is_retired = retired.is_some();
+        }
+        let is_data = line.starts_with("INSERT INTO quark.") || line.starts_with("SELECT pg_catalog.setval");
+        if !is_retired && !is_data {
+            lines.push(line.to_owned());
         }
     }
+    lines
+}
+
+fn oldest_format(server: &Postgres) -> String {
+    server.sql("SELECT format FROM quark.format WHERE part = 'store'").unwrap()
+}
+
+#[tokio::test]
+async fn a_database_of_format_3_is_read_as_it_is_and_its_first_writer_gives_it_the_schema_of_a_new_one() {
+    goes_on(3).await;
+}
+
+#[tokio::test]
+async fn a_database_of_the_newest_format_goes_on_and_has_the_schema_of_a_new_one() {
+    goes_on(NEWEST).await;
+}
+
+#[tokio::test]
+async fn databases_of_the_formats_before_the_first_release_go_on() {
+    for format in 1..3 {
+        goes_on(format).await;
+    }
+}
+
+#[tokio::test]
+async fn databases_of_the_formats_between_the_releases_go_on() {
+    for format in 4..NEWEST {
+        goes_on(format).await;
+    }
+}
+
+#[tokio::test]
+async fn an_update_leaves_silos_of_format_3_their_number_their_functions_and_their_privileges() {
+    let server = Postgres::start("").unwrap();
+    restore(&server, 3);
+    server
+        .sql(
+            "CREATE ROLE shop; REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA quark FROM PUBLIC;
+            GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quark TO shop",
+        )
+        .unwrap();
+    let functions = || {
+        let all = "SELECT oid::regproc, proacl, md5(pg_get_functiondef(oid)) FROM pg_proc WHERE pronamespace = 'quark'::regnamespace";
+        server.sql(all).unwrap().lines().map(str::to_owned).collect::<BTreeSet<_>>()
+    };
+    let before = functions();
+    // An application that has read the view does not hold the update up.
+    let mut reader = open_transaction(&server, "SELECT count(*) FROM quark.states");
+    store_of_records(&server).id().await.unwrap();
+    reader.wait().unwrap();
+    assert_eq!(before.difference(&functions()).next(), None);
+    assert_eq!(oldest_format(&server), "3");
+}
+
+#[tokio::test]
+async fn a_new_database_has_a_number_that_silos_of_format_3_refuse() {
+    let server = Postgres::start("").unwrap();
+    store_of_records(&server).id().await.unwrap();
+    assert_eq!(oldest_format(&server), "9");
+}
+
+#[tokio::test]
+async fn a_silo_needs_no_privilege_on_the_functions_of_applications() {
+    let server = Postgres::start("").unwrap();
+    server.sql(&postgres_schema()).unwrap();
+    server.sql(GUEST).unwrap();
+    assert_eq!(
+        server.sql("SELECT has_function_privilege('shop', 'quark.enqueue'::regproc, 'EXECUTE')").unwrap(),
+        "f"
+    );
+    store(&server.url().replace("postgres@", "shop:word@")).id().await.unwrap();
 }
 
 #[tokio::test]
@@ -120,23 +183,15 @@ async fn a_later_format_is_used_unless_it_needs_a_later_release() {
 
 #[tokio::test]
 async fn an_update_needs_the_owner_and_changes_no_row_that_replication_would_copy() {
-    is_updated_by_its_owner("format-3.postgres.sql").await;
-    is_updated_by_its_owner("format-4.postgres.sql").await;
-    is_updated_by_its_owner("format-5.postgres.sql").await;
-    is_updated_by_its_owner("format-6.postgres.sql").await;
-    is_updated_by_its_owner("format-7.postgres.sql").await;
-    is_updated_by_its_owner("format-8.postgres.sql").await;
+    for format in 3..NEWEST {
+        is_updated_by_its_owner(format).await;
+    }
 }
 
-async fn is_updated_by_its_owner(dump: &str) {
+async fn is_updated_by_its_owner(format: u8) {
     let server = Postgres::start("").unwrap();
-    server.sql(&std::fs::read_to_string(testdata(dump)).unwrap()).unwrap();
-    server
-        .sql(
-            "CREATE ROLE shop LOGIN PASSWORD 'word'; GRANT ALL ON SCHEMA quark TO shop;
-            GRANT ALL ON ALL TABLES IN SCHEMA quark TO shop; GRANT USAGE ON ALL SEQUENCES IN SCHEMA quark TO shop",
-        )
-        .unwrap();
+    restore(&server, format);
+    server.sql(GUEST).unwrap();
     let (guest, rows) =
         (store(&server.url().replace("postgres@", "shop:word@")), || server.sql("TABLE quark.format"));
     assert!(refusal(&*guest).await.contains("only the owner of its tables"));
@@ -154,8 +209,7 @@ async fn a_command_creates_a_store_but_updates_none() {
     let command = || open_with(&server.url().parse().unwrap(), "records", options.clone()).unwrap();
     formats::write_records(&*command()).await;
 
-    server.sql("DROP SCHEMA quark CASCADE").unwrap();
-    server.sql(&std::fs::read_to_string(testdata("format-3.postgres.sql")).unwrap()).unwrap();
+    restore(&server, 3);
     let before = server.dump().unwrap();
     assert!(!command().list(None, None, 10).await.unwrap().is_empty());
     assert!(refusal(&*command()).await.contains("has the format 3, and this command writes 9"));
@@ -165,14 +219,9 @@ async fn a_command_creates_a_store_but_updates_none() {
 }
 
 #[tokio::test]
-async fn a_database_of_the_newest_format_goes_on_and_a_new_one_has_the_same_definitions() {
-    goes_on(NEWEST, true).await;
-}
-
-#[tokio::test]
 async fn a_kept_message_of_a_transaction_is_admitted_and_has_its_key() {
     let server = Postgres::start("").unwrap();
-    server.sql(&std::fs::read_to_string(testdata("format-6.postgres.sql")).unwrap()).unwrap();
+    restore(&server, NEWEST);
     server.sql("UPDATE quark.answer SET ends = quark.now_1() + 3600000 WHERE cluster = 'intake'").unwrap();
     server.sql(HAND_IN).unwrap();
     let store = open(&server.url().parse().unwrap(), "intake").unwrap().commits().unwrap();
@@ -183,12 +232,12 @@ async fn a_kept_message_of_a_transaction_is_admitted_and_has_its_key() {
     assert_eq!(bodies, [b"\x0a\x03add\x12\x03[7]\x1a\x04json\x50\x01"]);
 }
 
-async fn goes_on(dump: &str, is_newest: bool) {
+async fn goes_on(format: u8) {
     let server = Postgres::start("").unwrap();
     server.sql(&postgres_schema()).unwrap();
-    let new = server.dump().unwrap();
-    server.sql("DROP SCHEMA quark CASCADE").unwrap();
-    server.sql(&std::fs::read_to_string(testdata(dump)).unwrap()).unwrap();
+    // Through the same server, because versions differ in how they print a view.
+    let new = definitions(&server);
+    restore(&server, format);
     let ids = || {
         server
             .sql("SELECT part, id FROM quark.format WHERE part IN ('membership', 'store') ORDER BY part")
@@ -201,9 +250,10 @@ async fn goes_on(dump: &str, is_newest: bool) {
         formats::read(&*records, formats::bob()).await,
         Found::Tombstone { tag: formats::MARK, silo: "web 1".into() }
     );
-    assert_eq!(definitions(&server.dump().unwrap()) == definitions(&new), is_newest);
+    assert_eq!(definitions(&server) == new, format == NEWEST, "format {format}");
     records.id().await.unwrap();
-    assert_eq!((definitions(&server.dump().unwrap()), ids()), (definitions(&new), kept_ids));
+    assert_eq!((definitions(&server), ids()), (new, kept_ids), "format {format}");
+    assert_eq!(oldest_format(&server), if format < 3 { "9" } else { "3" });
     formats::has_records(&*records).await;
     kept_messages::take_effect(&store(&server.url())).await;
     kept_collections::go_on(&server.url()).await;
@@ -230,5 +280,5 @@ async fn write_file() {
     visit(&server).await;
     let _silo = kept_collections::write(&server.url()).await;
     server.sql(HAND_IN).unwrap();
-    std::fs::write(testdata(NEWEST), server.dump().unwrap()).unwrap();
+    std::fs::write(dump_of(NEWEST), server.dump().unwrap()).unwrap();
 }

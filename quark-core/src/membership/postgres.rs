@@ -27,7 +27,8 @@ pub(super) use self::rows::PostgresRows;
 /// The tables and functions of the membership.
 pub static MEMBERSHIP_PART: PostgresPart = PostgresPart {
     name: "membership",
-    steps: &[include_str!("postgres/membership.sql")],
+    schema: include_str!("postgres/membership.sql"),
+    migrations: &[],
     oldest: 1,
     oldest_server: 13,
 };

@@ -1,4 +1,4 @@
-//! Turns commits into the arguments of `quark.commit_9`, and its verdicts into outcomes. `formats/4_commit.sql` declares the types
+//! Turns commits into the arguments of `quark.commit_9`, and its verdicts into outcomes. `schema.sql` declares the types
 //! whose fields are listed here. No I/O.
 
 use std::collections::{BTreeMap, HashSet};

@@ -1,4 +1,4 @@
-//! Picks the commits of a batch that only add an entry to a journal, for the shorter way of `formats/8_entries.sql`. No I/O.
+//! Picks the commits of a batch that only add an entry to a journal, for the shorter way of `quark.append_entries_8`. No I/O.
 
 use std::collections::HashMap;
 

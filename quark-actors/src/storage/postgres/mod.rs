@@ -1,5 +1,4 @@
-//! The store in PostgreSQL. `formats/4_commit.sql` explains the tables, and has the function that stores a batch of commits in one
-//! round trip.
+//! The store in PostgreSQL. `schema.sql` explains the tables, and has the function that stores a batch of commits in one round trip.
 
 mod batch;
 mod commits;
@@ -30,28 +29,12 @@ use super::{
     StoreOptions, Tag, single_writes, to_millis,
 };
 
-/// The tables and functions of the store. The files are frozen: a change is a new format. Silos of formats 3 to 8 use the same tables, with
-/// the functions of their own format.
+/// The tables and functions of the store.
 pub(super) static STORE_PART: PostgresPart = PostgresPart {
     name: "store",
-    steps: &[
-        include_str!("formats/1_tables.sql"),
-        include_str!("formats/2_reads.sql"),
-        include_str!("formats/3_commit.sql"),
-        concat!(include_str!("formats/4_commit.sql"), "\n", include_str!("formats/4_upkeep.sql")),
-        concat!(include_str!("formats/5_due.sql"), "\n", include_str!("formats/5_commit.sql")),
-        concat!(
-            include_str!("formats/6_intake.sql"),
-            "\n",
-            include_str!("formats/6_turns.sql"),
-            "\n",
-            include_str!("formats/6_queries.sql")
-        ),
-        include_str!("formats/7_commit.sql"),
-        include_str!("formats/8_entries.sql"),
-        include_str!("formats/9_commit.sql"),
-    ],
-    oldest: 3,
+    schema: include_str!("schema.sql"),
+    migrations: &[(9, include_str!("migrations/3_to_9.sql"))],
+    oldest: 9,
     oldest_server: 14,
 };
 

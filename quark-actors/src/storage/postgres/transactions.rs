@@ -1,4 +1,4 @@
-//! The store's side of the transactions of applications. `formats/6_intake.sql` and `formats/6_turns.sql` have the other.
+//! The store's side of the transactions of applications. `schema.sql` has the other.
 
 use std::time::SystemTime;
 

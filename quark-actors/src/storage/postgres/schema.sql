@@ -1,0 +1,1170 @@
+-- The store of Quark in PostgreSQL: its tables, and then the functions that read and write them.
+--
+-- Each row belongs to an actor, which is named by `cluster`, `type` and `id`. Times are Unix milliseconds. Names of any length are
+-- indexed by their `key_1`.
+--
+--   actor      The state, and the `tag` of its last commit. A row without `data` is a mark: the tag of an actor without a state.
+--              `life` tells the logs and maps of this state from those before a deletion, and `items` is their number.
+--   item       An entry of a log or a map, under that number.
+--   reminder   A call that is due at a time.
+--   answer     The remembered answer of a call with a key.
+--   queue      The messages of one sender to the actor, its jobs, a job's journal, or what was set aside. It exists while it has
+--              messages.
+--   message    A message, under the `number` of its queue, in the order of `place`.
+--   cleared, discarded   Messages and items that are gone, and that `sweep_4` has yet to delete.
+--   turn       A commit that waits for the end of an application's transaction.
+--
+-- Silos write with `commit_9`. Applications use what has no number in its name: the views `states` and `jobs`, and the functions
+-- `enqueue`, `start` and `state_index`.
+--
+-- The number in a name is the format that has brought it. Silos of two releases share a database, so a function or a type that was
+-- released never changes; its successor gets a new name.
+
+---------------------------------------------------------------- Tables
+
+-- A mark is kept until `ends`.
+CREATE TABLE quark.actor (
+    tag int8 NOT NULL, written int8 NOT NULL, schema int8, ends int8, life int8, items int8,
+    cluster text COLLATE "C" NOT NULL, type text COLLATE "C" NOT NULL, id text COLLATE "C" NOT NULL,
+    silo text NOT NULL, encoding text, collections bytea, data bytea,
+    PRIMARY KEY (cluster, type, id)
+) WITH (fillfactor = 70);
+CREATE INDEX actor_ends ON quark.actor (ends) WHERE ends IS NOT NULL;
+
+CREATE TABLE quark.reminder (
+    due int8 NOT NULL, part int4 NOT NULL, is_aside bool NOT NULL,
+    cluster text COLLATE "C" NOT NULL, type text COLLATE "C" NOT NULL, id text COLLATE "C" NOT NULL,
+    key bytea NOT NULL, name bytea NOT NULL, body bytea NOT NULL,
+    PRIMARY KEY (cluster, type, id, key)
+);
+CREATE INDEX reminder_due ON quark.reminder (cluster, part, due) WHERE NOT is_aside;
+
+-- The remembered answers of calls with keys.
+CREATE TABLE quark.answer (
+    ends int8 NOT NULL,
+    cluster text COLLATE "C" NOT NULL, type text COLLATE "C" NOT NULL, id text COLLATE "C" NOT NULL,
+    key bytea NOT NULL, name bytea NOT NULL, body bytea NOT NULL,
+    PRIMARY KEY (cluster, type, id, key)
+);
+CREATE INDEX answer_ends ON quark.answer (ends);
+
+-- The queues that have messages. `front` is the place of the first message, so that no read passes the deleted ones before it.
+-- `sent` and `due` are copied from that message. `rank` orders an actor's queues; it is null unless the messages are turns.
+CREATE TABLE quark.queue (
+    number int8 NOT NULL, length int8 NOT NULL, front int8 NOT NULL, sent int8 NOT NULL, due int8 NOT NULL, rank int8,
+    part int4 NOT NULL, cluster text COLLATE "C" NOT NULL, type text COLLATE "C" NOT NULL, id text COLLATE "C" NOT NULL,
+    key bytea NOT NULL, name bytea NOT NULL,
+    PRIMARY KEY (cluster, part, type, id, key)
+) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off, vacuum_index_cleanup = on);
+CREATE INDEX queue_due ON quark.queue (cluster, type, id, due, rank) WHERE rank IS NOT NULL;
+-- No other statement has this condition, so none can take the index in place of the one that fits it.
+CREATE INDEX queue_time ON quark.queue (cluster, part, due, type, id, key) WHERE name <> 'aside';
+
+-- `sender` is null if it is the name of the queue.
+CREATE TABLE quark.message (
+    queue int8 NOT NULL, place int8 NOT NULL, sent int8 NOT NULL, version int8 NOT NULL, due int8 NOT NULL,
+    id bytea NOT NULL, sender bytea, note bytea NOT NULL, body bytea NOT NULL,
+    PRIMARY KEY (queue, place), UNIQUE (id, queue)
+) WITH (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off, vacuum_index_cleanup = on);
+
+-- The entries of logs and maps.
+CREATE TABLE quark.item (items int8 NOT NULL, key bytea NOT NULL, value bytea NOT NULL, PRIMARY KEY (items, key));
+
+-- Messages and items that are yet to be swept, from `front` on. Without `high`, the range has no end.
+CREATE TABLE quark.cleared (queue int8 PRIMARY KEY, front int8 NOT NULL);
+CREATE TABLE quark.discarded (items int8 NOT NULL, low bytea NOT NULL, high bytea, front bytea NOT NULL, PRIMARY KEY (items, low));
+
+-- Gives out the numbers of queues and items, places and ranks.
+CREATE SEQUENCE quark.numbers;
+
+---------------------------------------------------------------- The arguments of a commit
+
+-- `action` is 'lock' if only other rows change, or says what becomes of the state: 'keep', 'set' or 'delete'. Fields that are null
+-- stay as they are. `expected_tag` is null if the actor must have none.
+CREATE TYPE quark.actor_change_4 AS (
+    type text, id text, action text, expected_tag int8, tag int8, silo text, written int8,
+    encoding text, schema int8, data bytea, life int8, collections bytea);
+
+-- `name` is that of a reminder, a key or a queue.
+CREATE TYPE quark.condition_4 AS (type text, id text, part int4, kind text, name bytea, at int8, message_id bytea, version int8);
+
+CREATE TYPE quark.key_change_4 AS (type text, id text, name bytea, ends int8, body bytea);
+
+-- Without a `body`, it cancels the reminder.
+CREATE TYPE quark.reminder_change_4 AS (type text, id text, part int4, name bytea, due int8, is_aside bool, body bytea);
+
+-- `action` is 'put', 'remove', or 'discard' for all keys from `key` to before `high`.
+CREATE TYPE quark.item_change_4 AS (type text, id text, action text, key bytea, value bytea, high bytea);
+
+-- `action` is 'append', 'update', 'remove', or 'clear' for all messages, or for those of a `sender`.
+CREATE TYPE quark.message_change_4 AS (action text, id bytea, sender bytea, sent int8, version int8, due int8, note bytea, body bytea);
+
+-- The changes of one queue, in their order. `nth` is its own place among the queues of the batch.
+CREATE TYPE quark.queue_change_4 AS (
+    nth int4, type text, id text, part int4, name bytea, is_for_turns bool, changes quark.message_change_4[]);
+
+-- An entry for the journal of a job. `jobs` and `journal` are the names of two queues. The fields after them are those of the entry's
+-- message.
+CREATE TYPE quark.entry_8 AS (
+    type text, id text, part int4, job_id bytea, job_version int8, jobs bytea, journal bytea,
+    message_id bytea, sender bytea, sent int8, version int8, due int8, note bytea, body bytea);
+
+-- The commits of atomic methods. A row lasts only as long as its transaction. One without a `store` keeps the method from committing
+-- by itself. The others have the arguments of `commit_5`, and the id of the store that they are meant for.
+CREATE UNLOGGED TABLE quark.turn (
+    store text, cluster text, expires int8, may_be_new bool, actors quark.actor_change_4[], conditions quark.condition_4[],
+    keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[], queues quark.queue_change_4[]
+) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off);
+
+---------------------------------------------------------------- Functions
+
+-- A new database gets all of this file. One of an earlier format gets its migrations, and then all from here on. So each statement
+-- below must also work if its object exists.
+
+CREATE OR REPLACE FUNCTION quark.key_1(name bytea) RETURNS bytea LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE WHEN octet_length(name) < 32 THEN name ELSE sha256(name) END
+$$;
+
+CREATE OR REPLACE FUNCTION quark.now_1() RETURNS int8 LANGUAGE sql AS $$
+    SELECT floor(date_part('epoch', clock_timestamp()) * 1000)::int8
+$$;
+
+-- Returns null for what `jsonb` refuses, such as the character NUL.
+CREATE OR REPLACE FUNCTION quark.json_1(data bytea) RETURNS jsonb LANGUAGE plpgsql IMMUTABLE STRICT COST 1000 AS $$ BEGIN
+    RETURN convert_from(data, 'UTF8')::jsonb;
+EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
+    RETURN NULL;
+END $$;
+
+---------------------------------------------------------------- Reads
+
+-- The frequent reads are functions, because these keep their plans. Each sees one snapshot. Those that take a batch of questions
+-- return the place of each row's question last.
+
+CREATE OR REPLACE FUNCTION quark.read_actor_1(cl text, a_type text, a_id text) RETURNS SETOF quark.actor LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off
+AS $$ BEGIN
+    RETURN QUERY SELECT * FROM quark.actor WHERE cluster = cl AND type = a_type AND id = a_id;
+END $$;
+
+-- Returns the life and its collections, if there is one, and then items from `low` to before `high`.
+CREATE OR REPLACE FUNCTION quark.read_items_1(cl text, a_type text, a_id text, low bytea, high bytea, is_reversed bool, most int8,
+    room int8) RETURNS TABLE (its_life int8, its_key bytea, its_value bytea) LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$
+DECLARE a_items int8;
+BEGIN
+    SELECT life, items, collections INTO its_life, a_items, its_value FROM quark.actor WHERE cluster = cl AND type = a_type AND id = a_id;
+    IF its_life IS NULL THEN
+        RETURN;
+    END IF;
+    RETURN NEXT;
+    FOR its_key, its_value IN
+        (SELECT key, value FROM quark.item WHERE NOT is_reversed AND items = a_items AND key >= low AND key < high ORDER BY key LIMIT most)
+        UNION ALL
+        (SELECT key, value FROM quark.item WHERE is_reversed AND items = a_items AND key >= low AND key < high ORDER BY key DESC LIMIT most)
+    LOOP
+        RETURN NEXT;
+        room := room - octet_length(its_value);
+        EXIT WHEN room <= 0;
+    END LOOP;
+END $$;
+
+-- Returns the next reminders of each of these partitions.
+CREATE OR REPLACE FUNCTION quark.next_reminders_1(cl text, parts int4[], most int8)
+RETURNS TABLE (a_type text, a_id text, its_name bytea, its_due int8) LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$ BEGIN
+    RETURN QUERY SELECT r.* FROM unnest(parts) WITH ORDINALITY p (part, n), LATERAL (
+        SELECT type, id, name, due FROM quark.reminder WHERE cluster = cl AND part = p.part AND NOT is_aside ORDER BY due LIMIT most) r
+    ORDER BY p.n;
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.read_keys_2(cl text, a_type text[], a_id text[], a_name bytea[])
+RETURNS TABLE (its_end int8, its_body bytea, nth int4) LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+AS $$ BEGIN
+    RETURN QUERY SELECT ends, body, a FROM generate_series(1, cardinality(a_id)) a, LATERAL (
+        SELECT ends, body FROM quark.answer WHERE cluster = cl AND type = a_type[a] AND id = a_id[a] AND key = quark.key_1(a_name[a])
+        OFFSET 0) found;
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.read_key_names_3(cl text, a_type text[], a_id text[], a_most int8[])
+RETURNS TABLE (its_name bytea, nth int4) LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+AS $$ BEGIN
+    RETURN QUERY SELECT name, a FROM generate_series(1, cardinality(a_id)) a, LATERAL (
+        SELECT name FROM quark.answer WHERE cluster = cl AND type = a_type[a] AND id = a_id[a] LIMIT a_most[a]) found;
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.read_queue_1(cl text, a_type text, a_id text, a_part int4, its_name bytea, after int8, most int8,
+    room int8) RETURNS TABLE (m_place int8, m_id bytea, m_sender bytea, m_sent int8, m_version int8, m_due int8, m_note bytea, m_body bytea)
+LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$
+DECLARE q_number int8; q_front int8;
+BEGIN
+    SELECT number, greatest(front, after + 1) INTO q_number, q_front FROM quark.queue
+    WHERE cluster = cl AND part = a_part AND type = a_type AND id = a_id AND key = quark.key_1(its_name);
+    FOR m_place, m_id, m_sender, m_sent, m_version, m_due, m_note, m_body IN
+        SELECT place, id, sender, sent, version, due, note, body FROM quark.message
+        WHERE queue = q_number AND place >= q_front ORDER BY place LIMIT most
+    LOOP
+        RETURN NEXT;
+        room := room - octet_length(m_body);
+        EXIT WHEN room <= 0;
+    END LOOP;
+END $$;
+
+-- Returns the first messages of actors' queues, and a row without a message for each queue that is not due at `a_time`. Retries come
+-- first, because queues that are due at once could keep them waiting for ever. Bodies beyond `a_room` bytes are null.
+CREATE OR REPLACE FUNCTION quark.read_due_2(cl text, a_type text[], a_id text[], a_time int8[], a_queues int8[], a_each int8[],
+    a_room int8[]) RETURNS TABLE (q_name bytea, m_id bytea, m_sender bytea, m_sent int8, m_version int8, m_due int8, m_note bytea,
+    m_body bytea,
+    q_length int8, q_due int8, nth int4)
+LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$ BEGIN
+    RETURN QUERY SELECT page.*, a FROM generate_series(1, cardinality(a_id)) a, LATERAL (
+        SELECT q.name, m.id, m.sender, m.sent, m.version, m.due, m.note,
+            CASE WHEN sum(octet_length(body)) OVER (ROWS UNBOUNDED PRECEDING) - octet_length(body) < a_room[a] THEN body END,
+            q.length, q.due
+        FROM (
+            (SELECT name, number, length, front, due FROM quark.queue
+                WHERE cluster = cl AND type = a_type[a] AND id = a_id[a] AND due > 0 AND rank IS NOT NULL
+                ORDER BY due, rank LIMIT a_queues[a] + 1)
+            UNION ALL
+            (SELECT name, number, length, front, due FROM quark.queue
+                WHERE cluster = cl AND type = a_type[a] AND id = a_id[a] AND due = 0 AND rank IS NOT NULL
+                ORDER BY rank LIMIT a_queues[a] + 1)
+        ) q LEFT JOIN LATERAL (
+            SELECT * FROM quark.message WHERE q.due <= a_time[a] AND queue = q.number AND place >= q.front
+            ORDER BY place LIMIT least(a_each[a], q.length)
+        ) m ON true) page;
+END $$;
+
+-- Returns the queues of these partitions, in the partition `a_part` only those after the one that is named.
+CREATE OR REPLACE FUNCTION quark.list_queues_1(cl text, parts int4[], a_part int4, a_type text, a_id text, its_name bytea, most int8)
+RETURNS SETOF quark.queue LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$ BEGIN
+    RETURN QUERY SELECT q.* FROM unnest(parts) WITH ORDINALITY p (part, n), LATERAL (
+        SELECT * FROM quark.queue WHERE cluster = cl AND part = p.part
+            AND (type, id, key) > (CASE WHEN p.part = a_part THEN a_type ELSE '' END, a_id, quark.key_1(its_name))
+        ORDER BY type, id, key LIMIT most) q
+    ORDER BY p.n LIMIT most;
+END $$;
+
+-- Returns the queues of these partitions that are due by `until`, in the partition `a_part` only those after the one that is named.
+CREATE OR REPLACE FUNCTION quark.due_queues_5(cl text, parts int4[], until int8, a_part int4, a_due int8, a_type text, a_id text,
+    its_name bytea, most int8)
+RETURNS SETOF quark.queue LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$ BEGIN
+    RETURN QUERY SELECT q.* FROM unnest(parts) WITH ORDINALITY p (part, n), LATERAL (
+        SELECT * FROM quark.queue WHERE cluster = cl AND part = p.part AND name <> 'aside' AND due <= until
+            AND (due, type, id, key) > (CASE WHEN p.part = a_part THEN a_due ELSE -1 END, a_type, a_id, quark.key_1(its_name))
+        ORDER BY due, type, id, key LIMIT most) q
+    ORDER BY p.n LIMIT most;
+END $$;
+
+---------------------------------------------------------------- The commit
+
+-- A commit expects a tag, may have conditions, and changes rows of its actor. It may also append to the queues of others. The functions
+-- take a batch of commits that do not depend on each other:
+--
+--   1. They lock the actors. Only an actor's own commits remove or change its rows, so conditions stay true from then on.
+--   2. They compare the tags and check the conditions. If one fails, they change nothing, and the caller sends the others again.
+--   3. They write each kind of row with the function for that kind. The last of them locks the queues.
+--
+-- `commit_4` does just that. `commit_9` takes shorter ways while all is as expected; otherwise it undoes them, and `commit_4` decides.
+--
+-- Callers sort the actors and the queues, and all formats lock them in that order, so there is no deadlock.
+--
+-- A statement costs more than a row, so each step is one statement for the whole batch, and loops do only what is rare.
+--
+-- A session keeps its plans, also those made for empty tables. So the planner is left no choice: rows are found by subqueries that
+-- read one table, and changed by their `ctid`. `queue + 0` hides a column from the index that does not fit, and `ORDER BY` picks the
+-- one that does.
+
+-- Returns verdicts:
+--
+--   'stored'          The whole batch is stored.
+--   'behind'          With that: a message that was appended to the `nth` queue may not be its first.
+--   'expired'         Nothing is stored, because the time `expires` has passed.
+--   'stored before'   Nothing is stored, because the `nth` actor has its new tag already.
+--   'other tag'       Nothing is stored, because the `nth` actor has the tag `found_tag`, or none.
+--   'unmet'           Nothing is stored, because the `nth` condition does not hold.
+--
+-- `may_be_new` is false if each actor is expected to have a tag, and so a row. The settings also hold in the functions that it calls.
+CREATE OR REPLACE FUNCTION quark.commit_4(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
+    conditions quark.condition_4[], keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[],
+    queues quark.queue_change_4[])
+RETURNS TABLE (verdict text, nth int4, found_tag int8, found_silo text, has_state bool) LANGUAGE plpgsql
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+SET lock_timeout = '4s'
+AS $$
+DECLARE has_blanks bool := false; mismatched int4[]; unmet int4[] := '{}'; q quark.queue_change_4;
+BEGIN
+    PERFORM quark.prepare_transaction_4();
+    IF quark.now_1() > expires THEN
+        verdict := 'expired';
+        RETURN NEXT;
+        RETURN;
+    END IF;
+
+    IF may_be_new THEN has_blanks := quark.add_blanks_4(cl, actors); END IF;
+    mismatched := quark.lock_actors_4(cl, actors);
+    IF cardinality(conditions) > 0 THEN unmet := quark.check_conditions_4(cl, conditions); END IF;
+
+    IF cardinality(mismatched) + cardinality(unmet) > 0 THEN
+        IF has_blanks THEN PERFORM quark.remove_blanks_4(cl, actors); END IF;
+        RETURN QUERY
+            SELECT CASE WHEN a.tag = c.tag THEN 'stored before' ELSE 'other tag' END, c.ordinality::int4, a.tag, a.silo, a.data IS NOT NULL
+            FROM unnest(actors) WITH ORDINALITY c
+                LEFT JOIN LATERAL (SELECT * FROM quark.actor WHERE cluster = cl AND type = c.type AND id = c.id OFFSET 0) a ON true
+            WHERE c.ordinality = ANY (mismatched)
+            UNION ALL SELECT 'unmet', unnest(unmet), NULL, NULL, NULL;
+        RETURN;
+    END IF;
+
+    PERFORM quark.write_actors_4(cl, actors);
+    IF has_blanks THEN PERFORM quark.remove_blanks_4(cl, actors); END IF;
+    IF cardinality(keys) > 0 THEN PERFORM quark.write_keys_4(cl, keys); END IF;
+    IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders_4(cl, reminders); END IF;
+    IF cardinality(items) > 0 THEN PERFORM quark.write_items_4(cl, items); END IF;
+    -- Most queues get their first message or lose their last one, which these two do for all at once.
+    IF cardinality(queues) > 0 THEN queues := quark.open_queues_4(cl, queues); END IF;
+    IF cardinality(queues) > 0 THEN queues := quark.close_queues_4(cl, queues); END IF;
+    FOREACH q IN ARRAY queues LOOP
+        PERFORM quark.write_queue_4(cl, q);
+        verdict := 'behind'; nth := q.nth;
+        RETURN NEXT;
+    END LOOP;
+    verdict := 'stored'; nth := NULL;
+    RETURN NEXT;
+END $$;
+
+-- The commit of silos. It takes the arguments of `commit_4`, and these:
+--
+--   entries      Commits that only add an entry to a journal.
+--   to_look_up   The conditions after so many are about the time, or require that one of the first `new_keys` is free.
+--   before       The earliest time of those conditions.
+--   if_behind    Each updates one message, if the verdict about its `nth` queue is 'behind'.
+--
+-- There is one more verdict:
+--
+--   'left'       The `nth` of the `entries` is not stored. The caller sends it again among the other arguments, which tells why.
+--
+-- Verdicts are texts `verdict,nth,found_tag,has_state,found_silo` that end before their first null. A function that returns rows would
+-- take the server longer to plan and to call.
+CREATE OR REPLACE FUNCTION quark.commit_9(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
+    conditions quark.condition_4[], keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[],
+    queues quark.queue_change_4[], entries quark.entry_8[], to_look_up int4, new_keys int4, before int8, if_behind quark.queue_change_4[])
+RETURNS text[] LANGUAGE plpgsql
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+SET lock_timeout = '4s'
+AS $$
+DECLARE is_usual bool := quark.now_1() <= expires; verdicts text[] := '{stored}'; behind int4[] := '{}'; stored int4[] := '{}'; n int4;
+BEGIN
+    PERFORM quark.prepare_transaction_4();
+    IF is_usual AND cardinality(actors) > 0 THEN
+        is_usual := quark.write_actors_8(cl, may_be_new, actors, conditions[:to_look_up], before, keys[:new_keys]);
+    END IF;
+    IF is_usual THEN
+        IF cardinality(keys) > new_keys THEN PERFORM quark.write_keys_4(cl, keys[new_keys + 1:]); END IF;
+        IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders_4(cl, reminders); END IF;
+        IF cardinality(items) > 0 THEN PERFORM quark.write_items_4(cl, items); END IF;
+        IF cardinality(queues) > 0 THEN behind := quark.write_queues_7(cl, queues); END IF;
+        -- After those, because no lock may be waited for after theirs.
+        IF cardinality(entries) > 0 THEN stored := quark.append_entries_8(cl, entries); END IF;
+        FOREACH n IN ARRAY behind LOOP
+            verdicts := array_append(verdicts, concat('behind,', n));
+        END LOOP;
+    ELSE
+        SELECT array_agg(concat_ws(',', verdict, nth, found_tag, CASE WHEN found_tag IS NOT NULL THEN has_state END, found_silo)),
+            array_agg(nth) FILTER (WHERE verdict = 'behind')
+        INTO verdicts, behind FROM quark.commit_4(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues);
+    END IF;
+    IF cardinality(behind) > 0 AND cardinality(if_behind) > 0 THEN
+        PERFORM quark.update_messages_7(cl, ARRAY(SELECT q FROM unnest(if_behind) q WHERE q.nth = ANY (behind)));
+    END IF;
+    IF cardinality(stored) < cardinality(entries) THEN
+        verdicts := verdicts || ARRAY(SELECT concat('left,', nth) FROM generate_subscripts(entries, 1) nth WHERE nth <> ALL (stored));
+    END IF;
+    RETURN verdicts;
+END $$;
+
+-- Runs in each commit, because behind a pooler the server can change while the connection stays.
+CREATE OR REPLACE FUNCTION quark.prepare_transaction_4() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    server text := extract(epoch FROM pg_postmaster_start_time())::text || ' ' || pg_relation_filenode('quark.numbers')::text;
+    ignored text;
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        RAISE 'the default isolation level has changed since this connection was opened';
+    END IF;
+    IF current_setting('synchronous_commit') IN ('off', 'local') THEN
+        ignored := set_config('synchronous_commit', 'on', true);
+    END IF;
+    -- If somebody cancels the wait for a standby, the server reports success, and says so only in a warning.
+    ignored := set_config('client_min_messages', 'warning', true);
+    PERFORM FROM quark.format WHERE part = 'numbers' AND id = server;
+    IF NOT FOUND THEN
+        PERFORM quark.begin_numbers_4(server);
+    END IF;
+END $$;
+
+-- Moves `quark.numbers` to a range that no server has used, unless `server` has done so.
+--
+-- Logical replication copies no sequences, and a standby may lack the last numbers. So the row 'numbers' of `quark.format` names the
+-- server that gives out numbers, and its range. Ranges follow the minutes of the clock, so they also differ if that row is lost.
+-- The function has its owner's rights, so that a silo needs no right to set a sequence.
+CREATE OR REPLACE FUNCTION quark.begin_numbers_4(server text) RETURNS void LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
+DECLARE size CONSTANT int8 := 1e10; its_range int4;
+BEGIN
+    INSERT INTO quark.format AS f VALUES ('numbers', 0, server) ON CONFLICT (part) DO UPDATE SET id = server WHERE f.id <> server;
+    IF FOUND THEN
+        -- Only under the lock of the row: one who held it before may have set the sequence, which its rollback has not undone.
+        UPDATE quark.format SET format = greatest(format + 1, quark.now_1() / 60000, nextval('quark.numbers') / size + 1)
+        WHERE part = 'numbers' RETURNING format INTO its_range;
+        PERFORM setval('quark.numbers', its_range * size);
+    END IF;
+END $$;
+
+---------------------------------------------------------------- The commit: actors and conditions
+
+-- Gives each actor that has no row a blank one, whose `written` is -1, and locks all. Returns true if it has added any.
+CREATE OR REPLACE FUNCTION quark.add_blanks_4(cl text, changes quark.actor_change_4[]) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+    INSERT INTO quark.actor (tag, written, cluster, type, id, silo) SELECT 0, -1, cl, c.type, c.id, '' FROM unnest(changes) c
+    ON CONFLICT (cluster, type, id) DO UPDATE SET tag = 0 WHERE false;
+    RETURN FOUND;
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.remove_blanks_4(cl text, changes quark.actor_change_4[]) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+    DELETE FROM quark.actor WHERE ctid = ANY (ARRAY(
+        SELECT (SELECT ctid FROM quark.actor WHERE cluster = cl AND type = c.type AND id = c.id AND written = -1)
+        FROM unnest(changes) c));
+END $$;
+
+-- Locks the actors, and returns the places of those that do not have the expected tag. The lock is written to the log, so a commit
+-- that turns out to be stored already also waits for the disk and the standbys.
+CREATE OR REPLACE FUNCTION quark.lock_actors_4(cl text, changes quark.actor_change_4[]) RETURNS int4[] LANGUAGE plpgsql AS $$ BEGIN
+    RETURN ARRAY(SELECT c.ordinality FROM unnest(changes) WITH ORDINALITY c WHERE (
+        SELECT c.action = 'lock' OR CASE WHEN written = -1 THEN c.expected_tag IS NULL ELSE tag = c.expected_tag END
+        FROM quark.actor WHERE cluster = cl AND type = c.type AND id = c.id FOR NO KEY UPDATE) IS NOT TRUE);
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.write_actors_4(cl text, changes quark.actor_change_4[]) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE end_of_marks int8 := quark.now_1() + 3600000; one record;
+BEGIN
+    -- The loop is for the actors that are deleted, or begin a life.
+    FOR one IN
+        WITH changed AS (
+            UPDATE quark.actor a SET tag = coalesce(c.tag, a.tag), silo = coalesce(c.silo, a.silo), written = coalesce(c.written, a.written),
+                encoding = coalesce(c.encoding, a.encoding), schema = coalesce(c.schema, a.schema), data = coalesce(c.data, a.data),
+                collections = CASE WHEN a.life = c.life THEN c.collections ELSE a.collections END,
+                ends = CASE WHEN c.action = 'delete' OR c.data IS NULL AND a.data IS NULL THEN end_of_marks END
+            FROM unnest(changes) c
+            WHERE (c.action <> 'lock' OR c.life IS NOT NULL)
+                AND a.ctid = (SELECT ctid FROM quark.actor WHERE cluster = cl AND type = c.type AND id = c.id)
+            RETURNING a.ctid AS its_row, c.type, c.id, c.action, c.life, c.collections, a.items,
+                c.life IS NOT NULL AND a.life IS DISTINCT FROM c.life AND a.data IS NOT NULL AS begins_life)
+        SELECT * FROM changed WHERE action = 'delete' OR begins_life
+    LOOP
+        IF one.items IS NOT NULL THEN
+            INSERT INTO quark.discarded VALUES (one.items, '', NULL, '') ON CONFLICT (items, low) DO UPDATE SET high = NULL, front = '';
+        END IF;
+        IF one.action = 'delete' THEN
+            UPDATE quark.actor SET schema = NULL, encoding = NULL, data = NULL, life = NULL, items = NULL, collections = NULL
+            WHERE ctid = one.its_row;
+            DELETE FROM quark.reminder WHERE cluster = cl AND type = one.type AND id = one.id;
+        ELSE
+            UPDATE quark.actor SET life = one.life, items = nextval('quark.numbers'), collections = one.collections WHERE ctid = one.its_row;
+        END IF;
+    END LOOP;
+END $$;
+
+-- Returns the places of the conditions that do not hold.
+CREATE OR REPLACE FUNCTION quark.check_conditions_4(cl text, conditions quark.condition_4[]) RETURNS int4[] LANGUAGE plpgsql AS $$ BEGIN
+    RETURN ARRAY(SELECT c.ordinality FROM unnest(conditions) WITH ORDINALITY c WHERE CASE c.kind
+        WHEN 'before' THEN quark.now_1() <= c.at
+        WHEN 'reminder is due' THEN (
+            SELECT due = c.at FROM quark.reminder WHERE cluster = cl AND type = c.type AND id = c.id AND key = quark.key_1(c.name))
+        WHEN 'key is free' THEN (
+            SELECT ends < c.at FROM quark.answer WHERE cluster = cl AND type = c.type AND id = c.id AND key = quark.key_1(c.name)
+        ) IS NOT FALSE
+        -- 'message is there' or 'message is first'
+        ELSE (
+            SELECT (SELECT m.version = c.version AND (c.kind = 'message is there' OR m.place = q.front) FROM quark.message m
+                WHERE m.id = c.message_id AND m.queue + 0 = q.number)
+            FROM quark.queue q WHERE cluster = cl AND part = c.part AND type = c.type AND id = c.id AND key = quark.key_1(c.name))
+        END IS NOT TRUE);
+END $$;
+
+-- Writes the actors that have a state and the expected tag, and keep their life. Returns true if those were all. The write is also the
+-- lock, which saves a quarter of the server's time.
+CREATE OR REPLACE FUNCTION quark.replace_states_5(cl text, changes quark.actor_change_4[]) RETURNS bool LANGUAGE plpgsql AS $$
+DECLARE written_rows int4;
+BEGIN
+    UPDATE quark.actor a SET tag = c.tag, silo = coalesce(c.silo, a.silo), written = coalesce(c.written, a.written),
+        encoding = coalesce(c.encoding, a.encoding), schema = coalesce(c.schema, a.schema), data = coalesce(c.data, a.data),
+        collections = CASE WHEN c.life IS NULL THEN a.collections ELSE c.collections END
+    FROM unnest(changes) c
+    -- The conditions stand outside of the subquery, so that they are checked again after a wait for another commit.
+    WHERE a.ctid = (SELECT ctid FROM quark.actor WHERE cluster = cl AND type = c.type AND id = c.id)
+        AND c.action IN ('keep', 'set') AND a.tag = c.expected_tag AND a.data IS NOT NULL AND (c.life IS NULL OR a.life = c.life);
+    GET DIAGNOSTICS written_rows = ROW_COUNT;
+    RETURN written_rows = cardinality(changes);
+END $$;
+
+-- Locks and writes the actors, unless a tag or a condition is not as expected. Returns true if it has.
+CREATE OR REPLACE FUNCTION quark.write_actors_7(cl text, may_be_new bool, actors quark.actor_change_4[], conditions quark.condition_4[])
+RETURNS bool LANGUAGE plpgsql AS $$
+DECLARE a quark.actor_change_4; changed quark.actor_change_4[]; has_blanks bool; is_expected bool := true;
+BEGIN
+    IF NOT may_be_new THEN
+        BEGIN
+            is_expected := quark.replace_states_5(cl, actors);
+            IF is_expected AND cardinality(conditions) > 0 THEN is_expected := quark.check_conditions_4(cl, conditions) = '{}'; END IF;
+            IF NOT is_expected THEN RAISE SQLSTATE 'QK001'; END IF;
+        EXCEPTION WHEN SQLSTATE 'QK001' THEN
+        END;
+        RETURN is_expected;
+    END IF;
+
+    FOREACH a IN ARRAY actors LOOP
+        IF a.action <> 'lock' OR a.life IS NOT NULL THEN changed := changed || a; END IF;
+    END LOOP;
+    has_blanks := quark.add_blanks_4(cl, actors);
+    IF cardinality(changed) > 0 THEN is_expected := quark.lock_actors_4(cl, changed) = '{}'; END IF;
+    IF is_expected AND cardinality(conditions) > 0 THEN is_expected := quark.check_conditions_4(cl, conditions) = '{}'; END IF;
+    IF is_expected AND cardinality(changed) > 0 THEN PERFORM quark.write_actors_4(cl, changed); END IF;
+    IF has_blanks THEN PERFORM quark.remove_blanks_4(cl, actors); END IF;
+    RETURN is_expected;
+END $$;
+
+-- Locks and writes the actors, and adds new keys, unless anything is not as expected. Returns true if it has.
+--
+-- Adding a key shows that it was free. `conditions` are the others, and `before` is the earliest of those about the time.
+CREATE OR REPLACE FUNCTION quark.write_actors_8(cl text, may_be_new bool, actors quark.actor_change_4[], conditions quark.condition_4[],
+    before int8, keys quark.key_change_4[]) RETURNS bool LANGUAGE plpgsql AS $$
+DECLARE is_expected bool;
+BEGIN
+    IF may_be_new THEN
+        is_expected := quark.write_actors_7(cl, true, actors, conditions);
+    ELSE
+        is_expected := quark.replace_states_5(cl, actors);
+        IF is_expected AND cardinality(conditions) > 0 THEN is_expected := quark.check_conditions_4(cl, conditions) = '{}'; END IF;
+    END IF;
+    IF is_expected AND cardinality(keys) > 0 THEN
+        INSERT INTO quark.answer SELECT c.ends, cl, c.type, c.id, quark.key_1(c.name), c.name, c.body FROM unnest(keys) c;
+    END IF;
+    -- After the keys, because the key of an earlier attempt may be swept once that time has passed.
+    IF NOT is_expected OR quark.now_1() > before THEN RAISE SQLSTATE 'QK001'; END IF;
+    RETURN true;
+EXCEPTION WHEN SQLSTATE 'QK001' OR unique_violation THEN
+    RETURN false;
+END $$;
+
+---------------------------------------------------------------- The commit: keys, reminders and items
+
+CREATE OR REPLACE FUNCTION quark.write_keys_4(cl text, changes quark.key_change_4[]) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+    INSERT INTO quark.answer SELECT c.ends, cl, c.type, c.id, quark.key_1(c.name), c.name, c.body FROM unnest(changes) c
+    ON CONFLICT (cluster, type, id, key) DO UPDATE SET ends = excluded.ends, body = excluded.body;
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.write_reminders_4(cl text, changes quark.reminder_change_4[]) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE c quark.reminder_change_4;
+BEGIN
+    FOREACH c IN ARRAY changes LOOP
+        IF c.body IS NULL THEN
+            DELETE FROM quark.reminder WHERE cluster = cl AND type = c.type AND id = c.id AND key = quark.key_1(c.name);
+        ELSE
+            INSERT INTO quark.reminder VALUES (c.due, c.part, c.is_aside, cl, c.type, c.id, quark.key_1(c.name), c.name, c.body)
+            ON CONFLICT (cluster, type, id, key) DO UPDATE SET due = excluded.due, is_aside = excluded.is_aside, body = excluded.body;
+        END IF;
+    END LOOP;
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.write_items_4(cl text, changes quark.item_change_4[]) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE one record;
+BEGIN
+    FOR one IN
+        WITH numbered AS (
+            SELECT c.*, a.items FROM unnest(changes) c,
+                LATERAL (SELECT items FROM quark.actor WHERE cluster = cl AND type = c.type AND id = c.id OFFSET 0) a
+            WHERE a.items IS NOT NULL
+        ), put AS (
+            INSERT INTO quark.item SELECT items, key, value FROM numbered WHERE action = 'put'
+            ON CONFLICT (items, key) DO UPDATE SET value = excluded.value)
+        SELECT * FROM numbered WHERE action <> 'put'
+    LOOP
+        IF one.action = 'remove' THEN
+            DELETE FROM quark.item WHERE items = one.items AND key = one.key;
+        ELSE
+            INSERT INTO quark.discarded AS d VALUES (one.items, one.key, one.high, one.key)
+            ON CONFLICT (items, low) DO UPDATE SET high = greatest(d.high, excluded.high);
+        END IF;
+    END LOOP;
+END $$;
+
+---------------------------------------------------------------- The commit: queues
+
+-- Locks the queues, and creates the missing ones: with their message if that is their only change, or else empty. Returns the
+-- queues that still need their changes.
+CREATE OR REPLACE FUNCTION quark.open_queues_4(cl text, queues quark.queue_change_4[])
+RETURNS quark.queue_change_4[] LANGUAGE plpgsql AS $$ BEGIN
+    WITH wanted AS (
+        SELECT q, nextval('quark.numbers') AS number, q.changes[1] AS m,
+            cardinality(q.changes) = 1 AND (q.changes[1]).action = 'append' AS only_appends
+        FROM unnest(queues) q
+    ), created AS (
+        INSERT INTO quark.queue
+        SELECT number, only_appends::int4, number, coalesce((m).sent, 0), coalesce((m).due, 0), CASE WHEN (q).is_for_turns THEN number END,
+            (q).part, cl, (q).type, (q).id, quark.key_1((q).name), (q).name
+        FROM wanted
+        ON CONFLICT (cluster, part, type, id, key) DO UPDATE SET length = 0 WHERE false
+        RETURNING number, length
+    ), opened AS (
+        SELECT *, number IN (SELECT number FROM created WHERE length = 1) AS is_done FROM wanted
+    ), appended AS (
+        INSERT INTO quark.message
+        SELECT number, number, (m).sent, (m).version, (m).due, (m).id, nullif((m).sender, (q).name), (m).note, (m).body
+        FROM opened WHERE is_done)
+    SELECT ARRAY(SELECT q FROM opened WHERE NOT is_done) INTO queues;
+    RETURN queues;
+END $$;
+
+-- Deletes the queues whose only change removes their only message. Returns the others.
+CREATE OR REPLACE FUNCTION quark.close_queues_4(cl text, queues quark.queue_change_4[])
+RETURNS quark.queue_change_4[] LANGUAGE plpgsql AS $$ BEGIN
+    WITH found AS (
+        SELECT q, stored.* FROM unnest(queues) q LEFT JOIN LATERAL (
+            SELECT s.ctid AS queue_row,
+                (SELECT ctid FROM quark.message WHERE id = (q.changes[1]).id AND queue + 0 = s.number) AS message_row
+            FROM quark.queue s
+            WHERE cardinality(q.changes) = 1 AND (q.changes[1]).action = 'remove' AND length = 1
+                AND cluster = cl AND part = q.part AND type = q.type AND id = q.id AND key = quark.key_1(q.name)
+            OFFSET 0) stored ON true
+    ), removed AS (
+        DELETE FROM quark.message WHERE ctid = ANY (ARRAY(SELECT message_row FROM found))
+    ), closed AS (
+        DELETE FROM quark.queue WHERE ctid = ANY (ARRAY(SELECT queue_row FROM found WHERE message_row IS NOT NULL)))
+    SELECT ARRAY(SELECT q FROM found WHERE message_row IS NULL) INTO queues;
+    RETURN queues;
+END $$;
+
+-- Applies the changes of a queue that is locked.
+CREATE OR REPLACE FUNCTION quark.write_queue_4(cl text, q quark.queue_change_4) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    stored record; m quark.message_change_4; its_number int8; its_length int8; its_place int8; has_new_front bool; n int8;
+BEGIN
+    SELECT ctid AS its_row, number, length, front, due INTO STRICT stored FROM quark.queue
+    WHERE cluster = cl AND part = q.part AND type = q.type AND id = q.id AND key = quark.key_1(q.name);
+    its_number := stored.number; its_length := stored.length; has_new_front := stored.length = 0;
+
+    FOREACH m IN ARRAY q.changes LOOP
+        IF m.action = 'append' THEN
+            -- Places are given out under the lock, so they become visible in order.
+            INSERT INTO quark.message
+            VALUES (its_number, nextval('quark.numbers'), m.sent, m.version, m.due, m.id, nullif(m.sender, q.name), m.note, m.body)
+            ON CONFLICT (id, queue) DO NOTHING;
+            its_length := its_length + FOUND::int4;
+        ELSIF m.action = 'remove' THEN
+            DELETE FROM quark.message WHERE id = m.id AND queue + 0 = its_number RETURNING place INTO its_place;
+            its_length := its_length - FOUND::int4;
+            has_new_front := has_new_front OR FOUND AND its_place = stored.front;
+        ELSIF m.action = 'update' THEN
+            UPDATE quark.message SET version = m.version, due = m.due, note = m.note
+            WHERE id = m.id AND queue + 0 = its_number RETURNING place INTO its_place;
+            has_new_front := has_new_front OR FOUND AND its_place = stored.front AND m.due <> stored.due;
+        ELSIF m.sender IS NULL AND its_length > 1000 THEN
+            -- So many are left to the sweep, and the queue goes on under a new number.
+            INSERT INTO quark.cleared VALUES (its_number, stored.front);
+            its_number := nextval('quark.numbers'); its_length := 0; has_new_front := true;
+        ELSIF its_length > 0 THEN
+            DELETE FROM quark.message WHERE ctid = ANY (ARRAY(
+                SELECT ctid FROM quark.message
+                WHERE queue = its_number AND place >= stored.front AND (m.sender IS NULL OR coalesce(sender, q.name) = m.sender)
+                ORDER BY place));
+            GET DIAGNOSTICS n = ROW_COUNT;
+            its_length := its_length - n;
+            has_new_front := has_new_front OR n > 0;
+        END IF;
+    END LOOP;
+
+    IF its_length = 0 THEN
+        DELETE FROM quark.queue WHERE ctid = stored.its_row;
+    ELSIF has_new_front THEN
+        UPDATE quark.queue SET number = its_number, length = its_length, rank = CASE WHEN q.is_for_turns THEN nextval('quark.numbers') END,
+            (front, sent, due) = (
+                SELECT place, sent, due FROM quark.message WHERE queue = its_number AND place >= stored.front ORDER BY place LIMIT 1)
+        WHERE ctid = stored.its_row;
+    ELSIF its_length <> stored.length THEN
+        UPDATE quark.queue SET length = its_length WHERE ctid = stored.its_row;
+    END IF;
+END $$;
+
+-- The shorter way of `commit_9`. Most commits of a job append to one queue or update one message, and those take one statement for the
+-- whole batch. Returns the places of the queues in which an appended message may not be the first.
+CREATE OR REPLACE FUNCTION quark.write_queues_7(cl text, queues quark.queue_change_4[]) RETURNS int4[] LANGUAGE plpgsql AS $$
+DECLARE
+    q quark.queue_change_4; appends quark.queue_change_4[]; updates quark.queue_change_4[]; others quark.queue_change_4[] := '{}';
+    behind int4[] := '{}';
+BEGIN
+    PERFORM quark.lock_queues_7(cl, queues);
+    FOREACH q IN ARRAY queues LOOP
+        CASE (CASE WHEN cardinality(q.changes) = 1 THEN (q.changes[1]).action END)
+            WHEN 'append' THEN appends := appends || q;
+            WHEN 'update' THEN updates := updates || q;
+            ELSE others := others || q;
+        END CASE;
+    END LOOP;
+    IF cardinality(appends) > 0 THEN behind := quark.append_messages_7(cl, appends); END IF;
+    IF cardinality(others) > 0 THEN others := quark.close_queues_4(cl, others); END IF;
+    IF cardinality(updates) > 0 THEN others := others || quark.update_messages_7(cl, updates); END IF;
+    FOREACH q IN ARRAY others LOOP
+        PERFORM quark.write_queue_4(cl, q);
+        behind := behind || q.nth;
+    END LOOP;
+    RETURN behind;
+END $$;
+
+-- Locks the queues, and creates the missing ones. The length counts a message whose append is the only change.
+CREATE OR REPLACE FUNCTION quark.lock_queues_7(cl text, queues quark.queue_change_4[]) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+    INSERT INTO quark.queue AS s
+    SELECT number, (cardinality(changes) = 1 AND (changes[1]).action = 'append')::int4, number, coalesce((changes[1]).sent, 0),
+        coalesce((changes[1]).due, 0), CASE WHEN is_for_turns THEN number END, part, cl, type, id, quark.key_1(name), name
+    FROM (SELECT *, nextval('quark.numbers') AS number FROM unnest(queues)) q
+    ON CONFLICT (cluster, part, type, id, key) DO UPDATE SET length = s.length + 1 WHERE excluded.length = 1;
+END $$;
+
+-- Appends those messages. Returns the places of the queues that had others.
+CREATE OR REPLACE FUNCTION quark.append_messages_7(cl text, queues quark.queue_change_4[]) RETURNS int4[] LANGUAGE plpgsql AS $$
+DECLARE behind int4[]; overcounted tid[];
+BEGIN
+    WITH found AS (
+        SELECT q.nth, q.name, q.changes[1] AS m, s.*,
+            s.length > 1 AND EXISTS (SELECT FROM quark.message WHERE id = (q.changes[1]).id AND queue + 0 = s.number OFFSET 0) AS is_there
+        FROM unnest(queues) q, LATERAL (
+            SELECT ctid AS its_row, number, length FROM quark.queue
+            WHERE cluster = cl AND part = q.part AND type = q.type AND id = q.id AND key = quark.key_1(q.name) OFFSET 0) s
+    ), appended AS (
+        -- Places are given out under the lock, so they become visible in order.
+        INSERT INTO quark.message
+        SELECT number, CASE WHEN length = 1 THEN number ELSE nextval('quark.numbers') END, (m).sent, (m).version, (m).due, (m).id,
+            nullif((m).sender, name), (m).note, (m).body
+        FROM found WHERE NOT is_there)
+    SELECT ARRAY(SELECT nth FROM found WHERE length > 1), ARRAY(SELECT its_row FROM found WHERE is_there) INTO behind, overcounted;
+    IF cardinality(overcounted) > 0 THEN
+        UPDATE quark.queue SET length = length - 1 WHERE ctid = ANY (overcounted);
+    END IF;
+    RETURN behind;
+END $$;
+
+-- Updates one message of each queue. Returns the queues that are empty.
+CREATE OR REPLACE FUNCTION quark.update_messages_7(cl text, queues quark.queue_change_4[])
+RETURNS quark.queue_change_4[] LANGUAGE plpgsql AS $$ BEGIN
+    WITH found AS (
+        SELECT q, q.changes[1] AS m, s.* FROM unnest(queues) q, LATERAL (
+            SELECT ctid AS its_row, number, length, front, due FROM quark.queue
+            WHERE cluster = cl AND part = q.part AND type = q.type AND id = q.id AND key = quark.key_1(q.name) OFFSET 0) s
+    ), updated AS (
+        UPDATE quark.message stored SET version = (m).version, due = (m).due, note = (m).note FROM found
+        WHERE stored.ctid = (SELECT ctid FROM quark.message WHERE id = (m).id AND queue + 0 = number)
+        RETURNING its_row, stored.due, stored.place = front AND stored.due <> found.due AS has_new_time
+    ), moved AS (
+        UPDATE quark.queue s SET due = updated.due, rank = CASE WHEN rank IS NOT NULL THEN nextval('quark.numbers') END FROM updated
+        WHERE has_new_time AND s.ctid = its_row)
+    SELECT ARRAY(SELECT q FROM found WHERE length = 0) INTO queues;
+    RETURN queues;
+END $$;
+
+-- A step's commit appends an entry to a journal, if its job is still the first of its queue and has the same version. That makes no
+-- condition of another commit false. So it needs no lock of its actor, which may have no row: it locks the rows that it depends on.
+--
+-- Returns the places of the entries that it has stored. It leaves out each for which anything is not as expected.
+--
+-- It waits for no lock, so the order of its locks does not matter. A row that has changed since the statement began is checked again
+-- when it is locked, and is not found by its new `ctid`.
+CREATE OR REPLACE FUNCTION quark.append_entries_8(cl text, entries quark.entry_8[]) RETURNS int4[] LANGUAGE plpgsql AS $$
+DECLARE stored int4[];
+BEGIN
+    WITH held AS MATERIALIZED (
+        SELECT e.*, target.* FROM unnest(entries) WITH ORDINALITY e, LATERAL (
+            SELECT number, front FROM quark.queue
+            WHERE cluster = cl AND part = e.part AND type = e.type AND id = e.id AND key = quark.key_1(e.jobs)
+            FOR NO KEY UPDATE SKIP LOCKED
+        ) queue_of_job, LATERAL (
+            SELECT FROM quark.message
+            WHERE id = e.job_id AND queue + 0 = queue_of_job.number AND version = e.job_version AND place + 0 = queue_of_job.front
+            FOR NO KEY UPDATE SKIP LOCKED
+        ) job, LATERAL (
+            SELECT ctid AS its_row, number FROM quark.queue
+            WHERE cluster = cl AND part = e.part AND type = e.type AND id = e.id AND key = quark.key_1(e.journal)
+            FOR NO KEY UPDATE SKIP LOCKED
+        ) target
+        WHERE NOT EXISTS (SELECT FROM quark.message WHERE id = e.message_id AND queue + 0 = target.number OFFSET 0)
+    ), counted AS (
+        UPDATE quark.queue s SET length = length + 1 FROM held WHERE s.ctid = its_row RETURNING held.*
+    ), appended AS (
+        -- Places are given out under the lock, so they become visible in order.
+        INSERT INTO quark.message
+        SELECT number, nextval('quark.numbers'), sent, version, due, message_id, nullif(sender, journal), note, body FROM counted)
+    SELECT ARRAY(SELECT ordinality FROM counted) INTO stored;
+    RETURN stored;
+END $$;
+
+---------------------------------------------------------------- The sweep
+
+-- Deletes some of the marks and keys that have ended, and of the messages and items that are gone. Returns true if more may be left.
+CREATE OR REPLACE FUNCTION quark.sweep_4() RETURNS bool LANGUAGE plpgsql
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+SET lock_timeout = '1s'
+AS $$
+DECLARE at int8 := quark.now_1(); room int8 := 1000; old record; n int8; next_place int8; next_key bytea; top bytea;
+BEGIN
+    IF NOT pg_try_advisory_xact_lock(1903518066, 1) THEN
+        RETURN false;
+    END IF;
+    PERFORM set_config('synchronous_commit', 'off', true);
+    FOR old IN SELECT cluster, type, id FROM quark.actor WHERE ends < at ORDER BY ends LIMIT 250 FOR UPDATE SKIP LOCKED LOOP
+        DELETE FROM quark.actor WHERE cluster = old.cluster AND type = old.type AND id = old.id;
+        room := room - 1;
+    END LOOP;
+    FOR old IN SELECT cluster, type, id, key FROM quark.answer WHERE ends < at ORDER BY ends LIMIT 250 FOR UPDATE SKIP LOCKED LOOP
+        DELETE FROM quark.answer WHERE cluster = old.cluster AND type = old.type AND id = old.id AND key = old.key;
+        room := room - 1;
+    END LOOP;
+    FOR old IN SELECT * FROM quark.cleared ORDER BY queue LIMIT 1 LOOP
+        SELECT place INTO next_place FROM quark.message WHERE queue = old.queue AND place >= old.front ORDER BY place OFFSET 1000 LIMIT 1;
+        DELETE FROM quark.message WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM quark.message WHERE queue = old.queue AND place >= old.front ORDER BY place LIMIT 1000));
+        IF next_place IS NULL THEN
+            DELETE FROM quark.cleared WHERE queue = old.queue;
+        ELSE
+            UPDATE quark.cleared SET front = next_place WHERE queue = old.queue;
+        END IF;
+        room := room - 250;
+    END LOOP;
+    FOR old IN SELECT * FROM quark.discarded ORDER BY items, low LIMIT 250 FOR UPDATE SKIP LOCKED LOOP
+        top := coalesce(old.high, decode(repeat('ff', 3000), 'hex'));
+        SELECT key INTO next_key FROM quark.item WHERE items = old.items AND key >= old.front AND key < top ORDER BY key OFFSET 1000 LIMIT 1;
+        DELETE FROM quark.item WHERE items = old.items AND key >= old.front AND key < coalesce(next_key, top);
+        GET DIAGNOSTICS n = ROW_COUNT;
+        IF next_key IS NULL THEN
+            DELETE FROM quark.discarded WHERE items = old.items AND low = old.low;
+        ELSE
+            UPDATE quark.discarded SET front = next_key WHERE items = old.items AND low = old.low;
+        END IF;
+        room := room - 1 - n;
+        EXIT WHEN room <= 0;
+    END LOOP;
+    RETURN room <= 750;
+END $$;
+
+---------------------------------------------------------------- Messages and jobs from the transactions of applications
+
+-- Such a transaction may stay open for long, so it must lock no queue. It only adds a row to the *intake* of its cluster: the rows of
+-- `quark.message` under a negative number, which no queue has. There, `sender` is the receiver's type and `note` its id. A silo moves
+-- them to the receivers' queues. Their keys are rows of `quark.answer` with names that no silo writes.
+
+CREATE OR REPLACE FUNCTION quark.intake_6(cl text) RETURNS int8 LANGUAGE sql IMMUTABLE AS $$
+    SELECT -1 - ('x' || left(encode(sha256(convert_to(cl, 'UTF8')), 'hex'), 15))::bit(60)::int8
+$$;
+
+-- Returns a field of a Protocol Buffers message.
+CREATE OR REPLACE FUNCTION quark.field_6(number int4, value bytea) RETURNS bytea LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE head bytea := set_byte('\x00', 0, number << 3 | 2); size int4 := octet_length(value);
+BEGIN
+    WHILE size > 127 LOOP
+        head := head || set_byte('\x00', 0, size & 127 | 128); size := size >> 7;
+    END LOOP;
+    RETURN coalesce(head || set_byte('\x00', 0, size) || value, '');
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.check_name_6(argument text, value text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+    IF value IS NULL OR octet_length(value) NOT BETWEEN 1 AND 1024 OR value ~ '[\u0001-\u001f\u007f-\u009f]' THEN
+        RAISE invalid_parameter_value USING MESSAGE = format(
+            '%s=%s: must have 1 to 1024 bytes, and no control characters', argument, coalesce(to_json(left(value, 80)), 'null'));
+    END IF;
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.job_id_6(a_type text, a_id text, message bytea) RETURNS text LANGUAGE sql IMMUTABLE AS $$
+    SELECT replace(replace(a_type, '%', '%25'), ':', '%3A') || ':' || a_id || ':' || encode(message, 'hex')
+$$;
+
+-- Returns the id of the message, or that of the first one with its key.
+CREATE OR REPLACE FUNCTION quark.hand_in_6(is_tracked bool, cl text, a_type text, a_id text, method text, arguments jsonb, its_key text,
+    encoded bytea, its_encoding text, traceparent text)
+RETURNS bytea LANGUAGE plpgsql AS $$
+DECLARE
+    payload bytea := coalesce(encoded, convert_to(arguments::text, 'UTF8'));
+    its_id bytea := uuid_send(gen_random_uuid());
+    its_name bytea := convert_to('quark.sql ' || method || E'\n' || its_key, 'UTF8');
+    digest bytea; known bytea;
+BEGIN
+    PERFORM quark.check_name_6('type', a_type), quark.check_name_6('id', a_id), quark.check_name_6('method', method),
+        quark.check_name_6('encoding', its_encoding), quark.check_name_6('key', coalesce(its_key, '-'));
+    IF (cl ~ '^[A-Za-z0-9._-]{1,64}$') IS NOT TRUE THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('cluster=%L: must have 1 to 64 of the characters A-Z a-z 0-9 . _ -', cl);
+    ELSIF left(method, 1) = '_' OR starts_with(method, 'quark.') OR starts_with(a_type, 'quark.') THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('method=%L: is private, or reserved for Quark', a_type || '.' || method);
+    ELSIF encoded IS NULL AND (jsonb_typeof(arguments) IN ('array', 'object')) IS NOT TRUE THEN
+        RAISE invalid_parameter_value USING MESSAGE = format(
+            'arguments: must be an array, as in ''[7, "tea"]'', or an object with names, not %s', coalesce(jsonb_typeof(arguments), 'NULL'));
+    ELSIF octet_length(payload) > 4194304 THEN
+        RAISE program_limit_exceeded USING MESSAGE = format(
+            'the arguments of %s have %s bytes, the limit is 4194304', method, octet_length(payload));
+    END IF;
+
+    IF its_key IS NOT NULL THEN
+        -- JSON is compared in one spelling. Only a transaction with the same key waits here.
+        digest := sha256(is_tracked::text::bytea || coalesce(convert_to(quark.json_1(payload)::text, 'UTF8'), payload));
+        DELETE FROM quark.answer WHERE cluster = cl AND type = a_type AND id = a_id AND key = quark.key_1(its_name) AND ends < quark.now_1();
+        INSERT INTO quark.answer VALUES (quark.now_1() + 72 * 3600000, cl, a_type, a_id, quark.key_1(its_name), its_name, its_id || digest)
+        ON CONFLICT DO NOTHING;
+        IF NOT FOUND THEN
+            SELECT body INTO STRICT known FROM quark.answer WHERE cluster = cl AND type = a_type AND id = a_id AND key = quark.key_1(its_name);
+            IF substr(known, 17) <> digest THEN
+                RAISE invalid_parameter_value USING MESSAGE = format(
+                    'key=%L: was used for %s with other arguments, or with the other one of enqueue and start', its_key, method);
+            END IF;
+            RETURN substr(known, 1, 16);
+        END IF;
+    END IF;
+
+    INSERT INTO quark.message VALUES (quark.intake_6(cl), nextval('quark.numbers'), quark.now_1(), 0, 0, its_id,
+        convert_to(a_type, 'UTF8'), convert_to(a_id, 'UTF8'),
+        quark.field_6(1, convert_to(method, 'UTF8')) || quark.field_6(2, payload) || quark.field_6(3, convert_to(its_encoding, 'UTF8'))
+            || quark.field_6(6, convert_to(left(traceparent, 256), 'UTF8')) || CASE WHEN is_tracked THEN '\x5001'::bytea ELSE '' END);
+    RETURN its_id;
+END $$;
+
+-- These two are a released interface. They have their owner's rights, so that a role may be granted nothing else.
+CREATE OR REPLACE FUNCTION quark.enqueue(type text, id text, method text, arguments jsonb DEFAULT '[]', key text DEFAULT NULL,
+    cluster text DEFAULT 'quark', encoded bytea DEFAULT NULL, encoding text DEFAULT 'json', traceparent text DEFAULT NULL)
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+    PERFORM quark.hand_in_6(false, cluster, type, id, method, arguments, key, encoded, encoding, traceparent);
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.start(type text, id text, method text, arguments jsonb DEFAULT '[]', key text DEFAULT NULL,
+    cluster text DEFAULT 'quark', encoded bytea DEFAULT NULL, encoding text DEFAULT 'json', traceparent text DEFAULT NULL)
+RETURNS text LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+    RETURN quark.job_id_6(type, id, quark.hand_in_6(true, cluster, type, id, method, arguments, key, encoded, encoding, traceparent));
+END $$;
+
+REVOKE EXECUTE ON FUNCTION quark.enqueue, quark.start FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION quark.has_intake_6(cl text) RETURNS bool LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$ BEGIN
+    RETURN (SELECT place FROM quark.message WHERE queue = quark.intake_6(cl) ORDER BY place LIMIT 1) IS NOT NULL;
+END $$;
+
+-- Moves the oldest rows of the intake to their receivers, and returns those. Rows are deleted, and not passed by a cursor, so a
+-- transaction that commits late is not missed. One silo does it at a time, which keeps the order.
+CREATE OR REPLACE FUNCTION quark.admit_6(cl text) RETURNS TABLE (a_type text, a_id text) LANGUAGE plpgsql
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off SET lock_timeout = '4s'
+AS $$
+DECLARE taken tid[] := '{}'; room int8 := 4194304; one record; queues quark.queue_change_4[];
+BEGIN
+    PERFORM pg_advisory_xact_lock(quark.intake_6(cl));
+    FOR one IN SELECT ctid, octet_length(body) AS size FROM quark.message WHERE queue = quark.intake_6(cl) ORDER BY place LIMIT 256 LOOP
+        taken := taken || one.ctid; room := room - one.size;
+        EXIT WHEN room <= 0;
+    END LOOP;
+    WITH deleted AS (
+        DELETE FROM quark.message WHERE ctid = ANY (taken) RETURNING *
+    ), receivers AS (
+        SELECT convert_from(sender, 'UTF8') AS type, convert_from(note, 'UTF8') AS id, decode(md5(sender || ':'::bytea || note), 'hex') AS hash,
+            array_agg(('append', id, 'transactions', quark.now_1(), 0, 0, '', body)::quark.message_change_4 ORDER BY place) AS changes
+        FROM deleted GROUP BY sender, note)
+    SELECT ARRAY(
+        SELECT (0, type, id, get_byte(hash, 3) << 2 | (get_byte(hash, 2) >> 6), 'transactions', true, changes)::quark.queue_change_4
+        FROM receivers ORDER BY type COLLATE "C", id COLLATE "C")
+    INTO queues;
+    PERFORM FROM quark.commit_4(cl, 9223372036854775807, false, '{}', '{}', '{}', '{}', '{}', queues);
+    RETURN QUERY SELECT q.type, q.id FROM unnest(queues) q;
+END $$;
+
+---------------------------------------------------------------- Turns whose commit joins an application's transaction
+
+-- The host calls `begin_turn_6`, runs the method, calls `end_turn_6` and `join_turn_6`, and commits. Quark's commit runs within that
+-- COMMIT, by a deferred trigger. So a process that hangs holds no lock of Quark's, and a refusal rolls the application's rows back.
+
+CREATE OR REPLACE FUNCTION quark.begin_turn_6() RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        RAISE invalid_transaction_state USING MESSAGE = format(
+            'an atomic method needs the isolation level read committed, and its connection has %s', current_setting('transaction_isolation'));
+    END IF;
+    PERFORM set_config('quark.turn', 'begun', true);
+    INSERT INTO quark.turn DEFAULT VALUES;
+END $$;
+
+-- Checks the application's deferred constraints, so that they fail its method, and wait for no lock while Quark's are held.
+CREATE OR REPLACE FUNCTION quark.end_turn_6() RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+    IF current_setting('quark.turn', true) IS DISTINCT FROM 'begun' THEN
+        RAISE invalid_transaction_termination USING
+            MESSAGE = 'an atomic method must not end its transaction, nor have a connection that commits each statement';
+    END IF;
+    PERFORM set_config('quark.turn', 'ended', true);
+    SET CONSTRAINTS ALL IMMEDIATE;
+END $$;
+
+-- Takes a row of `quark.turn` as text, which every driver can send.
+CREATE OR REPLACE FUNCTION quark.join_turn_6(given text) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE turn quark.turn := given::quark.turn;
+BEGIN
+    IF current_setting('quark.turn', true) IS DISTINCT FROM 'ended' THEN
+        RAISE invalid_transaction_termination USING MESSAGE = 'the transaction of an atomic method has ended before its turn';
+    ELSIF NOT EXISTS (SELECT FROM quark.format WHERE part = 'store' AND id = turn.store) THEN
+        RAISE invalid_catalog_name USING MESSAGE = format(
+            'an atomic method needs the database of the silo''s storage, and its connection has another one: %s', current_database());
+    END IF;
+    SET CONSTRAINTS quark.commit_turn DEFERRED;
+    INSERT INTO quark.turn SELECT turn.*;
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.commit_turn_6() RETURNS trigger LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$ BEGIN
+    IF NEW.store IS NULL THEN
+        IF current_setting('quark.turn', true) IS DISTINCT FROM 'ended' THEN
+            RAISE invalid_transaction_termination USING
+                MESSAGE = 'an atomic method must not commit, or set all constraints to immediate: its turn commits for it';
+        END IF;
+    ELSIF NOT EXISTS (
+        SELECT FROM quark.commit_5(NEW.cluster, NEW.expires, NEW.may_be_new, NEW.actors, NEW.conditions, NEW.keys, NEW.reminders, NEW.items,
+            NEW.queues) WHERE verdict = 'stored'
+    ) THEN
+        RAISE SQLSTATE 'QK002' USING MESSAGE = 'the turn is outdated, and was rolled back';
+    END IF;
+    DELETE FROM quark.turn WHERE ctid = NEW.ctid;
+    RETURN NULL;
+END $$;
+
+IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'quark.turn'::regclass AND tgname = 'commit_turn') THEN
+    CREATE CONSTRAINT TRIGGER commit_turn AFTER INSERT ON quark.turn DEFERRABLE INITIALLY DEFERRED
+    FOR EACH ROW EXECUTE FUNCTION quark.commit_turn_6();
+    -- Also in a session that has switched triggers off, which would commit the application's rows alone.
+    ALTER TABLE quark.turn ENABLE ALWAYS TRIGGER commit_turn;
+END IF;
+
+-- The commit of such a turn. It takes and returns the same as `commit_4`, and first tries `replace_states_5`.
+CREATE OR REPLACE FUNCTION quark.commit_5(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
+    conditions quark.condition_4[], keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[],
+    queues quark.queue_change_4[])
+RETURNS TABLE (verdict text, nth int4, found_tag int8, found_silo text, has_state bool) LANGUAGE plpgsql
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+SET lock_timeout = '4s'
+AS $$
+DECLARE is_usual bool := NOT may_be_new AND quark.now_1() <= expires; q quark.queue_change_4;
+BEGIN
+    IF is_usual THEN
+        PERFORM quark.prepare_transaction_4();
+        BEGIN
+            is_usual := quark.replace_states_5(cl, actors);
+            IF is_usual AND cardinality(conditions) > 0 THEN is_usual := quark.check_conditions_4(cl, conditions) = '{}'; END IF;
+            IF NOT is_usual THEN RAISE SQLSTATE 'QK001'; END IF;
+        EXCEPTION WHEN SQLSTATE 'QK001' THEN
+        END;
+    END IF;
+    IF NOT is_usual THEN
+        RETURN QUERY SELECT * FROM quark.commit_4(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues);
+        RETURN;
+    END IF;
+
+    IF cardinality(keys) > 0 THEN PERFORM quark.write_keys_4(cl, keys); END IF;
+    IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders_4(cl, reminders); END IF;
+    IF cardinality(items) > 0 THEN PERFORM quark.write_items_4(cl, items); END IF;
+    IF cardinality(queues) > 0 THEN queues := quark.open_queues_4(cl, queues); END IF;
+    IF cardinality(queues) > 0 THEN queues := quark.close_queues_4(cl, queues); END IF;
+    FOREACH q IN ARRAY queues LOOP
+        PERFORM quark.write_queue_4(cl, q);
+        verdict := 'behind'; nth := q.nth;
+        RETURN NEXT;
+    END LOOP;
+    verdict := 'stored'; nth := NULL;
+    RETURN NEXT;
+END $$;
+
+---------------------------------------------------------------- Queries of applications
+
+-- The two views and `state_index` are a released interface. A view that exists is left alone: to replace it, an update would have to
+-- wait for the transactions that have read it.
+
+IF to_regclass('quark.states') IS NULL THEN
+    CREATE VIEW quark.states AS
+    SELECT cluster, type, id, CASE WHEN encoding = 'json' THEN quark.json_1(data) END AS state, schema,
+        to_timestamp(written / 1000.0) AS written, silo, encoding, data
+    FROM quark.actor WHERE data IS NOT NULL;
+END IF;
+
+-- Returns a field of a Protocol Buffers message that has only numbers and bytes; null if it is missing, or a number.
+CREATE OR REPLACE FUNCTION quark.read_field_6(message bytea, number int4) RETURNS bytea LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+DECLARE at int4 := 0; pair numeric[]; factor numeric;
+BEGIN
+    WHILE at < octet_length(message) LOOP
+        pair := '{0, 0}';
+        FOR n IN 1..2 LOOP
+            factor := 1;
+            LOOP
+                pair[n] := pair[n] + factor * (get_byte(message, at) & 127); factor := factor * 128; at := at + 1;
+                EXIT WHEN get_byte(message, at - 1) < 128;
+            END LOOP;
+        END LOOP;
+        IF pair[1] = number * 8 + 2 THEN
+            RETURN substr(message, at + 1, pair[2]::int4);
+        ELSIF pair[1] % 8 = 2 THEN
+            at := at + pair[2];
+        END IF;
+    END LOOP;
+    RETURN NULL;
+END $$;
+
+-- A text of PostgreSQL cannot have the character NUL, so that becomes U+FFFD.
+CREATE OR REPLACE FUNCTION quark.text_6(utf8 bytea) RETURNS text LANGUAGE sql IMMUTABLE STRICT AS $$
+    SELECT convert_from(decode(replace(regexp_replace(encode(utf8, 'hex'), '(..)', E'\\1 ', 'g'), '00 ', 'efbfbd'), 'hex'), 'UTF8')
+$$;
+
+-- The fields are those of `Body`, `History` and `JobRecord`. The due time of a record has its status.
+IF to_regclass('quark.jobs') IS NULL THEN
+    CREATE VIEW quark.jobs AS
+    SELECT q.cluster, q.type, q.id, quark.job_id_6(q.type, q.id, m.id) AS job,
+        convert_from(quark.read_field_6(m.body, 1), 'UTF8') AS method,
+        CASE WHEN quark.read_field_6(m.note, 5) IS NOT NULL THEN 'running' WHEN m.due > 0 THEN 'waiting' ELSE 'queued' END AS status,
+        NULL::timestamptz AS ended, quark.text_6(quark.read_field_6(m.note, 4)) AS error
+    FROM quark.queue q JOIN quark.message m ON m.queue = q.number WHERE q.name = 'jobs'
+    UNION ALL
+    SELECT q.cluster, q.type, q.id, quark.job_id_6(q.type, q.id, m.id),
+        convert_from(quark.read_field_6(quark.read_field_6(m.body, 18), 1), 'UTF8'),
+        (ARRAY['done', 'refused', 'failed', 'cancelled'])[q.due % 100 - 2],
+        to_timestamp(m.sent / 1000.0), quark.text_6(quark.read_field_6(quark.read_field_6(m.body, 23), 2))
+    FROM quark.queue q JOIN quark.message m ON m.queue = q.number WHERE substr(q.name, 1, 6) = 'ended-' AND position('/' IN q.name) = 0;
+END IF;
+
+-- Returns the statement that creates an index for `state->>'field'` of `quark.states`, or for `state->'field'`. It is not run here,
+-- because a function cannot create an index without blocking the commits.
+CREATE OR REPLACE FUNCTION quark.state_index(name text, type text, field text, as_json bool DEFAULT false)
+RETURNS text LANGUAGE sql STRICT AS $$
+    SELECT format('CREATE INDEX CONCURRENTLY %I ON quark.actor (cluster, (CASE WHEN encoding = ''json'' THEN quark.json_1(data) END %s %L))'
+        ' WHERE type = %L AND data IS NOT NULL', name, CASE WHEN as_json THEN '->' ELSE '->>' END, field, type)
+$$;
+
+---------------------------------------------------------------- Names that silos look for
+
+-- These functions do nothing. One that exists is left alone, because silos of an earlier format may still call it.
+DECLARE name text;
+BEGIN
+    FOREACH name IN ARRAY ARRAY[
+        -- The signs of the formats. The script of Quark 0.2.0 tries to add each format whose sign is missing.
+        'store_format_4', 'store_format_5', 'store_format_6', 'store_format_7', 'store_format_8', 'store_format_9',
+        -- Silos of Quark 0.2.0 never call these, but do not start without the privilege to.
+        'sweep_1', 'commit_3', 'commit_7', 'commit_8'
+    ] LOOP
+        IF to_regproc('quark.' || name) IS NULL THEN
+            EXECUTE format('CREATE FUNCTION quark.%I() RETURNS void LANGUAGE sql AS %L', name, '');
+        END IF;
+    END LOOP;
+END;
