@@ -14,8 +14,10 @@
 //! `model` checks these rules in every state that a few silos can reach.
 
 #[cfg(test)]
+#[path = "../../tests/unit/handover/rights_model.rs"]
 mod model;
 #[cfg(test)]
+#[path = "../../tests/unit/handover/rights.rs"]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -10,11 +10,14 @@ use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result};
 use super::commit::{Commit, CommitStore, Condition, Found, Outcome, RecordChange, RowChange, StateChange};
 use super::{ActorKey, ReminderChange, ReminderStore, Store, no_queues};
 
+/// Takes commits for such a store. Not a stable interface.
 #[derive(Clone)]
-pub(super) struct Adapter(Arc<dyn Store>);
+pub struct Adapter(Arc<dyn Store>);
 
 impl Adapter {
-    pub(super) fn new(store: Arc<dyn Store>) -> Self {
+    /// Wraps a store.
+    #[must_use]
+    pub fn new(store: Arc<dyn Store>) -> Self {
         Self(store)
     }
 

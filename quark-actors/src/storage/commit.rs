@@ -97,7 +97,8 @@ pub struct RecordChange {
 
 impl RecordChange {
     /// Returns the record that this change leaves in place of `old`; `None` if it leaves a tombstone.
-    pub(super) fn applied_to(&self, old: Option<Record>) -> Option<Record> {
+    #[must_use]
+    pub fn applied_to(&self, old: Option<Record>) -> Option<Record> {
         let (tag, silo, written) = (self.tag, self.silo.clone(), self.written);
         match self.state.clone() {
             StateChange::Keep => old.map(|old| Record { tag, silo, written, ..old }),

@@ -27,6 +27,7 @@
 
 mod adapter;
 mod batches;
+mod check;
 #[doc(hidden)]
 pub mod commit;
 mod committer;
@@ -49,7 +50,6 @@ mod reminders;
 mod single_writes;
 #[cfg(feature = "sqlite")]
 mod sqlite;
-mod store_contract;
 #[doc(hidden)]
 pub mod transactions;
 mod url;
@@ -59,6 +59,9 @@ use std::sync::Arc;
 
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
 
+#[doc(hidden)]
+pub use self::adapter::Adapter;
+pub use self::check::check_store;
 use self::commit::CommitStore;
 #[doc(hidden)]
 pub use self::committer::commit_all;
@@ -72,7 +75,6 @@ pub use self::options::{StoreOptions, check_size};
 pub use self::record::{ActorKey, Record, Tag};
 pub(crate) use self::record::{from_millis, to_millis, whole_millis};
 pub use self::reminders::{DueReminder, Reminder, ReminderChange, ReminderStore};
-pub use self::store_contract::check_store;
 pub use self::url::StorageUrl;
 
 /// The target of log events.

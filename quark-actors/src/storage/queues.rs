@@ -208,7 +208,8 @@ pub struct StoredKey {
 
 impl StoredKey {
     /// Returns what replaces a key that is to be forgotten: it has no answer, and has ended.
-    pub(crate) fn removed(name: Text) -> Self {
+    #[must_use]
+    pub fn removed(name: Text) -> Self {
         Self { name, until: SystemTime::UNIX_EPOCH, body: Bytes::new() }
     }
 }
@@ -312,19 +313,5 @@ pub trait QueueStore: Send + Sync {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_names_of_queues_never_change_and_name_their_sender() {
-        let sender = ActorKey::new("a/b", "c/d");
-        assert_eq!(Queue::of(&sender).name(), "a%2Fb/c/d");
-        assert_eq!(Queue::of(&sender).sender(), Some(sender));
-        assert_eq!(Queue::alone(MessageId(255)).name(), "outside-000000000000000000000000000000ff");
-        assert_eq!(Queue::named("journal-000000000000000000000000000000ff").job(), Some(MessageId(255)));
-        assert_eq!(
-            [Queue::JOBS, Queue::ASIDE, Queue::OUTSIDE].map(|queue| queue.sender()),
-            [None, None, None]
-        );
-    }
-}
+#[path = "../../tests/unit/storage/queues.rs"]
+mod tests;

@@ -3,6 +3,7 @@
 //! The Redis tests need `QUARK_TEST_REDIS` (a URL), and start servers of their own with the binary `QUARK_TEST_REDIS_SERVER` or
 //! the `redis-server` on the PATH.
 
+mod contract;
 mod due_times;
 mod formats;
 mod kept_collections;

@@ -9,12 +9,11 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::join_all;
 use quark_actors::storage::commit::{Commit, Condition, Outcome, RecordChange, RowChange};
 use quark_actors::storage::queues::{MessageId, Progress, Queue, StoredKey, StoredMessage};
-use quark_actors::storage::{
-    ActorKey, Record, Store, StoreOptions, Tag, check_store, open_with, postgres_schema,
-};
+use quark_actors::storage::{ActorKey, Record, Store, StoreOptions, Tag, open_with, postgres_schema};
 use quark_actors::{Delivered, PostgresCredentials, Silo, Turn, WithActors as _, actor};
 use quark_testbed::{PgBouncer, Postgres, free_port};
 
+use crate::contract::check_all_rules;
 use crate::{ann, commit, fence, left_out, record, refusal, store, unavailable};
 
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);
@@ -284,7 +283,7 @@ async fn all_rules_hold_behind_pgbouncer_and_with_another_default_isolation() {
     }
     let server = Postgres::start("default_transaction_isolation = 'repeatable read'").unwrap();
     let pooler = PgBouncer::start(&server.address(), 4).unwrap();
-    check_store(&*store(&pooler.url())).await.unwrap();
+    check_all_rules(&*store(&pooler.url())).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use quark_actors::storage::commit::Outcome;
-use quark_actors::storage::{ActorKey, StoreOptions, Tag, check_store, open, open_with};
+use quark_actors::storage::{ActorKey, StoreOptions, Tag, open, open_with};
 use quark_actors::{Delivered, RedisCredentials};
 
+use crate::contract::check_all_rules;
 use crate::servers::{Folder, Nodes, Server, Watched, free_port, has_tls};
 use crate::support::eventually;
 use crate::{ann, commit, fence, left_out, record, refusal, store, unavailable};
@@ -20,7 +21,7 @@ async fn a_cluster_keeps_all_rules_with_the_released_rights() {
     for node in &nodes.0 {
         node.tell(RELEASED_RIGHTS).await;
     }
-    check_store(&*store(&nodes.url().replace("://", "://quark-states:PASSWORD@"))).await.unwrap();
+    check_all_rules(&*store(&nodes.url().replace("://", "://quark-states:PASSWORD@"))).await.unwrap();
     for node in &nodes.0 {
         assert_eq!(node.ask::<Vec<redis::Value>>("ACL LOG").await, []);
     }
@@ -108,7 +109,7 @@ async fn sentinels_lead_to_the_next_primary() {
     assert!(saved);
     assert_eq!(store.load(ann()).await.unwrap(), Some(second));
     assert_eq!(store.id().await.unwrap(), id);
-    check_store(&*store).await.unwrap();
+    check_all_rules(&*store).await.unwrap();
 }
 
 #[tokio::test]
@@ -195,7 +196,7 @@ async fn the_documented_rights_suffice_and_a_missing_one_is_named() {
     let words = documented();
     let url = server.url().replace("://", &format!("://{}:canary-s3cret@", words[2]));
     server.tell(&words.join(" ")).await;
-    check_store(&*store(&url)).await.unwrap();
+    check_all_rules(&*store(&url)).await.unwrap();
     let refused: Vec<redis::Value> = server.ask("ACL LOG").await;
     assert!(refused.is_empty(), "{refused:?}");
 
@@ -207,7 +208,7 @@ async fn the_documented_rights_suffice_and_a_missing_one_is_named() {
         server.tell(&format!("ACL SETUSER {} -{command}", words[2])).await;
         // Only the first use of a store needs `SET`.
         server.tell("DEL quark:store").await;
-        let failure = check_store(&*store(&url)).await.unwrap_err();
+        let failure = check_all_rules(&*store(&url)).await.unwrap_err();
         assert!(
             failure.contains(&format!("'{command}'")) && failure.contains("docs/REDIS.md"),
             "{command}: {failure}"

@@ -9,31 +9,32 @@ use quark_actors::storage::{
 };
 use quark_actors::{BoxFuture, ErrorKind, Result, Text};
 
+use crate::contract::check_all_rules;
 use crate::servers::Folder;
 use crate::support::{postgres_url, redis_url, unique};
 use crate::{ann, sqlite_url, store};
 
 #[tokio::test]
 async fn memory_keeps_all_rules() {
-    check_store(&MemoryStore::new()).await.unwrap();
-    check_store(&*store("memory://rules")).await.unwrap();
+    check_all_rules(&MemoryStore::new()).await.unwrap();
+    check_all_rules(&*store("memory://rules")).await.unwrap();
 }
 
 #[tokio::test]
 async fn sqlite_keeps_all_rules() {
     let folder = Folder::new();
-    check_store(&*store(&sqlite_url(&folder))).await.unwrap();
+    check_all_rules(&*store(&sqlite_url(&folder))).await.unwrap();
 }
 
 #[tokio::test]
 async fn redis_keeps_all_rules() {
-    check_store(&*store(&redis_url())).await.unwrap();
+    check_all_rules(&*store(&redis_url())).await.unwrap();
 }
 
 #[tokio::test]
 async fn postgres_keeps_all_rules() {
     let store = quark_actors::storage::open(&postgres_url().parse().unwrap(), &unique("rules"));
-    check_store(&*store.unwrap()).await.unwrap();
+    check_all_rules(&*store.unwrap()).await.unwrap();
 }
 
 #[tokio::test]

@@ -43,13 +43,15 @@ fn check_contents(source: &Path, package: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The literal paths of the files that code includes, up to its tests.
+/// The literal paths of the files that code includes, except for its tests.
 fn included(code: &str) -> impl Iterator<Item = &str> {
     let code = code.split("\nmod tests {").next().unwrap_or_default();
     let starts = ["include_str!(\"", "include_bytes!(\"", "include!(\"", "#[path = \""];
     starts
         .into_iter()
-        .flat_map(move |start| code.split(start).skip(1))
+        .flat_map(move |start| {
+            code.split("#[cfg(test)]\n#[path = ").flat_map(move |part| part.split(start).skip(1))
+        })
         .filter_map(|rest| rest.split('"').next())
 }
 
@@ -61,5 +63,7 @@ mod tests {
     fn included_files_are_found_except_in_tests() {
         let code = "const A: &str = include_str!(\"../a\");\nf(include_bytes!(\"b\"));\nmod tests {\ninclude_str!(\"c\")";
         assert_eq!(included(code).collect::<Vec<_>>(), ["../a", "b"]);
+        let code = "#[cfg(test)]\n#[path = \"a\"]\nmod tests;\n#[path = \"b\"]\nmod other;";
+        assert_eq!(included(code).collect::<Vec<_>>(), ["b"]);
     }
 }

@@ -3,12 +3,12 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use quark_actors::storage::ActorKey;
+use quark_actors::storage::commit::{Commit, Found, Head, Outcome, RowChange, StateChange};
+use quark_actors::storage::items::{Generation, ItemStore, ItemWrite, MAX_ITEM_KEY, PAGE_BYTES, Span};
 
 use super::commits::{CheckCommits, commit, head, set};
 use super::{Checked, done};
-use crate::storage::ActorKey;
-use crate::storage::commit::{Commit, Found, Head, Outcome, RowChange, StateChange};
-use crate::storage::items::{Generation, ItemStore, ItemWrite, MAX_ITEM_KEY, PAGE_BYTES, Span};
 
 type Items = Vec<(Bytes, Bytes)>;
 

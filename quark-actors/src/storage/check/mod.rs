@@ -1,4 +1,4 @@
-//! The contract tests that every store must pass.
+//! [`check_store`], with which users test a store of their own.
 
 /// Returns an error with the broken rule unless the condition holds.
 macro_rules! ensure {
@@ -9,10 +9,6 @@ macro_rules! ensure {
     };
 }
 
-mod commits;
-mod items;
-mod keys;
-mod queues;
 mod reminders;
 
 use std::pin::pin;
@@ -60,10 +56,7 @@ pub async fn check_store(store: &dyn Store) -> Result<(), String> {
     if let Some(reminders) = store.reminders() {
         check.reminders(reminders).await?;
     }
-    match store.commits() {
-        Some(commits) => check.commits(&*commits, true).await,
-        None => Ok(()),
-    }
+    Ok(())
 }
 
 struct Check<'a> {
@@ -311,19 +304,4 @@ fn record(data: &str) -> Record {
 
 fn done<T>(operation: &str, result: quark_core::Result<T>) -> Checked<T> {
     result.map_err(|error| format!("{operation} failed: {error}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use super::*;
-    use crate::storage::MemoryStore;
-    use crate::storage::adapter::Adapter;
-
-    #[tokio::test]
-    async fn the_adapter_keeps_the_rules_of_commits() {
-        let store = MemoryStore::new();
-        Check::new(&store).commits(&Adapter::new(Arc::new(store.clone())), false).await.unwrap();
-    }
 }

@@ -3,12 +3,12 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use quark_actors::storage::ActorKey;
+use quark_actors::storage::commit::{Commit, Condition, Found, Outcome, RowChange, StateChange};
+use quark_actors::storage::queues::{QueueStore, StoredKey};
 
 use super::commits::{CheckCommits, MINUTES, commit, rows, set};
 use super::{Checked, done};
-use crate::storage::ActorKey;
-use crate::storage::commit::{Commit, Condition, Found, Outcome, RowChange, StateChange};
-use crate::storage::queues::{QueueStore, StoredKey};
 
 fn key(name: &str, until: SystemTime, body: impl Into<Bytes>) -> StoredKey {
     StoredKey { name: name.into(), until, body: body.into() }

@@ -2,12 +2,13 @@
 
 use std::time::{Duration, SystemTime};
 
-use super::{Check, Checked, done, record};
-use crate::storage::commit::{
-    Commit, CommitStore, Condition, Found, Head, Outcome, RecordChange, RowChange, StateChange, is_expired,
+use quark_actors::storage::commit::{
+    Commit, CommitStore, Condition, Found, Head, Outcome, RecordChange, RowChange, StateChange, expired,
 };
-use crate::storage::committer::only;
-use crate::storage::{ActorKey, Reminder, ReminderChange, ReminderStore, Tag, from_millis, whole_millis};
+use quark_actors::storage::{ActorKey, Reminder, ReminderChange, ReminderStore, Tag};
+
+use super::{Check, Checked, done, from_millis};
+use crate::record;
 
 pub(super) const MINUTES: Duration = Duration::from_secs(300);
 
@@ -39,6 +40,10 @@ impl Check<'_> {
     }
 }
 
+fn whole_millis(time: SystemTime) -> SystemTime {
+    from_millis(time.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_millis().try_into().unwrap())
+}
+
 pub(super) struct CheckCommits<'a> {
     pub(super) check: &'a Check<'a>,
     pub(super) store: &'a dyn CommitStore,
@@ -47,7 +52,7 @@ pub(super) struct CheckCommits<'a> {
 
 pub(super) fn commit(actor: &ActorKey, over: Option<&Commit>, state: StateChange) -> Commit {
     let (expects, tag) = (over.and_then(head).map(|head| head.tag), Tag::random());
-    let (silo, written) = (format!("silo {}", tag.0).into(), from_millis(fastrand::i64(0..1 << 40)));
+    let (silo, written) = (format!("silo {}", tag.0).into(), from_millis(fastrand::u64(0..1 << 40)));
     let record = Some(RecordChange { expects, tag, silo, written, state });
     Commit { actor: actor.clone(), record, conditions: Vec::new(), rows: Vec::new() }
 }
@@ -189,20 +194,24 @@ impl CheckCommits<'_> {
             ensure!(found.head() == head(step), "read returned {found:?} after {step:?}");
         }
         self.check.holds(&actor, None, "with a mark").await?;
-        ensure!(self.check.list(Some(&actor.actor_type), 10).await?.is_empty(), "a list has a mark");
-        let saved = record("over a mark");
-        ensure!(self.check.save(&actor, None, &saved).await?, "a first write over a mark was refused");
-        ensure!(!self.check.save(&actor, None, &saved).await?, "a first write was accepted twice");
-        self.check.delete(&actor, &saved).await?;
+        let (records, saved) = (self.check.store, record("over a mark"));
+        let listed = done("list", records.list(Some(actor.actor_type.clone()), None, 10).await)?;
+        ensure!(listed.is_empty(), "a list has a mark");
+        let save = async || done("save", records.save(actor.clone(), None, saved.clone()).await);
+        ensure!(save().await?, "a first write over a mark was refused");
+        ensure!(!save().await?, "a first write was accepted twice");
+        let is_deleted = done("delete", records.delete(actor.clone(), saved.tag).await)?;
+        ensure!(is_deleted, "a deletion with the right tag was refused");
+        self.check.holds(&actor, None, "after a deletion").await?;
         ensure!(matches!(self.read(&actor).await?, Found::Tombstone { .. }), "delete left no mark");
         Ok(())
     }
 
     async fn late_commits_fail(&self) -> Checked {
         let actor = self.check.key("", "expired");
-        let result =
-            only(self.store.commit(vec![commit(&actor, None, set("late"))], self.now - MINUTES).await);
-        ensure!(result.as_ref().is_err_and(is_expired), "a commit after its expiry gave {result:?}");
+        let results = self.store.commit(vec![commit(&actor, None, set("late"))], self.now - MINUTES).await;
+        let is_expired = matches!(&results[..], [Err(error)] if error.message() == expired().message());
+        ensure!(is_expired, "a commit after its expiry gave {results:?}");
         ensure!(self.read(&actor).await? == Found::Nothing, "a commit after its expiry was stored");
         Ok(())
     }

@@ -3,14 +3,14 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
-
-use super::commits::{CheckCommits, MINUTES, commit, head, rows, set};
-use super::{Checked, done};
-use crate::storage::commit::{Commit, Condition, Found, Outcome, RowChange, StateChange};
-use crate::storage::queues::{
+use quark_actors::storage::commit::{Commit, Condition, Found, Outcome, RowChange, StateChange};
+use quark_actors::storage::queues::{
     DueMessages, MessageId, PageSize, Progress, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
 };
-use crate::storage::{ActorKey, PARTITIONS, from_millis};
+use quark_actors::storage::{ActorKey, PARTITIONS};
+
+use super::commits::{CheckCommits, MINUTES, commit, head, rows, set};
+use super::{Checked, done, from_millis};
 
 const ARRIVAL_LIMIT: Duration = Duration::from_secs(30);
 const CENTURIES: Duration = Duration::from_secs(500 * 365 * 86_400);
@@ -41,7 +41,7 @@ struct CheckQueues<'a> {
 }
 
 fn message(sender: &Queue, body: impl Into<Bytes>) -> StoredMessage {
-    let sent = from_millis(fastrand::i64(0..1 << 41));
+    let sent = from_millis(fastrand::u64(0..1 << 41));
     let (id, sender, body) = (MessageId::random(), sender.clone(), body.into());
     StoredMessage { id, sender, sent, body, progress: Progress::default() }
 }
