@@ -8,7 +8,7 @@ use quark_core::{BoxFuture, ErrorKind, Result, Text};
 
 use super::commit::CommitStore;
 use super::health::StoreHealth;
-use super::{ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Store, Tag};
+use super::{ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Store, Tag, forward};
 
 /// A store whose operations are measured.
 pub(crate) struct MeasuredStore {
@@ -48,30 +48,8 @@ impl MeasuredStore {
 }
 
 impl Store for MeasuredStore {
-    fn id(&self) -> BoxFuture<'static, Result<String>> {
-        self.store.id()
-    }
-
-    fn load(&self, actor: ActorKey) -> BoxFuture<'static, Result<Option<Record>>> {
-        self.measured("load", self.store.load(actor))
-    }
-
-    fn save(&self, actor: ActorKey, over: Option<Tag>, record: Record) -> BoxFuture<'static, Result<bool>> {
-        self.measured("save", self.store.save(actor, over, record))
-    }
-
-    fn delete(&self, actor: ActorKey, over: Tag) -> BoxFuture<'static, Result<bool>> {
-        self.measured("delete", self.store.delete(actor, over))
-    }
-
-    fn list(
-        &self,
-        actor_type: Option<Text>,
-        after: Option<ActorKey>,
-        most: usize,
-    ) -> BoxFuture<'static, Result<Vec<(ActorKey, Record)>>> {
-        self.store.list(actor_type, after, most)
-    }
+    forward!(|this| this.store => id, list);
+    forward!(|this| this.store => load, save, delete; around measured);
 
     fn reminders(&self) -> Option<&dyn ReminderStore> {
         self.store.reminders().map(|_| self as &dyn ReminderStore)
@@ -87,9 +65,8 @@ impl Store for MeasuredStore {
 }
 
 impl ReminderStore for MeasuredStore {
-    fn now(&self) -> BoxFuture<'static, Result<SystemTime>> {
-        self.measured("now", self.of_reminders().now())
-    }
+    forward!(|this| this.of_reminders() => list_reminders);
+    forward!(|this| this.of_reminders() => now, load_reminder, update_reminder, next_reminders; around measured);
 
     fn save_with_reminders(
         &self,
@@ -99,30 +76,5 @@ impl ReminderStore for MeasuredStore {
         changes: Vec<ReminderChange>,
     ) -> BoxFuture<'static, Result<bool>> {
         self.measured("save", self.of_reminders().save_with_reminders(actor, over, record, changes))
-    }
-
-    fn load_reminder(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<Reminder>>> {
-        self.measured("load_reminder", self.of_reminders().load_reminder(actor, name))
-    }
-
-    fn update_reminder(&self, actor: ActorKey, reminder: Reminder) -> BoxFuture<'static, Result<bool>> {
-        self.measured("update_reminder", self.of_reminders().update_reminder(actor, reminder))
-    }
-
-    fn next_reminders(
-        &self,
-        partitions: Vec<u16>,
-        most: usize,
-    ) -> BoxFuture<'static, Result<Vec<DueReminder>>> {
-        self.measured("next_reminders", self.of_reminders().next_reminders(partitions, most))
-    }
-
-    fn list_reminders(
-        &self,
-        actor_type: Option<Text>,
-        after: Option<(ActorKey, Text)>,
-        most: usize,
-    ) -> BoxFuture<'static, Result<Vec<(ActorKey, Reminder)>>> {
-        self.of_reminders().list_reminders(actor_type, after, most)
     }
 }

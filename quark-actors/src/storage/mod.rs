@@ -27,10 +27,12 @@
 
 mod adapter;
 mod batches;
+mod by_commits;
 mod check;
 #[doc(hidden)]
 pub mod commit;
 mod committer;
+mod forwarding;
 pub(crate) mod health;
 mod identity;
 #[doc(hidden)]
@@ -47,7 +49,6 @@ mod record;
 #[cfg(feature = "redis")]
 mod redis;
 mod reminders;
-mod single_writes;
 #[cfg(feature = "sqlite")]
 mod sqlite;
 #[doc(hidden)]
@@ -66,6 +67,8 @@ use self::commit::CommitStore;
 #[doc(hidden)]
 pub use self::committer::commit_all;
 pub(crate) use self::committer::{Committer, no_items, no_queues, no_transactions};
+#[doc(hidden)]
+pub use self::forwarding::forward;
 use self::identity::{KnownId, check_format, new_store_id};
 pub use self::memory::MemoryStore;
 pub use self::names::PARTITIONS;

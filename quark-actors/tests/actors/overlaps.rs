@@ -15,7 +15,7 @@ use quark_actors::storage::items::ItemStore;
 use quark_actors::storage::queues::{
     DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
 };
-use quark_actors::storage::{ActorKey, MemoryStore, Record, Store, Tag};
+use quark_actors::storage::{ActorKey, MemoryStore, Record, Store, Tag, forward};
 use quark_actors::{
     Beside, BoxFuture, Delivered, Error, ErrorKind, LoopbackNetwork, OnFailure, Result, Silo, Text, Turn,
     WithActors as _, actor,
@@ -108,26 +108,8 @@ impl Slow {
 }
 
 impl Store for Slow {
-    fn id(&self) -> BoxFuture<'static, Result<String>> {
-        self.store.id()
-    }
-    fn load(&self, actor: ActorKey) -> BoxFuture<'static, Result<Option<Record>>> {
-        self.store.load(actor)
-    }
-    fn save(&self, actor: ActorKey, over: Option<Tag>, record: Record) -> BoxFuture<'static, Result<bool>> {
-        self.store.save(actor, over, record)
-    }
-    fn delete(&self, actor: ActorKey, over: Tag) -> BoxFuture<'static, Result<bool>> {
-        self.store.delete(actor, over)
-    }
-    fn list(
-        &self,
-        actor_type: Option<Text>,
-        after: Option<ActorKey>,
-        most: usize,
-    ) -> BoxFuture<'static, Result<Vec<(ActorKey, Record)>>> {
-        self.store.list(actor_type, after, most)
-    }
+    forward!(|this| this.store => id, load, save, delete, list);
+
     fn commits(&self) -> Option<Arc<dyn CommitStore>> {
         Some(Arc::new(self.clone()))
     }

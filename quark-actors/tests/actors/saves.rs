@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use quark_actors::host::Options;
-use quark_actors::storage::{ActorKey, MemoryStore, Record, Store, Tag};
+use quark_actors::storage::{ActorKey, MemoryStore, Record, Store, Tag, forward};
 use quark_actors::{
     Beside, BoxFuture, Clock, Delivered, Error, ErrorKind, LoopbackNetwork, Result, Silo, Text, Turn,
     WithActors as _, actor,
@@ -63,12 +63,8 @@ impl Watched {
 }
 
 impl Store for Watched {
-    fn id(&self) -> BoxFuture<'static, Result<String>> {
-        self.store.id()
-    }
-    fn load(&self, actor: ActorKey) -> BoxFuture<'static, Result<Option<Record>>> {
-        self.store.load(actor)
-    }
+    forward!(|this| this.store => id, load, delete, list);
+
     fn save(&self, actor: ActorKey, over: Option<Tag>, record: Record) -> BoxFuture<'static, Result<bool>> {
         self.writes.fetch_add(1, Ordering::Relaxed);
         let fails = self.is_away.load(Ordering::Relaxed) || self.fails_once.swap(false, Ordering::Relaxed);
@@ -82,17 +78,6 @@ impl Store for Watched {
             }
             store.save(actor, over, record).await
         })
-    }
-    fn delete(&self, actor: ActorKey, over: Tag) -> BoxFuture<'static, Result<bool>> {
-        self.store.delete(actor, over)
-    }
-    fn list(
-        &self,
-        actor_type: Option<Text>,
-        after: Option<ActorKey>,
-        most: usize,
-    ) -> BoxFuture<'static, Result<Vec<(ActorKey, Record)>>> {
-        self.store.list(actor_type, after, most)
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use quark_actors::host::Options;
 use quark_actors::storage::{
-    ActorKey, DueReminder, MemoryStore, Record, Reminder, ReminderChange, ReminderStore, Store, Tag,
+    ActorKey, DueReminder, MemoryStore, Record, Reminder, ReminderChange, ReminderStore, Store, Tag, forward,
 };
 use quark_actors::{
     BoxFuture, Clock, LoopbackNetwork, Result, Schedule, Silo, Text, Turn, WithActors as _, actor,
@@ -22,64 +22,20 @@ struct Elsewhere {
     time: SystemTime,
 }
 
-type Found<T> = BoxFuture<'static, Result<T>>;
-
 impl Store for Elsewhere {
-    fn id(&self) -> Found<String> {
-        self.store.id()
-    }
-    fn load(&self, actor: ActorKey) -> Found<Option<Record>> {
-        self.store.load(actor)
-    }
-    fn save(&self, actor: ActorKey, over: Option<Tag>, record: Record) -> Found<bool> {
-        self.store.save(actor, over, record)
-    }
-    fn delete(&self, actor: ActorKey, over: Tag) -> Found<bool> {
-        self.store.delete(actor, over)
-    }
-    fn list(
-        &self,
-        actor_type: Option<Text>,
-        after: Option<ActorKey>,
-        most: usize,
-    ) -> Found<Vec<(ActorKey, Record)>> {
-        self.store.list(actor_type, after, most)
-    }
+    forward!(|this| this.store => id, load, save, delete, list);
+
     fn reminders(&self) -> Option<&dyn ReminderStore> {
         Some(self)
     }
 }
 
 impl ReminderStore for Elsewhere {
-    fn now(&self) -> Found<SystemTime> {
+    forward!(|this| this.store => save_with_reminders, load_reminder, update_reminder, next_reminders, list_reminders);
+
+    fn now(&self) -> BoxFuture<'static, Result<SystemTime>> {
         let now = self.time + self.began.elapsed();
         Box::pin(async move { Ok(now) })
-    }
-    fn save_with_reminders(
-        &self,
-        actor: ActorKey,
-        over: Option<Tag>,
-        record: Record,
-        changes: Vec<ReminderChange>,
-    ) -> Found<bool> {
-        self.store.save_with_reminders(actor, over, record, changes)
-    }
-    fn load_reminder(&self, actor: ActorKey, name: Text) -> Found<Option<Reminder>> {
-        self.store.load_reminder(actor, name)
-    }
-    fn update_reminder(&self, actor: ActorKey, reminder: Reminder) -> Found<bool> {
-        self.store.update_reminder(actor, reminder)
-    }
-    fn next_reminders(&self, partitions: Vec<u16>, most: usize) -> Found<Vec<DueReminder>> {
-        self.store.next_reminders(partitions, most)
-    }
-    fn list_reminders(
-        &self,
-        actor_type: Option<Text>,
-        after: Option<(ActorKey, Text)>,
-        most: usize,
-    ) -> Found<Vec<(ActorKey, Reminder)>> {
-        self.store.list_reminders(actor_type, after, most)
     }
 }
 

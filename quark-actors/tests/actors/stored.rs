@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quark_actors::host::Options;
-use quark_actors::storage::{ActorKey, Record, Store, Tag, open};
+use quark_actors::storage::{ActorKey, Record, Store, Tag, forward, open};
 use quark_actors::{
     BoxFuture, Client, Error, ErrorKind, LoopbackNetwork, Result, Silo, Text, Turn, WithActors as _, actor,
 };
@@ -234,7 +234,11 @@ async fn a_silo_with_two_stores_is_refused() {
 struct Troubled(Arc<dyn Store>);
 
 impl Troubled {
-    fn with_trouble<T: Send + 'static>(work: BoxFuture<'static, Result<T>>) -> BoxFuture<'static, Result<T>> {
+    fn with_trouble<T: Send + 'static>(
+        &self,
+        _operation: &str,
+        work: BoxFuture<'static, Result<T>>,
+    ) -> BoxFuture<'static, Result<T>> {
         let away = || Error::new(ErrorKind::StorageUnavailable, "away");
         Box::pin(async move {
             sleep(Duration::from_micros(fastrand::u64(..3_000))).await;
@@ -249,26 +253,8 @@ impl Troubled {
 }
 
 impl Store for Troubled {
-    fn id(&self) -> BoxFuture<'static, Result<String>> {
-        self.0.id()
-    }
-    fn load(&self, actor: ActorKey) -> BoxFuture<'static, Result<Option<Record>>> {
-        Self::with_trouble(self.0.load(actor))
-    }
-    fn save(&self, actor: ActorKey, over: Option<Tag>, record: Record) -> BoxFuture<'static, Result<bool>> {
-        Self::with_trouble(self.0.save(actor, over, record))
-    }
-    fn delete(&self, actor: ActorKey, over: Tag) -> BoxFuture<'static, Result<bool>> {
-        Self::with_trouble(self.0.delete(actor, over))
-    }
-    fn list(
-        &self,
-        actor_type: Option<Text>,
-        after: Option<ActorKey>,
-        most: usize,
-    ) -> BoxFuture<'static, Result<Vec<(ActorKey, Record)>>> {
-        self.0.list(actor_type, after, most)
-    }
+    forward!(|this| this.0 => id, list);
+    forward!(|this| this.0 => load, save, delete; around with_trouble);
 }
 
 /// Crashes, cuts off, stops and starts silos, while a client appends entries. Returns the number of answered ones.

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use quark_actors::storage::{
     ActorKey, DueReminder, MemoryStore, Record, Reminder, ReminderChange, ReminderStore, Store, Tag,
-    check_store,
+    check_store, forward,
 };
 use quark_actors::{BoxFuture, ErrorKind, Result, Text};
 
@@ -147,9 +147,7 @@ impl Store for Broken {
 }
 
 impl ReminderStore for Broken {
-    fn now(&self) -> BoxFuture<'static, Result<SystemTime>> {
-        self.store.now()
-    }
+    forward!(|this| this.store => now, update_reminder, next_reminders, list_reminders);
 
     fn save_with_reminders(
         &self,
@@ -174,27 +172,6 @@ impl ReminderStore for Broken {
                 kept.lock().unwrap().iter().find(|(of, kept)| *of == actor && kept.name == name).cloned();
             Ok(loaded.await?.or(kept.filter(|_| keeps).map(|(_, reminder)| reminder)))
         })
-    }
-
-    fn update_reminder(&self, actor: ActorKey, reminder: Reminder) -> BoxFuture<'static, Result<bool>> {
-        self.store.update_reminder(actor, reminder)
-    }
-
-    fn next_reminders(
-        &self,
-        partitions: Vec<u16>,
-        most: usize,
-    ) -> BoxFuture<'static, Result<Vec<DueReminder>>> {
-        self.store.next_reminders(partitions, most)
-    }
-
-    fn list_reminders(
-        &self,
-        actor_type: Option<Text>,
-        after: Option<(ActorKey, Text)>,
-        most: usize,
-    ) -> BoxFuture<'static, Result<Vec<(ActorKey, Reminder)>>> {
-        self.store.list_reminders(actor_type, after, most)
     }
 }
 

@@ -1,4 +1,4 @@
-//! The contract tests for stores that support reminders.
+//! The rules for stores that support reminders.
 
 use std::time::{Duration, SystemTime};
 

@@ -12,6 +12,7 @@ use quark_core::{BoxFuture, Result, Text};
 
 use self::items::Items;
 use self::queues::Queues;
+use super::by_commits::ByCommits;
 use super::commit::{
     Commit, CommitStore, Condition, Found, Outcome, RecordChange, RowChange, StateChange, TOMBSTONE_LIFETIME,
     expired,
@@ -20,7 +21,7 @@ use super::items::{ItemPage, ItemStore, Span};
 use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
 use super::{
     ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Store, StoreOptions, Tag,
-    new_store_id, single_writes,
+    forward, new_store_id,
 };
 
 /// Keeps records in memory. Clones share them.
@@ -213,21 +214,11 @@ impl MemoryStore {
 }
 
 impl Store for MemoryStore {
+    forward!(|this| ByCommits::of(this) => load, save, delete);
+
     fn id(&self) -> BoxFuture<'static, Result<String>> {
         let id = self.contents.id.clone();
         Box::pin(async { Ok(id) })
-    }
-
-    fn load(&self, actor: ActorKey) -> BoxFuture<'static, Result<Option<Record>>> {
-        self.run(move |tables| tables.records.get(&actor).cloned())
-    }
-
-    fn save(&self, actor: ActorKey, over: Option<Tag>, record: Record) -> BoxFuture<'static, Result<bool>> {
-        self.save_with_reminders(actor, over, record, Vec::new())
-    }
-
-    fn delete(&self, actor: ActorKey, over: Tag) -> BoxFuture<'static, Result<bool>> {
-        single_writes::delete(self.clone(), actor, over)
     }
 
     fn list(
@@ -361,27 +352,15 @@ fn is_of(actor: &ActorKey, actor_type: Option<&Text>) -> bool {
 }
 
 impl ReminderStore for MemoryStore {
+    forward!(|this| ByCommits::of(this) => save_with_reminders, update_reminder);
+
     fn now(&self) -> BoxFuture<'static, Result<SystemTime>> {
         let contents = self.contents.clone();
         Box::pin(async move { Ok((contents.clock)()) })
     }
 
-    fn save_with_reminders(
-        &self,
-        actor: ActorKey,
-        over: Option<Tag>,
-        record: Record,
-        changes: Vec<ReminderChange>,
-    ) -> BoxFuture<'static, Result<bool>> {
-        single_writes::save(self.clone(), actor, over, record, changes)
-    }
-
     fn load_reminder(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<Reminder>>> {
         self.run(move |tables| tables.reminders.get(&(actor, name)).cloned())
-    }
-
-    fn update_reminder(&self, actor: ActorKey, reminder: Reminder) -> BoxFuture<'static, Result<bool>> {
-        single_writes::update_reminder(self.clone(), actor, reminder)
     }
 
     fn next_reminders(

@@ -21,12 +21,13 @@ use self::lookups::{
     ActorLookup, DueLookup, ItemLookup, KeyLookup, Lookups, NamesLookup, QueueLookup, ReminderLookup,
 };
 use self::upkeep::Upkeep;
+use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, TransactionStore, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
 use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
-    StoreOptions, Tag, single_writes, to_millis,
+    StoreOptions, Tag, forward, to_millis,
 };
 
 /// The tables and functions of the store.
@@ -292,25 +293,14 @@ impl QueueStore for PostgresStore {
 }
 
 impl Store for PostgresStore {
+    forward!(|this| ByCommits::of(this) => load, save, delete);
+
     fn id(&self) -> BoxFuture<'static, Result<String>> {
         self.run(|store| async move {
             let id = store.links.prepare().await?;
             store.upkeep.allow();
             Ok(id)
         })
-    }
-
-    fn load(&self, actor: ActorKey) -> BoxFuture<'static, Result<Option<Record>>> {
-        let found = self.read(actor);
-        Box::pin(async { Ok(found.await?.into_record()) })
-    }
-
-    fn save(&self, actor: ActorKey, over: Option<Tag>, record: Record) -> BoxFuture<'static, Result<bool>> {
-        self.save_with_reminders(actor, over, record, Vec::new())
-    }
-
-    fn delete(&self, actor: ActorKey, over: Tag) -> BoxFuture<'static, Result<bool>> {
-        single_writes::delete(self.clone(), actor, over)
     }
 
     fn list(
@@ -344,28 +334,16 @@ impl Store for PostgresStore {
 }
 
 impl ReminderStore for PostgresStore {
+    forward!(|this| ByCommits::of(this) => save_with_reminders, update_reminder);
+
     fn now(&self) -> BoxFuture<'static, Result<SystemTime>> {
         self.run(|store| async move { Ok(store.links.reads().now().await?) })
-    }
-
-    fn save_with_reminders(
-        &self,
-        actor: ActorKey,
-        over: Option<Tag>,
-        record: Record,
-        changes: Vec<ReminderChange>,
-    ) -> BoxFuture<'static, Result<bool>> {
-        single_writes::save(self.clone(), actor, over, record, changes)
     }
 
     fn load_reminder(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<Reminder>>> {
         self.run(|store| async move {
             store.reminders.read(actor, ReminderLookup(name)).await?.first().map(rows::reminder).transpose()
         })
-    }
-
-    fn update_reminder(&self, actor: ActorKey, reminder: Reminder) -> BoxFuture<'static, Result<bool>> {
-        single_writes::update_reminder(self.clone(), actor, reminder)
     }
 
     fn next_reminders(

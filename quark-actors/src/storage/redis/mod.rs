@@ -29,12 +29,13 @@ use self::connection::LazyConnection;
 use self::queues::Queues;
 use self::relay::Relay;
 use self::sweeper::Sweeper;
+use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
 use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, PARTITIONS, Record, Reminder, ReminderChange, ReminderStore,
-    STORAGE, Store, StoreOptions, Tag, from_millis, single_writes,
+    STORAGE, Store, StoreOptions, Tag, forward, from_millis,
 };
 
 /// The maximum number of records, reminders or partitions that one pipeline reads.
@@ -203,20 +204,10 @@ impl QueueStore for RedisStore {
 }
 
 impl Store for RedisStore {
+    forward!(|this| ByCommits::of(this) => load, save, delete);
+
     fn id(&self) -> BoxFuture<'static, Result<String>> {
         self.run(|store| async move { store.reads.prepare(store.replicas).await })
-    }
-
-    fn load(&self, actor: ActorKey) -> BoxFuture<'static, Result<Option<Record>>> {
-        self.run(|store| async move { Ok(store.find(&actor).await?.into_record()) })
-    }
-
-    fn save(&self, actor: ActorKey, over: Option<Tag>, record: Record) -> BoxFuture<'static, Result<bool>> {
-        self.save_with_reminders(actor, over, record, Vec::new())
-    }
-
-    fn delete(&self, actor: ActorKey, over: Tag) -> BoxFuture<'static, Result<bool>> {
-        single_writes::delete(self.clone(), actor, over)
     }
 
     fn list(
@@ -242,18 +233,10 @@ impl Store for RedisStore {
 }
 
 impl ReminderStore for RedisStore {
+    forward!(|this| ByCommits::of(this) => save_with_reminders, update_reminder);
+
     fn now(&self) -> BoxFuture<'static, Result<SystemTime>> {
         self.run(|store| async move { store.now().await })
-    }
-
-    fn save_with_reminders(
-        &self,
-        actor: ActorKey,
-        over: Option<Tag>,
-        record: Record,
-        changes: Vec<ReminderChange>,
-    ) -> BoxFuture<'static, Result<bool>> {
-        single_writes::save(self.clone(), actor, over, record, changes)
     }
 
     fn load_reminder(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<Reminder>>> {
@@ -261,10 +244,6 @@ impl ReminderStore for RedisStore {
             let load = store.reminder_command(actor.partition(), &format::row_entry(&actor, &name));
             store.reminder(&actor, &name, &store.reads.read(vec![load]).await?[0])
         })
-    }
-
-    fn update_reminder(&self, actor: ActorKey, reminder: Reminder) -> BoxFuture<'static, Result<bool>> {
-        single_writes::update_reminder(self.clone(), actor, reminder)
     }
 
     fn next_reminders(

@@ -24,12 +24,13 @@ use self::database::DatabaseFile;
 use self::lock::ProcessLock;
 use self::queues::Messages;
 use self::threads::{QUEUE, Threads};
+use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
 use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
-    StoreOptions, Tag, single_writes,
+    StoreOptions, Tag, forward,
 };
 
 #[derive(Clone)]
@@ -209,6 +210,8 @@ impl QueueStore for SqliteStore {
 }
 
 impl Store for SqliteStore {
+    forward!(|this| ByCommits::of(this) => load, save, delete);
+
     fn id(&self) -> BoxFuture<'static, Result<String>> {
         let (threads, lock) = (self.threads.clone(), self.lock.clone());
         Box::pin(async move {
@@ -221,18 +224,6 @@ impl Store for SqliteStore {
             });
             id.await
         })
-    }
-
-    fn load(&self, actor: ActorKey) -> BoxFuture<'static, Result<Option<Record>>> {
-        self.query(move |connection, cluster| states::load(connection, cluster, &actor))
-    }
-
-    fn save(&self, actor: ActorKey, over: Option<Tag>, record: Record) -> BoxFuture<'static, Result<bool>> {
-        self.save_with_reminders(actor, over, record, Vec::new())
-    }
-
-    fn delete(&self, actor: ActorKey, over: Tag) -> BoxFuture<'static, Result<bool>> {
-        single_writes::delete(self.clone(), actor, over)
     }
 
     fn list(
@@ -261,26 +252,14 @@ impl Store for SqliteStore {
 
 /// The clock of the store is that of the machine, because all its silos run there.
 impl ReminderStore for SqliteStore {
+    forward!(|this| ByCommits::of(this) => save_with_reminders, update_reminder);
+
     fn now(&self) -> BoxFuture<'static, Result<SystemTime>> {
         Box::pin(async { Ok(SystemTime::now()) })
     }
 
-    fn save_with_reminders(
-        &self,
-        actor: ActorKey,
-        over: Option<Tag>,
-        record: Record,
-        changes: Vec<ReminderChange>,
-    ) -> BoxFuture<'static, Result<bool>> {
-        single_writes::save(self.clone(), actor, over, record, changes)
-    }
-
     fn load_reminder(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<Reminder>>> {
         self.query(move |connection, cluster| reminders::load(connection, cluster, &actor, &name))
-    }
-
-    fn update_reminder(&self, actor: ActorKey, reminder: Reminder) -> BoxFuture<'static, Result<bool>> {
-        single_writes::update_reminder(self.clone(), actor, reminder)
     }
 
     fn next_reminders(

@@ -165,11 +165,7 @@ pub(super) fn find(connection: &Connection, cluster: &str, actor: &ActorKey) -> 
     Ok(mark.map_or(Found::Nothing, |Head { tag, silo, .. }| Found::Tombstone { tag, silo }))
 }
 
-pub(super) fn load(
-    connection: &Connection,
-    cluster: &str,
-    actor: &ActorKey,
-) -> rusqlite::Result<Option<Record>> {
+fn load(connection: &Connection, cluster: &str, actor: &ActorKey) -> rusqlite::Result<Option<Record>> {
     let key = params![cluster, actor.actor_type.as_str(), actor.actor_id.as_str()];
     let found = connection.prepare_cached(LOAD)?.query_row(key, read).optional()?;
     Ok(found.map(|(_, record)| record))
