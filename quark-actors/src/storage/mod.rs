@@ -27,9 +27,12 @@
 
 mod adapter;
 mod batches;
+mod by_commits;
+mod check;
 #[doc(hidden)]
 pub mod commit;
 mod committer;
+mod forwarding;
 pub(crate) mod health;
 mod identity;
 #[doc(hidden)]
@@ -46,10 +49,8 @@ mod record;
 #[cfg(feature = "redis")]
 mod redis;
 mod reminders;
-mod single_writes;
 #[cfg(feature = "sqlite")]
 mod sqlite;
-mod store_contract;
 #[doc(hidden)]
 pub mod transactions;
 mod url;
@@ -59,10 +60,15 @@ use std::sync::Arc;
 
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
 
+#[doc(hidden)]
+pub use self::adapter::Adapter;
+pub use self::check::check_store;
 use self::commit::CommitStore;
 #[doc(hidden)]
 pub use self::committer::commit_all;
 pub(crate) use self::committer::{Committer, no_items, no_queues, no_transactions};
+#[doc(hidden)]
+pub use self::forwarding::forward;
 use self::identity::{KnownId, check_format, new_store_id};
 pub use self::memory::MemoryStore;
 pub use self::names::PARTITIONS;
@@ -72,7 +78,6 @@ pub use self::options::{StoreOptions, check_size};
 pub use self::record::{ActorKey, Record, Tag};
 pub(crate) use self::record::{from_millis, to_millis, whole_millis};
 pub use self::reminders::{DueReminder, Reminder, ReminderChange, ReminderStore};
-pub use self::store_contract::check_store;
 pub use self::url::StorageUrl;
 
 /// The target of log events.

@@ -5,35 +5,36 @@ use std::time::SystemTime;
 
 use quark_actors::storage::{
     ActorKey, DueReminder, MemoryStore, Record, Reminder, ReminderChange, ReminderStore, Store, Tag,
-    check_store,
+    check_store, forward,
 };
 use quark_actors::{BoxFuture, ErrorKind, Result, Text};
 
+use crate::contract::check_all_rules;
 use crate::servers::Folder;
 use crate::support::{postgres_url, redis_url, unique};
 use crate::{ann, sqlite_url, store};
 
 #[tokio::test]
 async fn memory_keeps_all_rules() {
-    check_store(&MemoryStore::new()).await.unwrap();
-    check_store(&*store("memory://rules")).await.unwrap();
+    check_all_rules(&MemoryStore::new()).await.unwrap();
+    check_all_rules(&*store("memory://rules")).await.unwrap();
 }
 
 #[tokio::test]
 async fn sqlite_keeps_all_rules() {
     let folder = Folder::new();
-    check_store(&*store(&sqlite_url(&folder))).await.unwrap();
+    check_all_rules(&*store(&sqlite_url(&folder))).await.unwrap();
 }
 
 #[tokio::test]
 async fn redis_keeps_all_rules() {
-    check_store(&*store(&redis_url())).await.unwrap();
+    check_all_rules(&*store(&redis_url())).await.unwrap();
 }
 
 #[tokio::test]
 async fn postgres_keeps_all_rules() {
     let store = quark_actors::storage::open(&postgres_url().parse().unwrap(), &unique("rules"));
-    check_store(&*store.unwrap()).await.unwrap();
+    check_all_rules(&*store.unwrap()).await.unwrap();
 }
 
 #[tokio::test]
@@ -146,9 +147,7 @@ impl Store for Broken {
 }
 
 impl ReminderStore for Broken {
-    fn now(&self) -> BoxFuture<'static, Result<SystemTime>> {
-        self.store.now()
-    }
+    forward!(|this| this.store => now, update_reminder, next_reminders, list_reminders);
 
     fn save_with_reminders(
         &self,
@@ -173,27 +172,6 @@ impl ReminderStore for Broken {
                 kept.lock().unwrap().iter().find(|(of, kept)| *of == actor && kept.name == name).cloned();
             Ok(loaded.await?.or(kept.filter(|_| keeps).map(|(_, reminder)| reminder)))
         })
-    }
-
-    fn update_reminder(&self, actor: ActorKey, reminder: Reminder) -> BoxFuture<'static, Result<bool>> {
-        self.store.update_reminder(actor, reminder)
-    }
-
-    fn next_reminders(
-        &self,
-        partitions: Vec<u16>,
-        most: usize,
-    ) -> BoxFuture<'static, Result<Vec<DueReminder>>> {
-        self.store.next_reminders(partitions, most)
-    }
-
-    fn list_reminders(
-        &self,
-        actor_type: Option<Text>,
-        after: Option<(ActorKey, Text)>,
-        most: usize,
-    ) -> BoxFuture<'static, Result<Vec<(ActorKey, Reminder)>>> {
-        self.store.list_reminders(actor_type, after, most)
     }
 }
 

@@ -1,5 +1,4 @@
-//! The store in PostgreSQL. `formats/4_commit.sql` explains the tables, and has the function that stores a batch of commits in one
-//! round trip.
+//! The store in PostgreSQL. `schema.sql` explains the tables, and has the function that stores a batch of commits in one round trip.
 
 mod batch;
 mod commits;
@@ -22,36 +21,21 @@ use self::lookups::{
     ActorLookup, DueLookup, ItemLookup, KeyLookup, Lookups, NamesLookup, QueueLookup, ReminderLookup,
 };
 use self::upkeep::Upkeep;
+use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, TransactionStore, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
 use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
-    StoreOptions, Tag, single_writes, to_millis,
+    StoreOptions, Tag, forward, to_millis,
 };
 
-/// The tables and functions of the store. The files are frozen: a change is a new format. Silos of formats 3 to 8 use the same tables, with
-/// the functions of their own format.
+/// The tables and functions of the store.
 pub(super) static STORE_PART: PostgresPart = PostgresPart {
     name: "store",
-    steps: &[
-        include_str!("formats/1_tables.sql"),
-        include_str!("formats/2_reads.sql"),
-        include_str!("formats/3_commit.sql"),
-        concat!(include_str!("formats/4_commit.sql"), "\n", include_str!("formats/4_upkeep.sql")),
-        concat!(include_str!("formats/5_due.sql"), "\n", include_str!("formats/5_commit.sql")),
-        concat!(
-            include_str!("formats/6_intake.sql"),
-            "\n",
-            include_str!("formats/6_turns.sql"),
-            "\n",
-            include_str!("formats/6_queries.sql")
-        ),
-        include_str!("formats/7_commit.sql"),
-        include_str!("formats/8_entries.sql"),
-        include_str!("formats/9_commit.sql"),
-    ],
-    oldest: 3,
+    schema: include_str!("schema.sql"),
+    migrations: &[(9, include_str!("migrations/3_to_9.sql"))],
+    oldest: 9,
     oldest_server: 14,
 };
 
@@ -309,25 +293,14 @@ impl QueueStore for PostgresStore {
 }
 
 impl Store for PostgresStore {
+    forward!(|this| ByCommits::of(this) => load, save, delete);
+
     fn id(&self) -> BoxFuture<'static, Result<String>> {
         self.run(|store| async move {
             let id = store.links.prepare().await?;
             store.upkeep.allow();
             Ok(id)
         })
-    }
-
-    fn load(&self, actor: ActorKey) -> BoxFuture<'static, Result<Option<Record>>> {
-        let found = self.read(actor);
-        Box::pin(async { Ok(found.await?.into_record()) })
-    }
-
-    fn save(&self, actor: ActorKey, over: Option<Tag>, record: Record) -> BoxFuture<'static, Result<bool>> {
-        self.save_with_reminders(actor, over, record, Vec::new())
-    }
-
-    fn delete(&self, actor: ActorKey, over: Tag) -> BoxFuture<'static, Result<bool>> {
-        single_writes::delete(self.clone(), actor, over)
     }
 
     fn list(
@@ -361,28 +334,16 @@ impl Store for PostgresStore {
 }
 
 impl ReminderStore for PostgresStore {
+    forward!(|this| ByCommits::of(this) => save_with_reminders, update_reminder);
+
     fn now(&self) -> BoxFuture<'static, Result<SystemTime>> {
         self.run(|store| async move { Ok(store.links.reads().now().await?) })
-    }
-
-    fn save_with_reminders(
-        &self,
-        actor: ActorKey,
-        over: Option<Tag>,
-        record: Record,
-        changes: Vec<ReminderChange>,
-    ) -> BoxFuture<'static, Result<bool>> {
-        single_writes::save(self.clone(), actor, over, record, changes)
     }
 
     fn load_reminder(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<Reminder>>> {
         self.run(|store| async move {
             store.reminders.read(actor, ReminderLookup(name)).await?.first().map(rows::reminder).transpose()
         })
-    }
-
-    fn update_reminder(&self, actor: ActorKey, reminder: Reminder) -> BoxFuture<'static, Result<bool>> {
-        single_writes::update_reminder(self.clone(), actor, reminder)
     }
 
     fn next_reminders(
