@@ -6,8 +6,8 @@ import time
 import pytest
 
 import quark
-from boxes import Closed, fresh, gate, runs  # noqa: F401
-from flows import DAY, Flow, no_results, results, silo, start, work  # noqa: F401
+from boxes import Closed, fresh, gate, runs, time_for_a_mistake  # noqa: F401
+from flows import DAY, Flow, beginnings, moving_to_b, no_results, results, silo, start, work  # noqa: F401
 from quark.testing import Cluster
 from support import LIMIT, until
 from time_limits import keep_waiting
@@ -61,19 +61,101 @@ async def test_a_race_within_a_step_ends_with_its_first_result_whatever_the_othe
         assert (await statuses(silo))["race/slow child"] == "cancelled"
 
 
-async def test_a_race_within_a_step_waits_for_a_loser_that_has_an_undo(quark_cluster):
+async def test_a_race_within_a_step_waits_for_a_loser_that_has_an_undo_and_keeps_its_winner(quark_cluster):
     async def script(self):
-        async def race() -> None:
-            slow = quark.step("slow", self.silo.actor(Supplier, "slow").quote, DAY).undo(self.note, "undone")
-            await first_of(slow, quark.sleep("short", 1))
+        async def race() -> int:
+            return await first_of(
+                quark.step("slow", self.silo.actor(Supplier, "slow").quote, DAY).undo(self.note, "undone"),
+                quark.step("medium", self.silo.actor(Supplier, "medium").quote, 3600),
+                quark.step("fast", self.silo.actor(Supplier, "fast").quote, 60),
+            )
 
-        await quark.step("race", race)
+        runs.append(await quark.step("race", race))
         raise Closed(since=1)
 
     async with quark_cluster.silo("a", actors=[Flow, Supplier]) as silo:
-        flow = await start(silo, script)
+        await start(silo, script)
         await quark_cluster.advance(days=2)
-        assert await flow.notes() == ["undone"]
+        assert runs == [60, "undone"]
+
+
+@pytest.mark.parametrize("level", ["job", "step", "operator"])
+async def test_a_step_that_was_cancelled_before_a_failure_begins_again_at_once(quark_cluster, silo, level, caplog):
+    async def fetch(self) -> str:
+        first = not gate("has failed").is_set()
+        fetching = asyncio.ensure_future(quark.step("fetch", work, "slow fetch" if first else "fetch", "page"))
+        # Shorter than the time for which a cancelled step is held.
+        await (until("it runs", lambda: runs) if first else asyncio.wait([fetching], timeout=1.5))
+        if not fetching.cancel():
+            return fetching.result()
+        await quark.step("alert", asyncio.sleep, 0.2)
+        gate("has failed").set()
+        await (
+            quark.step("gives up", unavailable).retry(quark.Retry(attempts=1)) if level == "operator" else unavailable()
+        )
+
+    async def script(self):
+        return await (quark.step("outer", lambda: fetch(self)) if level == "step" else fetch(self))
+
+    Flow.script = script
+    job = await quark.start(silo.actor(Flow, "a").run)
+    await quark_cluster.advance(minutes=1)
+    if level == "operator":
+        await asyncio.to_thread(job._native.retry, None, False)
+        await quark_cluster.advance(minutes=1)
+    assert (results, runs, skip_warnings(caplog)) == (["page"], ["slow fetch", "fetch"], [])
+
+
+async def test_a_timeout_of_the_code_does_not_count_while_a_move_holds_the_outcome_back(quark_cluster, silo):
+    async def pay():
+        paying = asyncio.ensure_future(quark.step("pay", work, "slow pay", "paid"))
+        if self_is_old := len(beginnings) == 1:
+            await until("the outcome is held back", gate("times out").is_set)
+        else:
+            await asyncio.wait([paying], timeout=1.5)
+        if paying.cancel():
+            gate("has timed out" if self_is_old else "again").set()
+            return await quark.step("pay otherwise", work, "pay otherwise")
+        return paying.result()
+
+    async def script(self):
+        return (await asyncio.gather(pay(), quark.step("pack", work, "slow pack")))[0]
+
+    await start(silo, script, moving_to_b())
+    await until("both run", lambda: len(runs) == 2)
+    async with quark_cluster.silo("b", actors=[Flow]):
+        await until("the actor has moved", lambda: silo.owner("Flow", moving_to_b()) == "b")
+        await silo.actor(Flow, moving_to_b()).notes()
+        for name in ("slow pay", "times out"):
+            gate(name).set()
+            await time_for_a_mistake()
+        await until("it has timed out", gate("has timed out").is_set)
+        gate("slow pack").set()
+        await quark_cluster.advance(minutes=1)
+        assert results == ["paid"]
+
+
+@pytest.mark.parametrize("end", ["cancelled", "left behind"])
+async def test_a_branch_that_ends_between_two_steps_has_skipped_none(quark_cluster, silo, caplog, end):
+    async def beside():
+        await quark.step("one", int)
+        gate("one").set()
+        if len(beginnings) > 1:
+            await asyncio.Event().wait()
+        await quark.step("two", int)
+
+    async def script(self):
+        gate("one").clear()
+        task = asyncio.create_task(beside())
+        await until("it has taken a step", gate("one").is_set)
+        await quark.sleep("night", DAY)
+        if end == "cancelled":
+            task.cancel()
+            await quark.sleep("another", DAY)
+
+    await start(silo, script)
+    await quark_cluster.advance(days=3)
+    assert (results, skip_warnings(caplog), (await statuses(silo))["two"]) == ([None], [], "done")
 
 
 @pytest.mark.parametrize("restart_jobs", [False, True])
@@ -138,42 +220,35 @@ async def test_a_cancelled_wait_goes_on_if_new_code_no_longer_cancels_it(quark_c
     assert runs == ["first", "after"]
 
 
-async def test_no_step_begins_while_an_error_waits_for_steps_with_an_undo(quark_cluster, silo):
+@pytest.mark.parametrize("payment", ["succeeds", "fails once"])
+async def test_a_refusal_ends_the_other_branches_at_once_and_running_payments_are_undone(quark_cluster, silo, payment):
     async def refuse() -> None:
-        await until("the payment runs", lambda: "slow payment" in runs)
+        await until("the payment runs", lambda: runs)
         raise Closed(since=1)
 
-    async def later(self):
-        await until("the refusal is stored", gate("refused").is_set)
-        await asyncio.gather(
-            quark.step("second", work, "second payment").undo(self.note, "second undone"),
-            quark.step("mail", work, "mail"),
-            quark.step("child", self.silo.actor(Flow, "child").run),
-            quark.sleep("has come here", DAY),
-        )
+    async def pay() -> None:
+        await work(f"slow payment {quark.current_step().attempt}")
+        if payment == "fails once" and quark.current_step().attempt == 1:
+            raise ConnectionError("try later")
+
+    async def pays(self):
+        await quark.step("first", pay).undo(self.note, "undone")
+        await quark.step("second", work, "second payment").undo(self.note, "second undone")
 
     async def script(self):
-        paying = quark.step("first", work, "slow payment").undo(self.note, "first undone")
-        await asyncio.gather(paying, quark.step("refused", refuse), later(self))
+        try:
+            await asyncio.gather(pays(self), quark.step("refused", refuse))
+        finally:
+            gate("slow payment 1").set()
 
-    async def reaches(name, status):
-        end = time.monotonic() + LIMIT
-        while (await statuses(silo)).get(name) != status:
-            keep_waiting(end, f"{name} is {status}")
-            await asyncio.sleep(0.01)
-
+    gate("slow payment 2").set()
     flow = await start(silo, script)
-    await until("the payment runs", lambda: runs)
-    await reaches("refused", "refused")
-    gate("refused").set()
-    await reaches("has come here", "waiting")
-    gate("slow payment").set()
     await quark_cluster.advance(minutes=1)
-    assert (runs, await flow.notes()) == (["slow payment", "first undone"], ["first undone"])
-    assert not {"second", "mail", "child"} & {name for name, it in (await statuses(silo)).items() if it != "cancelled"}
+    attempts = ["slow payment 1", "slow payment 2"][: 1 if payment == "succeeds" else 2]
+    assert (runs, await flow.notes()) == ([*attempts, "undone"], ["undone"])
 
 
-async def test_the_other_steps_go_on_if_that_error_is_caught(quark_cluster, silo):
+async def test_the_other_steps_go_on_if_the_refusal_is_caught(quark_cluster, silo):
     slots = quark.Limit("bank", at_once=2)
 
     async def pay(person: int) -> int:

@@ -81,7 +81,7 @@ async def ended(cluster, job):
 
 
 @pytest.mark.parametrize("by_cron", [False, True], ids=["interval", "cron"])
-async def test_skipped_times_come_as_one_job_after_a_failure_also_on_another_silo(quark_cluster, each_store, by_cron):  # noqa: F811
+async def test_skipped_times_come_as_one_job_after_a_failure_also_on_another_silo(quark_cluster, each_store, by_cron):
     async with quark_cluster.silo("a", actors=[Reports], **each_store) as silo:
         first = await skip_two_times(quark_cluster, silo, by_cron)
     async with quark_cluster.silo("b", actors=[Reports], **each_store) as silo:

@@ -107,7 +107,8 @@ async def test_a_step_that_ends_its_silo_after_each_wait_for_a_slot_is_given_up(
         await asyncio.Event().wait()
 
     async def script(self):
-        await asyncio.gather(quark.sleep("beside", 30 * DAY), quark.step("convert", convert).limit(slow))
+        failing = quark.step("failing", int, "no number").retry(quark.Retry(pauses=(20, 20)))
+        await asyncio.gather(quark.sleep("beside", 30 * DAY), failing, quark.step("convert", convert).limit(slow))
 
     for number in range(6):
         is_up.clear()

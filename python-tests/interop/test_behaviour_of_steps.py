@@ -99,7 +99,11 @@ async def a_turn_step_takes_effect_once_although_attempts_have_timed_out(stage):
 @scenario()
 async def a_stored_step_that_a_later_run_leaves_out_is_skipped_and_named(stage):
     work = stage.client.actor("Probe", "ann", timeout=LIMIT).work
-    job = await quark.start(work, "@turn=kept=add first @turn=optional=add fail")
+    await stage.stop("a")
+    async with killed_afterwards(stage):
+        job = await quark.start(work, f"@turn=kept=add first @turn=optional=add {stage.gate}")
+        await stage.gate.reached()
+    await stage.start("b")
     await job.result(LIMIT)
     assert [(step.name, step.status) for step in await job.steps()] == [("kept", "done"), ("optional", "skipped")]
     await until("it is logged", lambda: 'steps=["optional"]' in stage.host.log.read_text())

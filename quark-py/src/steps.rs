@@ -95,11 +95,16 @@ impl Steps {
     ) -> PyResult<OpenStep> {
         let mut plan = plan.convert()?;
         (plan.holds_thread, plan.arguments) = (holds_thread, Bytes::copy_from_slice(arguments));
+        plan.spares_undos = !holds_thread;
         host::Step::begin(&self.0, plan).map(OpenStep).or_raise(py)
     }
 
     fn check_undo(&self, py: Python<'_>, message: CallArguments<'_>) -> PyResult<()> {
         self.0.check_undo(letter(message, None)?).or_raise(py)
+    }
+
+    fn lose_branch(&self) {
+        self.0.lose_branch();
     }
 
     fn finish(&self) {

@@ -36,6 +36,9 @@ const LOOK: Duration = Duration::from_millis(2);
 /// other branches have to come to theirs, before one gets a stored error.
 const OTHER_BRANCHES: Duration = Duration::from_millis(50);
 
+/// The longest time for which a step waits behind the error of another. The steps with an undo may need this one in order to end.
+const BEHIND_ERROR: Duration = Duration::from_secs(10);
+
 /// What a host does next for a step.
 #[derive(Debug)]
 pub enum Next {
@@ -178,7 +181,7 @@ impl Step {
     /// Ends a step that the job's own code has cancelled. If that code goes on, the step stays cancelled in later runs.
     pub fn cancel(&self) {
         if !*self.0.is_over.borrow() {
-            self.0.journal().cancel_step(self.0.steps.level(), &self.0.path);
+            self.0.journal().cancel_step(self.0.steps.level(), &self.0.path, self.0.cancellation());
         }
         self.0.end();
     }
@@ -335,27 +338,43 @@ impl Shared {
     /// Takes up a step that an earlier run has skipped or cancelled. The code is expected to cancel it again, so it first does nothing
     /// for as long as the run passes stored steps. If it is still there then, this run takes another way.
     async fn resume(&self, mark: Mark) -> Result<()> {
-        let journal = self.journal();
-        let may_be_cancelled = mark == Mark::Cancelled
+        let (journal, mut passed) = (self.journal(), None);
+        let is_needed = journal.entries(|entries| entries.leads_to_unsettled(&self.path));
+        while mark.is_cancellation()
             && !self.plan.holds_thread
-            && !journal.entries(|entries| entries.leads_to_unsettled(&self.path));
-        let mut passed = None;
-        while may_be_cancelled && (passed != Some(journal.passed()) || journal.is_behind_error(&self.path)) {
+            && (passed != Some(journal.passed()) || journal.is_behind_error(&self.path))
+        {
+            // It has lost its race again.
+            if self.is_outlived() {
+                return self.check_is_needed().await;
+            }
             passed = Some(journal.passed());
             tokio::select! {
                 biased;
                 () = journal.leaving() => return self.halt().await,
-                () = journal.gets_verdict() => return self.halt().await,
+                () = journal.gets_verdict() => return if is_needed { Ok(()) } else { self.halt().await },
+                () = journal.new_entry(self.number) => passed = None,
                 () = tokio::time::sleep(CATCHING_UP) => {}
             }
         }
-        self.store(journal.entries(|entries| entries.marked(&self.path, Mark::Resumed)), Vec::new()).await
+        self.store_mark(Mark::Resumed).await
+    }
+
+    async fn store_mark(&self, mark: Mark) -> Result<()> {
+        self.store(self.journal().entries(|entries| entries.marked(&self.path, mark)), Vec::new()).await
+    }
+
+    fn cancellation(&self) -> Mark {
+        match self.plan.kind {
+            StepKind::Sleep(_) | StepKind::SleepUntil(_) => Mark::CancelledSleep,
+            _ => Mark::Cancelled,
+        }
     }
 
     /// Waits while the error of another step is held back, which may be the end of this one.
     async fn outwait_errors(&self) {
         while self.journal().is_behind_error(&self.path) {
-            self.journal().errors_given().await;
+            self.journal().errors_given(BEHIND_ERROR).await;
             tokio::time::sleep(haste::wait(OTHER_BRANCHES)).await;
         }
     }
@@ -391,8 +410,10 @@ impl Shared {
     /// Returns a stored outcome to the job's code.
     async fn give(&self, outcome: Result<Bytes>) -> Result<Next> {
         let (journal, mut has_paused) = (self.journal(), false);
+        self.mark_if_lost().await?;
         // An error may make that code drop the steps beside this one.
-        while outcome.is_err() && !journal.entries(Entries::is_settled) {
+        let must_wait = || !self.plan.spares_undos || journal.verdict().is_some();
+        while outcome.is_err() && must_wait() && !journal.entries(Entries::is_settled) {
             journal.set_activity(self.number, Activity::Halted);
             has_paused &= journal.may_give_error(&self.path);
             journal.outwait_undos(self.number, &self.path).await;
@@ -527,9 +548,9 @@ impl Shared {
         }
         match run.ending() {
             Some(Ending::Repeat(due)) => {
-                for renewed in self.journal().entries(|entries| entries.renewed_waits(&self.path)) {
-                    let path = renewed.path();
-                    self.steps.store().add(renewed, Vec::new());
+                for inner in self.journal().entries(|entries| entries.after_failure(&self.path)) {
+                    let path = inner.path();
+                    self.steps.store().add(inner, Vec::new());
                     self.journal().decided(&path).await;
                 }
                 self.store(Entry::of_attempt(&self.path, run.history().clone(), *due), Vec::new()).await
@@ -683,7 +704,7 @@ impl Shared {
             if has_changed || left == Some(Duration::ZERO) {
                 return Ok(());
             }
-            self.check_is_needed()?;
+            self.check_is_needed().await?;
             let timer = left.map(|left| self.clock().timer(left));
             let wait = Wait { until, seen: seen.cloned(), holds_thread: self.plan.holds_thread };
             journal.set_activity(self.number, Activity::Waits(wait));
@@ -697,13 +718,29 @@ impl Shared {
         }
     }
 
-    /// Keeps a step from waiting when the code around it has [ended](Steps::finish).
-    fn check_is_needed(&self) -> Result<()> {
+    /// Returns true if the code around the step has [ended](Steps::finish).
+    fn is_outlived(&self) -> bool {
         let is_wait =
             matches!(self.plan.kind, StepKind::Sleep(_) | StepKind::SleepUntil(_) | StepKind::Until(_));
-        if self.journal().is_outlived(self.number, &self.path, is_wait) {
+        self.journal().is_outlived(self.number, is_wait)
+    }
+
+    /// Keeps such a step from waiting, unless it has an undo and has begun.
+    async fn check_is_needed(&self) -> Result<()> {
+        self.mark_if_lost().await?;
+        if self.is_outlived() && !self.journal().entries(|entries| entries.is_unsettled(&self.path)) {
             let message = format!("the job or the step around \"{}\" has ended", self.path);
             return Err(Error::new(ErrorKind::Cancelled, message));
+        }
+        Ok(())
+    }
+
+    /// An outer step that waits for a step with an undo may run again. The steps that have lost its race must not win then.
+    async fn mark_if_lost(&self) -> Result<()> {
+        let is_due =
+            |all: &Entries| !all.is_settled() && !all.mark(&self.path).is_some_and(Mark::is_cancellation);
+        if self.journal().entries(is_due) && self.journal().is_outlived(self.number, false) {
+            Box::pin(self.store_mark(self.cancellation())).await?;
         }
         Ok(())
     }

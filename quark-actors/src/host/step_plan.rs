@@ -49,6 +49,8 @@ pub struct StepPlan {
     pub child: Option<Letter>,
     /// The job blocks a thread while this waits.
     pub holds_thread: bool,
+    /// The host lets a running attempt with an undo end even if the job's code cancels it. So this step's error need not wait for those.
+    pub spares_undos: bool,
     /// The file and the line of the program, for a warning.
     pub place: String,
     /// Its arguments in any form, if they are [compared](super::Steps::compares_arguments).
@@ -59,7 +61,8 @@ impl StepPlan {
     /// Plans a step without options.
     #[must_use]
     pub fn new(name: impl Into<String>, kind: StepKind) -> Self {
-        let (retry, timeout, has_undo, limit, child, holds_thread, place, arguments) = Default::default();
+        let (retry, timeout, has_undo, limit, child, holds_thread, spares_undos, place, arguments) =
+            Default::default();
         Self {
             name: name.into(),
             kind,
@@ -69,6 +72,7 @@ impl StepPlan {
             limit,
             child,
             holds_thread,
+            spares_undos,
             place,
             arguments,
         }

@@ -80,6 +80,11 @@ impl Steps {
         self.journal().finish(self.level);
     }
 
+    /// Says that a task which has taken steps was cancelled, or is left behind. What it does not come to then is not skipped.
+    pub fn lose_branch(&self) {
+        self.journal().excuse_all();
+    }
+
     /// Returns true if both belong to the same run.
     #[must_use]
     pub fn is_of_run(&self, other: &Self) -> bool {

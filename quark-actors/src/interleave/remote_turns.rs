@@ -85,7 +85,7 @@ impl<R: Interleaves> RemoteTurns<R> {
         let (slot, scope) = (asked.run().slot().clone(), asked.run().scope());
         // A job begins again at the new owner, once its running steps have ended.
         if let Some(job) = asked.run().job().cloned() {
-            job.leave();
+            job.hand_over();
             if job.is_cancelled() {
                 return asked.refuse(job.cancelled_error());
             }

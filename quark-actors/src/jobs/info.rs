@@ -140,7 +140,7 @@ impl StepInfo {
         let status = match &result {
             Some(Ok(_)) if job.has_sent_undos && outcome.and_then(Entry::undo).is_some() => "undone",
             _ if mark == Some(Mark::Skipped) => "skipped",
-            None if mark == Some(Mark::Cancelled) => "cancelled",
+            None if mark.is_some_and(Mark::is_cancellation) && !entries.is_unsettled(path) => "cancelled",
             Some(Ok(_)) => "done",
             Some(Err(error)) if StepFailed::of(error).is_some() => "failed",
             Some(Err(_)) => "refused",

@@ -237,8 +237,11 @@ impl Delivery {
     /// Returns what the ending of a job that goes on later changes in its journal, and tells others.
     fn left_for_next_run(&self, journal: &Journal, ending: &Ending) -> Vec<RowChange> {
         let mut changes = match ending {
-            // Others must not wait for the end of its pause.
-            Ending::Repeat(_) => journal.entries(|all| places_freed(&self.message.journal(), all)),
+            Ending::Repeat(_) => journal.entries(|all| {
+                // Others must not wait for the end of its pause.
+                let freed = places_freed(&self.message.journal(), all);
+                [freed, self.added(&all.after_failure(&StepPath::default()))].concat()
+            }),
             Ending::Suspended(_) => self.added(&journal.skipped()),
             Ending::Released => self.added(&journal.cancellations()),
             _ => Vec::new(),
@@ -371,7 +374,6 @@ impl Delivery {
         if is_last {
             let is_beside_steps =
                 self.journal.as_ref().is_some_and(|journal| journal.has_more_open_than(entry.iter().len()));
-            self.journal.iter().filter(|_| !is_beside_steps).for_each(|journal| journal.end_way());
             let end = self.job_end(&Ending::Done, changes.then() == Some(Then::Delete), |end| {
                 if is_beside_steps { end.rows_beside_steps() } else { end.rows() }
             });
@@ -412,7 +414,12 @@ impl Delivery {
     pub(crate) fn rows_with(&self, entry: &Entry) -> Rows {
         let mut rows = match entry.kind() {
             EntryKind::Outcome => self.held_after(Event::Progressed),
-            EntryKind::Attempt => self.held_after(Event::AttemptFailed),
+            // Beside other steps, it says nothing about the one that ends the silo.
+            EntryKind::Attempt
+                if self.journal.as_ref().is_some_and(|it| !it.has_more_open_than(entry.path().depth())) =>
+            {
+                self.held_after(Event::AttemptFailed)
+            }
             EntryKind::Begun if entry.promises_undo() => self.held_after(Event::Promised),
             _ => self.message.held(None),
         };

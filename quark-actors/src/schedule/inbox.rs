@@ -12,7 +12,7 @@ use super::courier::Courier;
 use super::failed_jobs;
 use super::journals::{EVENTS, all_jobs, read_entries, read_record};
 use crate::operation::job::{EventKind, JobEnd, JobEvent, JobId, PlaceEventKind, cancel_key};
-use crate::operation::journal::{Entries, EntryKind, JournalRows};
+use crate::operation::journal::{Entries, EntryKind, JournalRows, StepPath};
 use crate::operation::{History, QueuedMessage};
 use crate::persist::Pages;
 use crate::rows::Rows;
@@ -160,7 +160,9 @@ async fn retried(Courier { link, actor, .. }: &Courier<'_>, id: MessageId, event
     let sender = Queue::named(&*record.sender);
     let of_journal = JournalRows::new(actor.clone(), id, sender.clone());
     let mut changes = vec![RowChange::Remove { queue: Queue::record(id), id }];
+    let marks = entries.after_failure(&StepPath::default());
     changes.extend(entries.forget_failure(&cause).iter().map(|entry| of_journal.removed(entry)));
+    changes.extend(marks.iter().flat_map(|mark| of_journal.added(mark)));
     changes.push(RowChange::Key(StoredKey::removed(cancel_key(id))));
     let message = StoredMessage { id, ..StoredMessage::new(sender, record.body.encode_to_vec().into()) };
     changes.extend(QueuedMessage::new(actor.clone(), Queue::JOBS, message).appended(&history));

@@ -270,7 +270,7 @@ impl JournalStore {
         while !is_over() {
             match ask().await {
                 Err(error) if error.kind() != ErrorKind::HandlerFailed => {
-                    tokio::time::sleep(haste::pause(pause)).await
+                    tokio::time::sleep(haste::pause(pause)).await;
                 }
                 answer => return answer,
             }

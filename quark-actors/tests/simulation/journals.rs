@@ -147,7 +147,7 @@ impl Entry {
     }
 
     pub(crate) fn is_cancellation(&self) -> bool {
-        (self.kind, self.count) == (MARK, 1)
+        matches!((self.kind, self.count), (MARK, 1 | 3))
     }
 
     pub(crate) fn is_skip(&self) -> bool {

@@ -275,7 +275,7 @@ async fn keys(redis: &mut MultiplexedConnection, cluster: &str) -> Vec<Vec<Strin
 #[tokio::test]
 async fn write_files() {
     if std::env::var_os("QUARK_TEST_WRITE_FORMAT").is_none() {
-        return;
+        return quark_testbed::skip("write_files: only with QUARK_TEST_WRITE_FORMAT");
     }
     let folder = Folder::new();
     let (path, url) = (folder.path().join("states.db"), sqlite_url(&folder));

@@ -153,7 +153,7 @@ async fn a_deletion_retires_all_items_also_one_by_a_silo_that_knows_none() {
 #[tokio::test]
 async fn write_files() {
     if std::env::var_os("QUARK_TEST_WRITE_FORMAT").is_none_or(|which| which != "collections") {
-        return;
+        return quark_testbed::skip("write_files: only with QUARK_TEST_WRITE_FORMAT");
     }
     let stores = Stores::new().await;
     let mut silos = Vec::new();

@@ -255,7 +255,7 @@ async fn kept_queues_are_found_by_their_due_times() {
 #[tokio::test]
 async fn write_files() {
     if std::env::var_os("QUARK_TEST_WRITE_FORMAT").is_none_or(|which| which != "messages") {
-        return;
+        return quark_testbed::skip("write_files: only with QUARK_TEST_WRITE_FORMAT");
     }
     let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
     let silo = start(&store, true).await;

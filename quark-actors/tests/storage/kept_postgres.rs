@@ -271,7 +271,7 @@ async fn goes_on(format: u8) {
 #[tokio::test]
 async fn write_file() {
     if std::env::var_os("QUARK_TEST_WRITE_FORMAT").is_none_or(|which| which != "postgres") {
-        return;
+        return quark_testbed::skip("write_files: only with QUARK_TEST_WRITE_FORMAT");
     }
     let server = Postgres::start("").unwrap();
     formats::write_records(&*store_of_records(&server)).await;

@@ -81,7 +81,9 @@ fn key(actor: usize) -> ActorKey {
 /// The child process that the test above kills. Does nothing in a regular test run.
 #[test]
 fn the_writer() {
-    let (Ok(url), Ok(name)) = (std::env::var(URL), std::env::var(NAME)) else { return };
+    let (Ok(url), Ok(name)) = (std::env::var(URL), std::env::var(NAME)) else {
+        return quark_testbed::skip("the_writer: run by the test above");
+    };
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let store = store(&url);
     runtime.block_on(futures_util::future::join_all((0..ACTORS).map(|actor| append(&store, actor, &name))));

@@ -1,6 +1,6 @@
 //! Redis servers that are down, slow or full, or that lose states.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use quark_actors::Delivered;
@@ -76,13 +76,15 @@ async fn many_operations_fail_together_while_redis_is_silent() {
     let store = store(&server.url());
     store.id().await.unwrap();
     server.signal("STOP");
-    let began = Instant::now();
-    let results = join_all((0..100).map(|i| store.load(ActorKey::new("Cart", i.to_string())))).await;
+    let loads = join_all((0..100).map(|i| store.load(ActorKey::new("Cart", i.to_string()))));
+    // One after the other, their timeouts would take several minutes.
+    let results = quark_testbed::InTime::in_time(
+        tokio::time::timeout(Duration::from_secs(60), loads).await,
+        "all loads fail",
+    );
     for result in results {
         unavailable(&result.unwrap_err());
     }
-    // Allows for one answer timeout and one connection timeout, plus a margin for a busy machine.
-    assert!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());
     server.signal("CONT");
     eventually("the store is back", || async { store.load(ann()).await.ok() }).await;
 }

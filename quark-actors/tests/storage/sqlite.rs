@@ -256,7 +256,9 @@ fn a_full_or_read_only_disk_is_named() {
 /// Run by the test above, in a mount namespace. Does nothing in a regular test run.
 #[tokio::test]
 async fn on_a_small_disk() {
-    let Some(folder) = std::env::var_os(SMALL_DISK) else { return };
+    let Some(folder) = std::env::var_os(SMALL_DISK) else {
+        return quark_testbed::skip("on_a_small_disk: run by the test above");
+    };
     let url = format!("sqlite:{}/states.db", folder.display());
     let store = store(&url);
     let mut stored = record("");

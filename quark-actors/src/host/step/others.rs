@@ -69,12 +69,13 @@ impl Shared {
     async fn wait_for<T>(&self, find: impl Fn(&Entries) -> Option<T>) -> Result<T> {
         let journal = self.journal();
         loop {
-            let is_needed = self.check_is_needed();
+            if journal.entries(&find).is_none() {
+                self.check_is_needed().await?;
+            }
             let wait = Wait { until: None, seen: None, holds_thread: self.plan.holds_thread };
             if let Some(found) = journal.find_or_wait(self.number, wait, &find) {
                 return Ok(found);
             }
-            is_needed?;
             journal.new_entry(self.number).await;
             journal.set_activity(self.number, Activity::Works);
         }

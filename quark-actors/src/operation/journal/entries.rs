@@ -46,6 +46,11 @@ impl StepPath {
         self.0.match_indices('\n').map(|(end, _)| Self(self.0[..end].into()))
     }
 
+    /// Returns the number of steps that this one is, and is within.
+    pub(crate) fn depth(&self) -> usize {
+        self.0.lines().count()
+    }
+
     /// Returns true for this step itself, and for those within it. The job contains all.
     pub(super) fn contains(&self, other: &Self) -> bool {
         let is_within = |rest: &str| rest.is_empty() || rest.starts_with('\n');
@@ -85,7 +90,7 @@ pub(crate) enum EntryKind {
     Verdict = 10,
     /// For the job: this number of commits has sent `count` of its undos.
     Undone = 11,
-    /// Its `count` is a [`Mark`].
+    /// Its `count` is a [`Mark`]. For the job: it has failed, and its next attempt may take another way.
     Mark = 12,
 }
 
@@ -98,6 +103,20 @@ pub(crate) enum Mark {
     Cancelled = 1,
     /// A later run has left it out.
     Skipped = 2,
+    /// A sleep that is cancelled. Unlike other steps, it stays so after a failure, since no attempt gains by it.
+    CancelledSleep = 3,
+}
+
+impl Mark {
+    pub(crate) fn is_cancellation(self) -> bool {
+        matches!(self, Self::Cancelled | Self::CancelledSleep)
+    }
+
+    /// Returns `None` for a step that is neither cancelled nor skipped.
+    fn of(entry: &Entry) -> Option<Self> {
+        let marks = [Self::Cancelled, Self::Skipped, Self::CancelledSleep].into_iter();
+        marks.filter(|_| entry.kind() == EntryKind::Mark).find(|mark| *mark as u32 == entry.count)
+    }
 }
 
 /// The [body](crate::storage::queues::StoredMessage::body) of a row. Its fields begin at 16, so that it is nobody's message.
@@ -236,7 +255,7 @@ pub(crate) struct Entries {
     last_undo: u32,
     /// The step of each first entry and of each outcome, in their order.
     order: Vec<StepPath>,
-    /// So many of those precede the last cancellation of a step.
+    /// So many of those precede the last cancellation of a step, or the last failure of the job.
     before_cancellation: usize,
 }
 
@@ -257,7 +276,7 @@ impl Entries {
         if !entry.path.is_empty() && (entry.kind() == EntryKind::Outcome || !self.has(&path)) {
             self.order.push(path.clone());
         }
-        if entry.kind() == EntryKind::Mark && entry.count == Mark::Cancelled as u32 {
+        if Mark::of(&entry).is_some_and(Mark::is_cancellation) {
             self.before_cancellation = self.order.len();
         }
         if entry.undo.is_some() {
@@ -330,7 +349,7 @@ impl Entries {
     }
 
     /// Iterates over the steps that each run must come to: those within no step that has ended, or has failed. What precedes a
-    /// cancellation may belong to the cancelled branch, which need not get as far again.
+    /// cancellation may belong to the cancelled branch, which need not get as far again. What precedes a failure may have handled it.
     pub(super) fn on_the_way(&self) -> impl Iterator<Item = &StepPath> {
         let is_passed =
             |outer: StepPath| self.has_ended(&outer) || self.get(&outer, EntryKind::Attempt).is_some();
@@ -340,8 +359,7 @@ impl Entries {
 
     /// Returns `None` for a step that is neither cancelled nor skipped.
     pub(crate) fn mark(&self, path: &StepPath) -> Option<Mark> {
-        let count = self.get(path, EntryKind::Mark)?.count;
-        [Mark::Cancelled, Mark::Skipped].into_iter().find(|mark| *mark as u32 == count)
+        Mark::of(self.get(path, EntryKind::Mark)?)
     }
 
     /// Returns the entry that gives a step this mark.
@@ -355,13 +373,27 @@ impl Entries {
         self.get(path, EntryKind::Wait).filter(|wait| wait.count == 0)
     }
 
-    /// Returns the entries that let waits begin again in the next attempt of their outer step: those that have timed out, with no
-    /// other outcome after them. Otherwise each attempt would fail at once for the same timeout.
-    pub(crate) fn renewed_waits(&self, outer: &StepPath) -> Vec<Entry> {
-        let next = self.steps.range((Bound::Excluded(outer), Bound::Unbounded)).next();
-        if next.is_none_or(|(path, _)| !outer.contains(path)) {
+    /// Returns the entries that give the next attempt of a step, or of the job, its chance. What was cancelled within it may have been
+    /// the cause, as with a timeout of the host's language, so it may begin again.
+    pub(crate) fn after_failure(&self, outer: &StepPath) -> Vec<Entry> {
+        let later = self.steps.range((Bound::Excluded(outer), Bound::Unbounded)).map(|(path, _)| path);
+        let mut within = later.take_while(|path| outer.contains(path)).peekable();
+        if within.peek().is_none() {
             return Vec::new();
         }
+        let cancelled = within.filter(|path| self.mark(path) == Some(Mark::Cancelled));
+        let mut entries: Vec<_> = cancelled.map(|path| self.marked(path, Mark::Resumed)).collect();
+        if outer.0.is_empty() {
+            entries.push(self.marked(outer, Mark::Cancelled));
+        } else {
+            entries.extend(self.renewed_waits(outer));
+        }
+        entries
+    }
+
+    /// Returns the entries that let the waits within a step begin again that have timed out, with no other outcome after them.
+    /// Otherwise each attempt would fail at once for the same timeout.
+    fn renewed_waits(&self, outer: &StepPath) -> Vec<Entry> {
         let has_timed_out = |path: &&StepPath| {
             let outcome = self.get(path, EntryKind::Outcome).map(Entry::outcome);
             self.wait(path).is_some() && outcome == Some(Ok(Bytes::new()))

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, hash_map};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::Duration;
 
 use quark_core::{Error, Result};
 use tokio::sync::{Notify, OnceCell, OwnedSemaphorePermit, watch};
@@ -116,13 +117,10 @@ impl Inner {
     }
 
     fn cancellations(&self) -> Vec<Entry> {
-        let counts = |level: Level, path| {
-            self.verdict.is_none()
-                && self.open.goes_on(level)
-                && self.entries.mark(path) != Some(Mark::Cancelled)
-        };
-        let cancelled = self.way.cancelled().iter().filter(|(level, path)| counts(*level, path));
-        cancelled.map(|(_, path)| self.entries.marked(path, Mark::Cancelled)).collect()
+        let cancelled = self.way.cancelled().iter().filter(|(level, path, mark)| {
+            self.verdict.is_none() && self.open.goes_on(*level) && self.entries.mark(path) != Some(*mark)
+        });
+        cancelled.map(|(_, path, mark)| self.entries.marked(path, *mark)).collect()
     }
 
     fn offer(&mut self, entry: &Entry) {
@@ -385,8 +383,12 @@ impl Journal {
         inner.holds_error() && !inner.entries.leads_to_unsettled(path) && !self.is_leaving()
     }
 
-    pub(crate) async fn errors_given(&self) {
-        self.until(&self.changed, |inner| !inner.holds_error() || self.is_leaving()).await;
+    /// Waits until those errors are given. After `patience`, nothing is behind them any more.
+    pub(crate) async fn errors_given(&self, patience: Duration) {
+        let given = self.until(&self.changed, |inner| !inner.holds_error() || self.is_leaving());
+        if tokio::time::timeout(patience, given).await.is_err() {
+            self.change(|inner| inner.held_errors.clear());
+        }
     }
 
     /// Returns the steps that have a place, or ask for one, and do not wait for it.
@@ -469,10 +471,9 @@ impl Journal {
         self.change(|inner| inner.open.finish(level).inspect(|path| inner.way.excuse(path)));
     }
 
-    /// See [`OpenSteps::is_outlived`]. A step with an undo that has begun is needed for its outcome.
-    pub(crate) fn is_outlived(&self, step: u64, path: &StepPath, or_job: bool) -> bool {
-        let inner = self.lock();
-        inner.open.is_outlived(step, or_job) && !inner.entries.is_unsettled(path)
+    /// See [`OpenSteps::is_outlived`].
+    pub(crate) fn is_outlived(&self, step: u64, or_job: bool) -> bool {
+        self.lock().open.is_outlived(step, or_job)
     }
 
     pub(crate) fn end(&self, step: u64) {
@@ -540,12 +541,18 @@ impl Journal {
 
     // ---- The way -------------------------------------------------------------------------------------------------
 
-    /// Records that the job's code has cancelled a step, which has begun at this level.
-    pub(crate) fn cancel_step(&self, level: Level, path: &StepPath) {
-        if *self.stage.borrow() < Stage::Left {
-            self.change(|inner| inner.way.cancel(level, path.clone()));
+    /// Records that the job's code has cancelled a step, which has begun at this level. A run that leaves holds outcomes back, so
+    /// a timeout of its code says nothing then.
+    pub(crate) fn cancel_step(&self, level: Level, path: &StepPath, mark: Mark) {
+        if !self.is_leaving() {
+            self.change(|inner| inner.way.cancel(level, path.clone(), mark));
             self.step_cancelled.notify_one();
         }
+    }
+
+    /// Expects none of the stored steps any more, because a branch has been cut short.
+    pub(crate) fn excuse_all(&self) {
+        self.lock().way.excuse(&StepPath::default());
     }
 
     pub(crate) async fn step_cancelled(&self) {

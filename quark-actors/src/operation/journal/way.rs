@@ -3,12 +3,13 @@
 //! 1. **A run is expected to come to each stored step.** Those that it has not come to when it ends or is suspended are *skipped*.
 //! 2. **A branch that is cancelled need not get as far as before.** Nobody knows which steps belong to it, so a cancellation excuses
 //!    all that are stored by then.
-//! 3. **A cancellation counts only if the code around the step goes on.** One that follows from a failure must not hold up the next attempt.
+//! 3. **A cancellation counts only if the code around the step goes on.** One that follows from a failure, or leads to one, must not
+//!    hold up the next attempt.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::entries::{Entries, StepPath};
+use super::entries::{Entries, Mark, StepPath};
 use super::open_steps::Level;
 
 /// The real time that the code of a run may need to get from one stored step to the next.
@@ -21,7 +22,7 @@ pub(super) struct Way {
     /// The number of stored steps that it has come to.
     passed: usize,
     /// The steps whose cancellation is yet to be stored, each with the place where it has begun.
-    cancelled: Vec<(Level, StepPath)>,
+    cancelled: Vec<(Level, StepPath, Mark)>,
     /// The run comes to no further step.
     is_over: bool,
 }
@@ -45,9 +46,9 @@ impl Way {
         }
     }
 
-    pub(super) fn cancel(&mut self, level: Level, path: StepPath) {
+    pub(super) fn cancel(&mut self, level: Level, path: StepPath, mark: Mark) {
         self.ahead.clear();
-        self.cancelled.push((level, path));
+        self.cancelled.push((level, path, mark));
     }
 
     pub(super) fn end(&mut self) {
@@ -66,7 +67,7 @@ impl Way {
         self.passed
     }
 
-    pub(super) fn cancelled(&self) -> &[(Level, StepPath)] {
+    pub(super) fn cancelled(&self) -> &[(Level, StepPath, Mark)] {
         &self.cancelled
     }
 

@@ -7,7 +7,7 @@ use crate::flows::Kind;
 use crate::journals::Step;
 use crate::ledger::LetterId;
 use crate::model::Model;
-use crate::runs::{Ending, MethodRun};
+use crate::runs::{Ending, MethodRun, Work};
 
 fn has_failed_outer_step(model: &Model, job: LetterId, path: &str) -> bool {
     let has_failed = |run: &MethodRun| {
@@ -21,8 +21,11 @@ fn has_failed_outer_step(model: &Model, job: LetterId, path: &str) -> bool {
 
 pub(super) fn cancelled_steps_stay_cancelled(model: &Model, event: &Event) -> Option<String> {
     let Event::Step(at, StepEvent::Began(_) | StepEvent::Passed(_)) = event else { return None };
-    // JOBS.md: "If a later run does not cancel it again, it resumes after 2 s."
-    let may_take_other_way = model.has_deploys() || has_failed_outer_step(model, at.letter, &at.path);
+    // JOBS.md: "If a later run does not cancel it again, it resumes after 2 s", and so does a step after a failure around it.
+    let failures = [Ending::Failed, Ending::Interrupted];
+    let may_take_other_way = model.has_deploys()
+        || has_failed_outer_step(model, at.letter, &at.path)
+        || model.runs().count(Work::Job(at.letter), &failures) > 0;
     let is_holder = !model.silo(at.silo).is_gone && !model.is_split();
     (model.journals().step(at).stays_cancelled && is_holder && !may_take_other_way)
         .then(|| "it goes on".into())

@@ -48,6 +48,8 @@ class Level:
         self._is_finishing = False
         #: The tasks that are in one of its steps or waits, in their order.
         self._tasks: "Dict[asyncio.Task[Any], None]" = {}
+        #: The tasks that have been in one, and have not ended.
+        self._branches: "Set[asyncio.Task[Any]]" = set()
         #: Exists once its end has waited for those.
         self._all_left: "Optional[asyncio.Event]" = None
         #: The names of the steps that were made and have not begun, by identity.
@@ -86,6 +88,14 @@ class Level:
 
             raise asyncio.CancelledError("the job or the step that has created this task has ended")
         self._tasks[task] = None
+        if task not in self._branches:
+            self._branches.add(task)
+            task.add_done_callback(self._branch_ended)
+
+    def _branch_ended(self, task: "asyncio.Task[Any]") -> None:
+        self._branches.discard(task)
+        if task.cancelled():
+            self.steps.lose_branch()
 
     def leave(self, task: "asyncio.Task[Any]") -> None:
         self._tasks.pop(task, None)
@@ -97,11 +107,14 @@ class Level:
         """Ends the steps that other tasks are in, and lets them begin no more. After a success, only what waits is ended, so that no
         work is lost.
         """
-        if not (self.unawaited or self._tasks):
+        if not (self.unawaited or self._branches):
             self._is_finishing = True
             return
         import asyncio
 
+        if not self.unawaited and self._branches == {asyncio.current_task()}:
+            self._is_finishing = True
+            return
         if self.unawaited:
             await asyncio.sleep(0)  # Their tasks may just have been created.
         self._is_finishing = True

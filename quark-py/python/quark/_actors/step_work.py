@@ -352,7 +352,9 @@ async def _on_thread(outer: Level, call: Callable[[], Any]) -> Any:
         level.began = time.monotonic()
         if result.set_running_or_notify_cancel():
             try:
-                result.set_result(context.run(requests.call_on_thread, call))
+                returned = context.run(requests.call_on_thread, call)
+                outer.job.leave_thread()
+                result.set_result(returned)
             except BaseException as error:
                 result.set_exception(error)
 

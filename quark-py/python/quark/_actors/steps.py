@@ -301,6 +301,10 @@ class Step(_Entry[_Result]):
             if isinstance(report, bytes) or report and report[2]:
                 with contextlib.suppress(HandlerFailedError):
                     await step.next(bridge(), report)
+            elif report and self._plan.has_undo and not level.job.is_cancelled:
+                # This sends the failure to the store. The next attempt is left to a later run.
+                if (next_attempt := step.next(bridge(), report)) is not None:
+                    next_attempt.cancel()
             raise
         if attempt.cancelled() and not (level.job.is_cancelled or self._level.is_within_finished):
             return self._failed(level, RuntimeError("the function has raised CancelledError, although its step was not cancelled"))
