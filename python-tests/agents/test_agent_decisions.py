@@ -10,6 +10,7 @@ import pytest
 if sys.version_info < (3, 11):
     pytest.skip("the libraries for agents need CPython 3.11", allow_module_level=True)
 
+from pydantic import BaseModel, field_validator
 from pydantic_ai import (
     Agent,
     ApprovalRequired,
@@ -17,11 +18,14 @@ from pydantic_ai import (
     FunctionToolset,
     ModelResponse,
     ModelRetry,
+    PromptedOutput,
     RunContext,
     TextPart,
     Tool,
     ToolCallPart,
     ToolFailed,
+    ToolOutput,
+    UnexpectedModelBehavior,
     UsageLimitExceeded,
     UsageLimits,
     WrapperToolset,
@@ -255,6 +259,114 @@ async def test_a_handler_that_leaves_out_its_wait_fails_the_job_until_it_is_take
     assert (await shop.finish(), shop.paid) == (f"{DENIED}|paid", ["large"])
 
 
+def asking(shop, question, is_hook=False):
+    """Each call needs the verdict that `question` gives."""
+
+    async def handle(context, requests):
+        ids = [call.tool_call_id for call in requests.approvals]
+        return requests.build_results(approvals={one: await question(context.deps, one) for one in ids})
+
+    async def hook(context, *, call, tool_def, args):
+        if not await question(context.deps, call.tool_call_id):
+            raise ToolFailed(DENIED)
+        return args
+
+    tools = [shop.tool(name, requires_approval=not is_hook) for name in BOTH]
+    asker = Hooks(before_tool_execute=hook) if is_hook else HandleDeferredToolCalls(handle)
+    return Agent(shop.model(), name="a", tools=tools, capabilities=[QuarkDurability(), asker])
+
+
+@pytest.mark.parametrize("is_hook", [False, True], ids=["handler", "hook"])
+@pytest.mark.parametrize("rounds", [[["small"], ["large"]], [BOTH]], ids=["in turn", "at once"])
+async def test_reminders_that_are_cancelled_at_the_verdict_do_not_fail_the_job(shop, begin, rounds, is_hook):
+    async def remind(call_id):
+        for day in range(30):
+            await quark.sleep(f"day {day} of {call_id}", 24 * 3600)
+            await quark.step(f"reminder {day} of {call_id}", asyncio.sleep, 0)
+
+    async def question(desk, call_id):
+        reminders = asyncio.create_task(remind(call_id))
+        try:
+            return await quark.until(f"verdict {call_id}", lambda: desk.state.get(call_id)) == "yes"
+        finally:
+            reminders.cancel()
+
+    shop.rounds = rounds
+    await shop.deploy(asking(shop, question, is_hook))
+    for call_id, verdict in [("small", "no"), ("large", "yes")]:
+        await shop.cluster.advance(hours=9 * 24 + 1)
+        begin.undo()
+        await shop.decide(call_id, verdict)
+    assert (await shop.finish(), shop.paid) == (f"{DENIED}|paid", ["large"])
+
+
+async def test_a_branch_that_is_late_for_its_wait_does_not_fail_an_approval(shop):
+    agent, may_go_on = shop.agent("definition", BOTH), asyncio.Event()
+    shop.rounds = [["small"]]
+
+    async def work(desk):
+        async def answer():
+            result = await agent.run("go", deps=desk)
+            may_go_on.set()
+            return result.output
+
+        async def watch():
+            await (may_go_on.wait() if desk.state.get("small") else until("it is asked", lambda: desk.state))
+            await quark.until("reminded", lambda: desk.state.get("end"))
+
+        return (await asyncio.gather(answer(), watch()))[0]
+
+    await shop.deploy(work)
+    while "reminded" not in await shop.names():
+        await shop.rest()
+    await shop.cluster.advance(hours=1)
+    await shop.desk.decide("small", "yes")
+    assert (await shop.finish(), shop.paid) == ("paid", ["small"])
+
+
+@pytest.mark.parametrize("at_once, timeout", [(False, 7 * 24 * 3600), (True, None)], ids=["in turn", "at once"])
+async def test_a_handler_that_drops_the_second_of_two_approvers_fails_the_job(shop, at_once, timeout):
+    def needing(*people):
+        async def question(desk, call_id):
+            waits = [quark.until(f"{one} {call_id}", lambda one=one: desk.state.get(one), timeout) for one in people]
+            return all(await asyncio.gather(*waits) if at_once else [await wait for wait in waits])
+
+        return asking(shop, question)
+
+    await shop.deploy(needing("clerk", "manager"))
+    await shop.desk.decide("clerk", "yes")
+    await shop.rest(after="clerk small")
+    await shop.deploy(needing("clerk"))
+    await shop.desk.decide("manager", "yes")
+    with pytest.raises(quark.JobFailed, match="without coming to 'manager small'"):
+        await shop.finish()
+    assert shop.paid == []
+
+
+@pytest.mark.parametrize("verdict, outcome, paid", [("no", DENIED, []), ("yes", "paid", ["small"])])
+async def test_a_tool_that_a_crash_has_interrupted_needs_the_approval_that_it_now_requires(
+    shop, verdict, outcome, paid
+):
+    has_begun = asyncio.Event()
+
+    async def small() -> str:
+        has_begun.set()
+        return await asyncio.Future()
+
+    shop.rounds = [["small"]]
+    Desk.work = lambda desk: Agent(shop.model(), name="a", tools=[small], capabilities=[QuarkDurability()]).run("go")
+    crashing = shop.cluster.silo("crashing", actors=[Desk])
+    await crashing.start()
+    shop.job = await quark.start(crashing.actor(Desk, "1").run)
+    await has_begun.wait()
+    shop.cluster.kill(crashing)
+    await shop.deploy(shop.agent("definition", BOTH))
+    assert (await shop.desk.asked(), shop.paid) == (["small"], [])
+    await shop.deploy(shop.agent("definition", []))
+    await shop.decide("small", verdict)
+    assert (await shop.finish(), shop.paid) == (outcome, paid)
+
+
 async def test_a_hook_that_leaves_out_its_wait_fails_the_job(shop):
     async def hook(context, *, call, tool_def, args):
         if not await ask(context.deps, call.tool_call_id):
@@ -427,6 +539,51 @@ async def test_an_output_that_a_validator_has_rejected_stays_rejected(shop):
     await shop.deploy(validating(shop, "answer 1"))
     await shop.deploy(validating(shop, None))
     assert await shop.finish() == "answer 2"
+
+
+@pytest.mark.parametrize("mode", [ToolOutput, PromptedOutput])
+async def test_an_output_that_its_type_has_rejected_stays_rejected(shop, mode):
+    async def respond(messages, info):
+        shop.requests += 1
+        offer = f'{{"euros": {500 if len(messages) == 1 else 50}}}'
+        return ModelResponse([ToolCallPart("final_result", offer, "offer") if info.output_tools else TextPart(offer)])
+
+    def offering(most):
+        class Offer(BaseModel):
+            euros: int
+
+            @field_validator("euros")
+            @classmethod
+            def check(cls, euros):
+                if euros > most:
+                    raise ValueError("too much")
+                return euros
+
+        agent = Agent(FunctionModel(respond), name="a", output_type=mode(Offer), capabilities=[QuarkDurability()])
+
+        async def work(desk):
+            return (await agent.run("go")).output.euros
+
+        return work
+
+    await shop.deploy(offering(100))
+    await shop.deploy(offering(1000))
+    assert (await shop.finish(), shop.requests) == (50, 2)
+
+
+async def test_a_run_that_its_validator_has_ended_does_so_again(shop, begin):
+    agent = validating(shop, "answer 1")
+
+    async def work(desk):
+        try:
+            return (await agent.run("go", retries={"output": 0})).output
+        except UnexpectedModelBehavior:
+            return "given up"
+
+    await shop.deploy(work)
+    begin.undo()
+    await shop.deploy(work)
+    assert (await shop.finish(), shop.requests) == ("given up", 1)
 
 
 async def test_a_validator_that_rejects_an_output_which_the_job_has_used_fails_it(shop):

@@ -56,7 +56,7 @@ class Changes:
         present = current_rounds().of(self._agent)
         if present.has_response and not present.has_worked:
             await present.recall()
-            if not present.is_over and (skipped := await present.skipped_waits([])):
+            if not present.is_over and (skipped := await present.skipped_later_waits()):
                 await self.fail_for_skipped(skipped, deed)
 
     async def compare(self, name: str, note: Dict[str, Any], result: Any, context: RunContext[Any]) -> None:
@@ -71,9 +71,10 @@ class Changes:
             called = f"{name!r} has called the tool {shortened(call.tool_name)}"
             if was_taken:
                 await self.fail(f"{called}, which is gone or no longer takes those arguments")
-            if context.tools[call.tool_name].kind == "output":
+            if context.tools[call.tool_name].kind != "output":
+                self._rejected.append(_key(call, context))
+            elif KINDS not in note:  # Otherwise the rejection is a step.
                 await self.fail(f"{called} with an output that was rejected, and would now be taken")
-            self._rejected.append(_key(call, context))
         await self._restore_kinds(name, note.get(KINDS, {}), _tools(context))
 
     async def _restore_kinds(self, name: str, kinds: Dict[str, Any], tools: Dict[str, ToolsetTool[Any]]) -> None:
@@ -83,6 +84,8 @@ class Changes:
                 continue
             if kind == "output" or tool.tool_def.kind in ("output", "external"):
                 await self.fail(f"{name!r} has called the tool {shortened(tool_name)}, whose kind was {kind} and is {tool.tool_def.kind}")
+            if tool.tool_def.kind == "unapproved":
+                current_rounds().of(self._agent).newly_guarded.add(tool_name)
             tools[tool_name] = dataclasses.replace(tool, tool_def=dataclasses.replace(tool.tool_def, kind=kind))
 
     def keep_rejected(self, call: ToolCallPart, context: RunContext[Any]) -> None:

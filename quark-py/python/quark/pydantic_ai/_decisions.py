@@ -154,13 +154,16 @@ class _Decisions:
         if begun := self._round.tool_step(self._context, call.tool_call_id):
             return await self._execute_again(validated, execute, begun)
 
+        ids = [call.tool_call_id]
         skipped: list[str] = []
 
         async def may_run_tool(context: RunContext[Any]) -> bool:
             if self._round.tool_step(context, context.tool_call_id or ""):  # A wrapper may call tools with other ids.
                 return True
             if not (is_approved or self._round.is_over):  # The verdicts have had this check.
-                skipped.extend(await self._round.skipped_waits([call.tool_call_id]))
+                skipped.extend(await self._round.skipped_waits(ids, ids, gate.steps))
+                if not skipped and call.tool_name in self._round.newly_guarded:
+                    raise ApprovalRequired()
             return not (skipped or self._round.is_over)
 
         gate = Gate(self._agent, self._round.stored_names if self._round.is_over else None, may_run_tool)
@@ -249,12 +252,15 @@ class _Decisions:
                     results.approvals[one] = True
                 elif self._round.is_over:
                     results.approvals.setdefault(one, False)
-            await self._store_verdicts(name, results, [one for one in ids if one not in begun], gate)
+            await self._store_verdicts(name, results, ids, [one for one in ids if one not in begun], gate)
         return results if results.approvals or results.calls else None
 
-    async def _store_verdicts(self, name: str, results: DeferredToolResults, new: list[str], gate: Gate) -> None:
+    async def _store_verdicts(
+        self, name: str, results: DeferredToolResults, ids: list[str], new: list[str], gate: Gate
+    ) -> None:
         approved = [one for one in new if stops.is_approval(results.approvals.get(one))]
-        if approved and not self._round.is_over and (skipped := await self._round.skipped_waits(approved)):
+        is_checked = approved and not self._round.is_over
+        if is_checked and (skipped := await self._round.skipped_waits(approved, ids, gate.steps)):
             await changes_of(self._agent).fail_for_skipped(skipped, f"approve the call {shortened(approved[0])}")
         verdicts = {one: stops.dump_verdict(verdict) for one, verdict in results.approvals.items()}
         await self._round.store(name, {"verdicts": verdicts}, gate.steps)
@@ -306,18 +312,20 @@ class _Decisions:
         return ValidatedToolCall(call, tool, context, args_valid=True, validated_args=arguments, deferral=stop)
 
 
-async def decide_output(agent: str, context: RunContext[Any], process: Callable[[], Awaitable[Any]]) -> Any:
-    """Runs the validators of an output. One that they have sent back to the model stays rejected."""
+async def decide_output(agent: str, word: str, context: RunContext[Any], check: Callable[[], Awaitable[Any]]) -> Any:
+    """Runs the validation of an output's type, or its validators. One that went back to the model stays rejected."""
     present = current_rounds().of(agent)
     await present.recall()
-    name = present.name_for("rejected output", context.run_step, context.tool_call_id)
+    name = present.name_for(word, "output", context.run_step, context.tool_call_id)
     stored = await present.decision(name)
     gate = Gate(agent, stored["steps"] if stored else None)
-    outcome = await gate.run(process, (ModelRetry,))
-    if isinstance(outcome, ModelRetry):
+    outcome = await gate.run(check, (ModelRetry, ValidationError))
+    if isinstance(outcome, (ModelRetry, ValidationError)):
         if not stored:
-            await changes_of(agent).check_has_not_ended("reject an output")
-            await present.store(name, {"message": outcome.message}, gate.steps)
+            if present.has_decisions:  # Otherwise this rejection may be the one that has ended the run.
+                await changes_of(agent).check_has_not_ended("reject an output")
+            message = outcome.message if isinstance(outcome, ModelRetry) else str(outcome)
+            await present.store(name, {"message": message}, gate.steps)
         raise outcome
     if stored:
         raise ModelRetry(stored["message"])

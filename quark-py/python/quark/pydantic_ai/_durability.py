@@ -3,11 +3,11 @@
 import asyncio
 import uuid
 from datetime import datetime
-from typing import Any, Callable, ClassVar, Mapping, Optional
+from typing import Any, Awaitable, Callable, ClassVar, Mapping, Optional
 
 from pydantic_ai import AgentRunResult, FunctionToolset, RunContext, ToolCallPart, ToolDefinition, UserError
 from pydantic_ai.agent import EventStreamHandler
-from pydantic_ai.capabilities import RawToolArgs, WrapOutputProcessHandler, WrapRunHandler
+from pydantic_ai.capabilities import RawToolArgs, WrapOutputProcessHandler, WrapOutputValidateHandler, WrapRunHandler
 from pydantic_ai.durable_exec import (
     JSON_CODEC,
     BaseDurabilityCapability,
@@ -110,12 +110,20 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
                 keep_decisions(ctx.tool_manager)
             return await super().wrap_run(ctx, handler=handler)
 
+    async def wrap_output_validate(
+        self, ctx: RunContext[AgentDepsT], *, output_context: OutputContext, output: Any, handler: WrapOutputValidateHandler
+    ) -> Any:
+        return await self._decide_output("invalid", ctx, lambda: handler(output))
+
     async def wrap_output_process(
         self, ctx: RunContext[AgentDepsT], *, output_context: OutputContext, output: Any, handler: WrapOutputProcessHandler
     ) -> Any:
+        return await self._decide_output("rejected", ctx, lambda: handler(output))
+
+    async def _decide_output(self, word: str, ctx: RunContext[AgentDepsT], check: Callable[[], Awaitable[Any]]) -> Any:
         if not in_job() or ctx.partial_output or current_gate(self.name):
-            return await handler(output)
-        return await decide_output(self.name, ctx, lambda: handler(output))
+            return await check()
+        return await decide_output(self.name, word, ctx, check)
 
     async def before_tool_validate(self, ctx: RunContext[AgentDepsT], *, call: ToolCallPart, tool_def: ToolDefinition, args: RawToolArgs) -> RawToolArgs:
         if in_job():

@@ -1,5 +1,6 @@
 """What earlier runs of a job have made of one response of a model."""
 
+import itertools
 import re
 import weakref
 from collections.abc import Iterator
@@ -39,6 +40,8 @@ class Round:
         self.has_worked = False
         #: False if Quark 0.2 has stored the response, which stored no decisions.
         self.has_decisions = True
+        #: The tools that need an approval by their present definition, and did not when the response was given.
+        self.newly_guarded: set[str] = set()
 
     async def recall(self) -> None:
         """Must precede all questions."""
@@ -80,16 +83,34 @@ class Round:
             follows_program |= not one.name.startswith(self._own)
         return None
 
-    async def skipped_waits(self, call_ids: list[str]) -> list[str]:
+    async def skipped_waits(self, approved: list[str], calls: list[str], asked: list[str]) -> list[str]:
         """Returns the waits of the program that follow the response, and that this run leaves out; and such steps that
-        have the id of a call in their name. Each may hold a person's verdict.
+        have the id of an approved call in their name. Each may hold a person's verdict.
+
+        `asked` has the steps of the code that has decided about `calls`. What went on beside its waits does not count,
+        such as reminders that are cancelled at the verdict.
         """
-        names = [
-            one.name
-            for one in (self._steps() if self._response else ())
-            if not one.name.startswith(self._own) and one.name not in self._settled
-            if one.began != one.ended or any(call_id in one.name for call_id in call_ids)
-        ]
+        steps = list(self._steps()) if self._response else []
+        questions = [one for one in steps if one.name in asked and _has_waited(one)]
+        answered = [call for call in calls if len(calls) == 1 or any(_names(one, call) for one in questions)]
+
+        def is_beside(one: StepInfo) -> bool:
+            if not any(_overlap(one, question) for question in questions):
+                return False
+            if any(_names(one, call) for call in answered):
+                return not _is_surely_a_question(one)
+            return set(approved) <= set(answered)
+
+        suspects = [one for one in steps if _has_waited(one) or any(call in one.name for call in approved)]
+        return await self._never_reached([one for one in suspects if not is_beside(one)])
+
+    async def skipped_later_waits(self) -> list[str]:
+        """Returns the waits that follow the agent's last step for this response, and that this run leaves out."""
+        later = itertools.takewhile(lambda one: not one.name.startswith(self._own), reversed(list(self._steps())))
+        return await self._never_reached([one for one in later if _has_waited(one)][::-1])
+
+    async def _never_reached(self, steps: list[StepInfo]) -> list[str]:
+        names = [one.name for one in steps if not one.name.startswith(self._own) and one.name not in self._settled]
         return await self._stored.never_reached(current_level("QuarkDurability"), names) if names else []
 
     def name_for(self, *words: object) -> str:
@@ -114,6 +135,8 @@ class Round:
         """
         if not self.is_over:
             await _as_step(name, {**decision, "steps": steps})
+            was_open = any(one.name in steps and one.ended is None for one in self._steps())
+            self.has_worked |= self.has_decisions or was_open
 
     def _steps(self) -> Iterator[StepInfo]:
         for one in () if self.is_new else self._stored.after(self._response):
@@ -123,6 +146,23 @@ class Round:
 
     def _is_next_request(self, one: StepInfo) -> bool:
         return one.name.startswith(f"{self._own}model ") and not self._stored.is_reached(one.name)
+
+
+def _has_waited(one: StepInfo) -> bool:
+    return one.began != one.ended
+
+
+def _is_surely_a_question(one: StepInfo) -> bool:
+    """A sleep has an end and no result. A condition with a timeout looks the same until it is met."""
+    return _has_waited(one) and (one.result is not None or one.status == "waiting" and one.due is None)
+
+
+def _names(one: StepInfo, call_id: str) -> bool:
+    return re.search(rf"(?<![^\W_]){re.escape(call_id)}(?![^\W_])", one.name) is not None
+
+
+def _overlap(one: StepInfo, other: StepInfo) -> bool:
+    return (other.ended is None or one.began < other.ended) and (one.ended is None or other.began < one.ended)
 
 
 async def _as_step(name: str, decision: dict[str, Any]) -> dict[str, Any]:
