@@ -300,6 +300,20 @@ async def test_reminders_that_are_cancelled_at_the_verdict_do_not_fail_the_job(s
     assert (await shop.finish(), shop.paid) == (f"{DENIED}|paid", ["large"])
 
 
+@pytest.mark.parametrize("is_hook", [False, True])
+async def test_a_question_may_look_for_its_verdict_in_the_state_before_it_waits(shop, is_hook):
+    async def question(desk, call_id):
+        if call_id not in desk.state:
+            await quark.until(f"verdict {call_id}", lambda: call_id in desk.state)
+        return desk.state[call_id] == "yes"
+
+    await shop.deploy(asking(shop, question, is_hook))
+    for call_id, verdict in [("small", "yes"), ("large", "no")]:
+        await shop.cluster.advance(hours=1)
+        await shop.decide(call_id, verdict)
+    assert (await shop.finish(), shop.paid) == (f"paid|{DENIED}", ["small"])
+
+
 async def test_a_branch_that_is_late_for_its_wait_does_not_fail_an_approval(shop):
     agent, may_go_on = shop.agent("definition", BOTH), asyncio.Event()
     shop.rounds = [["small"]]

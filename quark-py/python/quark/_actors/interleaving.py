@@ -66,13 +66,14 @@ def job(method: Optional[Function] = None, *, timeout: Optional[Seconds] = None)
 class View:
     """The state as an interleaved method sees it: a copy, as last stored."""
 
-    __slots__ = ("job", "actor", "_seen", "_copy", "_encoded", "_turns", "_after_turns", "_values", "level")
+    __slots__ = ("job", "actor", "_seen", "_copy", "_encoded", "_turns", "_after_turns", "_values", "level", "state_reads")
 
     def __init__(self, job: "Job", actor: Any) -> None:
         self.job: "Job" = job
         self.actor: Any = actor
         #: Where the steps of a job begin; None until the first.
         self.level: "Optional[Level]" = None
+        self.state_reads = 0
         #: The number of turns that the method holds or waits for. Counted only for `async with`.
         self._turns = 0
         self._after_turns: Optional[Callable[[], object]] = None
@@ -88,6 +89,7 @@ class View:
         return self.job.store_time
 
     def state(self) -> Any:
+        self.state_reads += 1
         stored = self.job.state
         if stored != self._seen:
             self._check_state()

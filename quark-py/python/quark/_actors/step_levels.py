@@ -155,6 +155,12 @@ def current_step() -> Optional[CurrentStep]:
     return None if level is None else level.step
 
 
+def state_reads() -> int:
+    """Returns how often the running job has read the state, apart from its turns and conditions."""
+    view = _job_view()
+    return 0 if view is None else view.state_reads
+
+
 def current_level(what: str) -> Level:
     view = _job_view()
     if view is None:

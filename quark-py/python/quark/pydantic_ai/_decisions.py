@@ -161,7 +161,8 @@ class _Decisions:
             if self._round.tool_step(context, context.tool_call_id or ""):  # A wrapper may call tools with other ids.
                 return True
             if not (is_approved or self._round.is_over):  # The verdicts have had this check.
-                skipped.extend(await self._round.skipped_waits(ids, ids, gate.steps))
+                if not gate.has_read_state:
+                    skipped.extend(await self._round.skipped_waits(ids, ids, gate.steps))
                 if not skipped and call.tool_name in self._round.newly_guarded:
                     raise ApprovalRequired()
             return not (skipped or self._round.is_over)
@@ -259,7 +260,8 @@ class _Decisions:
         self, name: str, results: DeferredToolResults, ids: list[str], new: list[str], gate: Gate
     ) -> None:
         approved = [one for one in new if stops.is_approval(results.approvals.get(one))]
-        is_checked = approved and not self._round.is_over
+        # A handler that finds the verdict in the state needs no wait for it.
+        is_checked = approved and not self._round.is_over and not gate.has_read_state
         if is_checked and (skipped := await self._round.skipped_waits(approved, ids, gate.steps)):
             await changes_of(self._agent).fail_for_skipped(skipped, f"approve the call {shortened(approved[0])}")
         verdicts = {one: stops.dump_verdict(verdict) for one, verdict in results.approvals.items()}

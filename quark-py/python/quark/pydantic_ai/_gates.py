@@ -11,7 +11,7 @@ from typing import Any, Callable, Optional, TypeVar, Union
 
 from pydantic_ai import RunContext
 
-from .._actors.step_levels import current_level
+from .._actors.step_levels import current_level, state_reads
 
 _Result = TypeVar("_Result")
 
@@ -38,8 +38,13 @@ class Gate:
         self.feigns_approval = feigns_approval
         #: The names of the steps that the code has begun.
         self.steps: list[str] = []
+        self._reads_before = state_reads()
         self.has_reached_tool = False
         self.is_shut = False
+
+    @property
+    def has_read_state(self) -> bool:
+        return state_reads() > self._reads_before
 
     async def run(
         self, code: Callable[[], Awaitable[_Result]], stops: tuple[type[Exception], ...] = ()
