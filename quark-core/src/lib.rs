@@ -23,6 +23,7 @@
 )]
 
 mod caller;
+mod clients;
 #[doc(hidden)]
 #[cfg(any(test, quark_fuzzing))]
 pub mod fuzzing;
@@ -43,9 +44,13 @@ mod transport;
 mod types;
 mod wakeups;
 
+/// The client of PostgreSQL for the store of actors. Not a stable interface.
 #[doc(hidden)]
 #[cfg(feature = "postgres")]
-pub use membership::postgres;
+pub mod postgres {
+    pub use crate::clients::postgres::*;
+    pub use crate::membership::postgres::MEMBERSHIP_PART;
+}
 #[doc(hidden)]
 pub use tls::pem;
 #[doc(hidden)]
@@ -53,13 +58,11 @@ pub use transport::instruction_benchmark;
 
 pub use caller::PartStream;
 pub use caller::{Call, CallHandle, Caller, Message, Notification};
-pub use inspection::ClusterWatch;
-pub use membership::{
-    Membership, MembershipConfig, MembershipEvent, MembershipUrl, PostgresCredentials, PostgresUrl,
-    RedisCredentials, RedisUrl, Role, View,
-};
 #[cfg(feature = "redis")]
-pub use membership::{RedisClient, RedisCommand, RedisConnection, RedisValue};
+pub use clients::redis::{RedisClient, RedisCommand, RedisConnection, RedisValue};
+pub use clients::{PostgresCredentials, PostgresUrl, RedisCredentials, RedisUrl};
+pub use inspection::ClusterWatch;
+pub use membership::{Membership, MembershipConfig, MembershipEvent, MembershipUrl, Role, View};
 pub use requests::answers_in_parts::PartSender;
 pub use requests::handler::{BoxFuture, Handler};
 pub use requests::request::Request;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{PostgresCredentials, RedisCredentials};
+use crate::clients::{PostgresCredentials, RedisCredentials};
 use crate::silo_info::common_transport::Transports;
 use crate::types::error::{Error, Result};
 

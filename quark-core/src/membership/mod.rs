@@ -8,7 +8,6 @@
 //! `weight_and_drain` has the methods of [`Membership`] that change the local silo.
 
 mod config;
-mod credentials;
 mod failure_detector;
 #[cfg(feature = "gossip")]
 mod gossip;
@@ -18,7 +17,7 @@ mod memory;
 mod min_silos;
 mod placement_candidates;
 #[cfg(feature = "postgres")]
-pub mod postgres;
+pub(crate) mod postgres;
 mod probing;
 mod provider;
 #[cfg(feature = "redis")]
@@ -63,12 +62,9 @@ use crate::types::health::Health;
 use crate::types::names::{SiloId, check_zone_and_labels};
 
 pub use self::config::MembershipConfig;
-pub use self::credentials::{PostgresCredentials, RedisCredentials};
 pub use self::provider::Role;
 pub(crate) use self::provider::{Provider, ProviderFuture};
-#[cfg(feature = "redis")]
-pub use self::redis::{RedisClient, RedisCommand, RedisConnection, RedisValue};
-pub use self::url::{MembershipUrl, PostgresUrl, RedisUrl};
+pub use self::url::MembershipUrl;
 pub use self::view::{MembershipEvent, View};
 pub(crate) use self::view_and_health::ViewPublisher;
 
@@ -113,7 +109,7 @@ impl Membership {
     /// `INVALID_ARGUMENT` if the configuration is invalid.
     pub fn new(url: &MembershipUrl, config: MembershipConfig) -> Result<Self> {
         config.validate()?;
-        credentials::check_url(url, &config)?;
+        check_credentials(url, &config)?;
         let (min_silos, start_timeout) = (config.min_silos, config.start_timeout);
         min_silos::check_attainable(min_silos, url)?;
         let store_durations = Arc::<Durations>::default();
@@ -351,4 +347,19 @@ fn lacks_feature(url: &MembershipUrl, feature: &str) -> Error {
         url,
         &format!("needs quark-core's feature `{feature}`, which this build lacks"),
     )
+}
+
+/// Checks that the credentials of a configuration can be used with this URL.
+fn check_credentials(url: &MembershipUrl, config: &MembershipConfig) -> Result<()> {
+    let problem = match url {
+        MembershipUrl::Redis(url) => url.login.is_some().then_some("the membership URL has a password too"),
+        _ => Some("the membership is not in Redis"),
+    };
+    if let Some(problem) = problem.filter(|_| config.redis_credentials.is_some()) {
+        return Err(Error::invalid("redis_credentials", "", problem));
+    }
+    if config.postgres_credentials.is_some() && !matches!(url, MembershipUrl::Postgres(_)) {
+        return Err(Error::invalid("postgres_credentials", "", "the membership is not in PostgreSQL"));
+    }
+    Ok(())
 }

@@ -2,25 +2,25 @@
 
 /// A DER element: tag, content, and the whole encoding including tag and length.
 #[derive(Clone, Copy)]
-pub(super) struct DerElement<'a> {
-    pub(super) tag: u8,
-    pub(super) content: &'a [u8],
-    pub(super) whole: &'a [u8],
+pub(crate) struct DerElement<'a> {
+    pub(crate) tag: u8,
+    pub(crate) content: &'a [u8],
+    pub(crate) whole: &'a [u8],
 }
 
-pub(super) const INTEGER: u8 = 0x02;
-pub(super) const OID: u8 = 0x06;
-pub(super) const SEQUENCE: u8 = 0x30;
-pub(super) const BOOLEAN: u8 = 0x01;
-pub(super) const BIT_STRING: u8 = 0x03;
-pub(super) const VERSION: u8 = 0xA0;
-pub(super) const EXTENSIONS: u8 = 0xA3;
+pub(crate) const INTEGER: u8 = 0x02;
+pub(crate) const OID: u8 = 0x06;
+pub(crate) const SEQUENCE: u8 = 0x30;
+pub(crate) const BOOLEAN: u8 = 0x01;
+pub(crate) const BIT_STRING: u8 = 0x03;
+pub(crate) const VERSION: u8 = 0xA0;
+pub(crate) const EXTENSIONS: u8 = 0xA3;
 
-pub(super) const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1D, 0x13];
+pub(crate) const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1D, 0x13];
 const SUBJECT_KEY_IDENTIFIER: &[u8] = &[0x55, 0x1D, 0x0E];
 
 /// Iterates over consecutive elements, up to the end or the first invalid one.
-pub(super) fn elements(mut der: &[u8]) -> impl Iterator<Item = DerElement<'_>> {
+pub(crate) fn elements(mut der: &[u8]) -> impl Iterator<Item = DerElement<'_>> {
     std::iter::from_fn(move || {
         let (element, rest) = first(der)?;
         der = rest;

@@ -3,7 +3,7 @@
 use super::certificate_fields::{BIT_STRING, Subject, elements};
 
 /// Kinds of keys that can sign in TLS 1.3 here.
-pub(super) const SUPPORTED_KEYS: &str = "ECDSA P-256 or P-384, Ed25519, or RSA of 2,048 to 4,096 bits";
+pub(crate) const SUPPORTED_KEYS: &str = "ECDSA P-256 or P-384, Ed25519, or RSA of 2,048 to 4,096 bits";
 const MAX_RSA_BITS: usize = 4096;
 /// The maximum size of an authority's RSA key, which is used here only to verify signatures.
 const MAX_AUTHORITY_RSA_BITS: usize = 8192;

@@ -12,7 +12,7 @@ pub(crate) fn pem_file(bytes: &[u8]) {
     let path = Path::new("file");
     let _ = Subject::of(bytes).and_then(|subject| subject.unusable_key(4096));
     #[cfg(feature = "postgres")]
-    super::postgres::read_any_certificate(bytes);
+    crate::clients::postgres::read_any_certificate(bytes);
     let middle = bytes.len() / 2;
     for file in [bytes.to_vec(), [&bytes[..middle], SECRET.as_bytes(), &bytes[middle..]].concat()] {
         let problems = [pem::certificates(path, &file).err(), pem::private_key(path, &file).err()];

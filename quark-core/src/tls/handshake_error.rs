@@ -138,7 +138,7 @@ fn unacceptable(details: &str) -> String {
     format!("the peer's certificate cannot be accepted: {reason}")
 }
 
-pub(super) fn date(time: UnixTime) -> String {
+pub(crate) fn date(time: UnixTime) -> String {
     let time =
         i64::try_from(time.as_secs()).ok().and_then(|time| OffsetDateTime::from_unix_timestamp(time).ok());
     let time = time.and_then(|time| time.format(&Rfc3339).ok()).unwrap_or_else(|| "?".to_owned());

@@ -1,28 +1,20 @@
-//! TLS 1.3 between silos: certificates, identities and handshakes. The types of rustls stay in this module.
+//! TLS 1.3 between silos: certificates, identities and handshakes.
 //!
 //! A certificate names a cluster and a silo in it ([`Identity`]). Host names are irrelevant, because a silo may be
 //! reached under several. [`Credentials`] holds the contents of the certificate files; carriers use it for their
 //! handshakes and get a [`Proof`] of the peer's identity.
 
-mod certificate_fields;
-mod certificate_requirements;
+pub(crate) mod certificate_fields;
+pub(crate) mod certificate_requirements;
 #[cfg(any(test, quark_fuzzing))]
 pub(crate) mod fuzzing;
-mod handshake_error;
+pub(crate) mod handshake_error;
 mod identity;
 mod loaded_certificates;
-#[cfg(any(feature = "redis", feature = "postgres"))]
-mod option_files;
 mod peer_verification;
 pub mod pem;
-#[cfg(feature = "postgres")]
-mod postgres;
 #[cfg(feature = "http3")]
 mod quic;
-#[cfg(feature = "redis")]
-mod redis_tls;
-#[cfg(any(feature = "redis", feature = "postgres"))]
-mod system_authorities;
 mod tcp;
 #[cfg(test)]
 mod version_tests;
@@ -32,10 +24,6 @@ use std::path::{Path, PathBuf};
 pub(crate) use self::handshake_error::{HandshakeError, is_alert, tls_error};
 pub use self::identity::Identity;
 pub(crate) use self::loaded_certificates::{Credentials, CredentialsConfig, SERVER_NAME};
-#[cfg(feature = "postgres")]
-pub(crate) use self::postgres::{PostgresTls, PostgresTlsOptions, Trust, postgres_tls_problem};
-#[cfg(feature = "redis")]
-pub(crate) use self::redis_tls::HostnameConnector;
 pub(crate) use tokio_rustls::TlsStream;
 
 /// The certificate files of a silo or client, in PEM. They are checked for changes when a link is made, at most once a

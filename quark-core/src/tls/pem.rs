@@ -56,7 +56,7 @@ pub fn certificates(path: &Path, file: &[u8]) -> Result<Vec<Certificate>, String
 
 /// Parses all revocation lists of a file, to DER.
 #[cfg(feature = "postgres")]
-pub(super) fn revocation_lists(_: &Path, file: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+pub(crate) fn revocation_lists(_: &Path, file: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     let (text, mut found) = (text(file), Vec::new());
     for block in PemBlocks::of(&text) {
         let block = block?;

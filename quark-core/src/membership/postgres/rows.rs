@@ -13,11 +13,13 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tokio_postgres::Row;
-use tokio_postgres::types::FromSql;
 
-use super::error::{Cause, PostgresError};
-use super::{Access, Installation, MEMBERSHIP_PART, Parameter, PostgresDatabase, PostgresLink};
+use super::MEMBERSHIP_PART;
+use crate::clients::PostgresUrl;
+use crate::clients::postgres::{
+    Access, Cause, FromSql, Installation, Parameter, PostgresDatabase, PostgresError, PostgresLink, Row,
+};
+use crate::membership::MembershipConfig;
 use crate::membership::failure_detector::SiloRow;
 use crate::membership::shared_rows::agent::{MAX_OVERDUE, VOTE_TTL};
 use crate::membership::shared_rows::change_log::{ChangeRecord, ChangeSet};
@@ -26,7 +28,6 @@ use crate::membership::shared_rows::store::{
 };
 use crate::membership::shared_rows::store_error::{StoreError, StoreResult};
 use crate::membership::shared_rows::unreadable_rows::UnreadableRows;
-use crate::membership::{MembershipConfig, PostgresUrl};
 use crate::metrics::Durations;
 use crate::silo_info::SiloInfo;
 use crate::types::error::{ErrorKind, Result};

@@ -2,8 +2,8 @@
 
 use ::redis::{RedisError, Value};
 
-pub(crate) use super::connection::fuzzing::read_slots_and_redirects;
-use super::store_error::StoreError;
+pub(crate) use crate::clients::redis::connection::fuzzing::read_slots_and_redirects;
+use crate::clients::redis::store_error::StoreError;
 use crate::membership::shared_rows::subscription::ChannelEvents;
 use crate::types::names::SiloId;
 

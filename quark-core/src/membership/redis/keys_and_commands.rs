@@ -12,10 +12,11 @@ use ::redis::aio::{PubSubSink, PubSubStream};
 use ::redis::{Pipeline, Value};
 use futures_util::StreamExt as _;
 
-use super::connection::{CommandConnection, Connector, RESPONSE_TIMEOUT, ScanCursor};
 use super::lua_scripts::{CLAIM_ROW, DELETE_ROW, RAISE_COUNTER, VOTE, WRITE_ROW};
-use super::store_error::{PERMISSION_ADVICE, StoreError as RedisStoreError};
-use super::strict_answers::{Flag, List, unexpected};
+use crate::clients::redis::connection::{CommandConnection, Connector, RESPONSE_TIMEOUT, ScanCursor};
+use crate::clients::redis::store_error::{PERMISSION_ADVICE, StoreError as RedisStoreError};
+use crate::clients::redis::strict_answers::{Flag, List, unexpected};
+use crate::clients::{RedisCredentials, RedisUrl};
 use crate::membership::failure_detector::SiloRow;
 use crate::membership::shared_rows::agent::{MAX_OVERDUE, SCAN_COUNT, VOTE_TTL};
 use crate::membership::shared_rows::change_log::{self, ChangeRecord, ChangeSet};
@@ -24,7 +25,6 @@ use crate::membership::shared_rows::store::{
 };
 use crate::membership::shared_rows::store_error::{StoreError, StoreResult};
 use crate::membership::shared_rows::unreadable_rows::UnreadableRows;
-use crate::membership::{RedisCredentials, RedisUrl};
 use crate::metrics::Durations;
 use crate::silo_info::SiloInfo;
 use crate::types::error::{ErrorKind, Result};
@@ -501,5 +501,11 @@ fn row_content(value: Value) -> Vec<u8> {
     match value {
         Value::BulkString(bytes) => bytes,
         _ => Vec::new(),
+    }
+}
+
+impl From<RedisStoreError> for StoreError {
+    fn from(error: RedisStoreError) -> Self {
+        Self::new(error.to_string(), error.is_permanent()).with_disconnect(error.is_disconnect())
     }
 }

@@ -1,17 +1,14 @@
-//! Membership URLs. The scheme selects the submodule that parses the rest.
+//! Membership URLs. The scheme selects the module that parses the rest.
 
 mod gossip;
-pub(super) mod postgres;
-pub(super) mod redis;
 mod static_and_memory;
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-pub use self::postgres::PostgresUrl;
-pub use self::redis::RedisUrl;
-use self::redis::is_redis_scheme;
+use crate::clients::url::redis::is_redis_scheme;
+use crate::clients::{PostgresUrl, RedisUrl};
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, Result, shortened};
 use crate::types::names::SiloId;

@@ -3,7 +3,7 @@
 use ::redis::{FromRedisValue, ParsingError, RedisError, Value};
 
 /// An array.
-pub(super) struct List<T>(pub(super) Vec<T>);
+pub(crate) struct List<T>(pub(crate) Vec<T>);
 
 impl<T: FromRedisValue> FromRedisValue for List<T> {
     fn from_redis_value(value: Value) -> Result<Self, ParsingError> {
@@ -15,7 +15,7 @@ impl<T: FromRedisValue> FromRedisValue for List<T> {
 }
 
 /// The number 0 or 1.
-pub(super) struct Flag(pub(super) bool);
+pub(crate) struct Flag(pub(crate) bool);
 
 impl FromRedisValue for Flag {
     fn from_redis_value(value: Value) -> Result<Self, ParsingError> {
@@ -27,6 +27,6 @@ impl FromRedisValue for Flag {
 }
 
 /// The error of an answer that is missing, or that its command cannot have.
-pub(super) fn unexpected() -> RedisError {
+pub(crate) fn unexpected() -> RedisError {
     ParsingError::from("an unexpected answer").into()
 }

@@ -24,9 +24,10 @@ use tokio_rustls::client::TlsStream;
 
 use self::verifier::{Authorities, Verifier};
 use self::x509::{Certificate, RevocationList};
-use super::certificate_requirements::SUPPORTED_KEYS;
-use super::option_files::{certificates, read};
-use super::{pem, system_authorities};
+use crate::clients::option_files::{certificates, read};
+use crate::clients::system_authorities;
+use crate::tls::certificate_requirements::SUPPORTED_KEYS;
+use crate::tls::pem;
 
 const ALPN: &[u8] = b"postgresql";
 
@@ -220,7 +221,7 @@ pub(crate) fn postgres_tls_problem(error: &io::Error) -> Option<String> {
 
 /// Passes bytes to all that reads the certificates of servers, and revocation lists.
 #[cfg(any(test, quark_fuzzing))]
-pub(super) fn read_any_certificate(bytes: &[u8]) {
+pub(crate) fn read_any_certificate(bytes: &[u8]) {
     let _ = RevocationList::of(bytes);
     if let Some(certificate) = Certificate::of(bytes) {
         let _ = (certificate.hash(), certificate.may_issue(0), certificate.check_name("db.test"));

@@ -6,13 +6,12 @@ use std::sync::Arc;
 
 use ::redis::{ErrorKind, RedisError, ServerError};
 
-use crate::membership::shared_rows;
 use crate::types::endpoint::Endpoint;
 
 /// A Redis error. The connection is dropped after any error, because it does not recover from a timeout, a read-only
 /// replica or an unavailable cluster.
 #[derive(Debug)]
-pub(in crate::membership) struct StoreError {
+pub(crate) struct StoreError {
     cause: Cause,
     /// The server concerned, if there are several.
     at: Option<Endpoint>,
@@ -29,7 +28,7 @@ enum Cause {
     },
 }
 
-pub(super) type StoreResult<T> = Result<T, StoreError>;
+pub(crate) type StoreResult<T> = Result<T, StoreError>;
 
 impl StoreError {
     pub(super) fn timed_out() -> Self {
@@ -68,7 +67,7 @@ impl StoreError {
     }
 
     /// Returns true if retries are pointless, because the password, address, certificate or permissions are wrong.
-    pub(super) fn is_permanent(&self) -> bool {
+    pub(crate) fn is_permanent(&self) -> bool {
         match &self.cause {
             Cause::Timeout => false,
             Cause::Other { is_permanent, .. } => *is_permanent,
@@ -98,7 +97,7 @@ impl StoreError {
     }
 
     /// Returns true if the connection was dropped, not refused.
-    pub(super) fn is_disconnect(&self) -> bool {
+    pub(crate) fn is_disconnect(&self) -> bool {
         matches!(&self.cause, Cause::Redis(error) if error.is_connection_dropped() && !error.is_connection_refusal())
     }
 }
@@ -106,7 +105,7 @@ impl StoreError {
 /// Parts of `ERR` messages that mean a permanent error, because the server is not of the expected kind.
 const PERMANENT_MESSAGES: [&str; 4] = ["AUTH", "DB index", "unknown command", "cluster support disabled"];
 
-pub(super) const PERMISSION_ADVICE: &str =
+pub(crate) const PERMISSION_ADVICE: &str =
     "; docs/REDIS.md has the ACL line of a user that may do all that is needed";
 
 const UNEXPECTED_RESPONSE: &str = "an answer of another kind than expected; is this a Redis, and are the cluster's keys used by nothing else?";
@@ -158,12 +157,6 @@ fn advice(error: &RedisError, code: &str, message: &str) -> &'static str {
              certificate names"
         }
         _ => "",
-    }
-}
-
-impl From<StoreError> for shared_rows::store_error::StoreError {
-    fn from(error: StoreError) -> Self {
-        Self::new(error.to_string(), error.is_permanent()).with_disconnect(error.is_disconnect())
     }
 }
 

@@ -15,8 +15,8 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 use tokio_postgres::{CancelToken, Config};
 
-use crate::membership::postgres::connection::Connection;
-use crate::membership::postgres::error::{Cause, PostgresError};
+use crate::clients::postgres::connection::Connection;
+use crate::clients::postgres::error::{Cause, PostgresError};
 use crate::types::error::shortened;
 
 const METHODS: [&str; 7] = ["none", "password", "md5", "scram-sha-256", "gss", "sspi", "oauth"];

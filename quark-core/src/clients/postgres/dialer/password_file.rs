@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use crate::membership::url::postgres::Server;
+use crate::clients::url::postgres::Server;
 
 /// Returns `None` if there is no such file.
 ///

@@ -14,10 +14,10 @@ use tokio::task::JoinSet;
 use super::super::store_error::{StoreError, StoreResult};
 use super::RESPONSE_TIMEOUT;
 use super::replies::Exchange;
-use crate::membership::RedisUrl;
-use crate::membership::url::redis::{Login, RedisForm};
+use crate::clients::RedisUrl;
+use crate::clients::redis::tls::HostnameConnector;
+use crate::clients::url::redis::{Login, RedisForm};
 use crate::process::sigpipe::NoSigpipe;
-use crate::tls::HostnameConnector;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, Result};
 
@@ -35,7 +35,7 @@ pub(super) struct RedisDialer {
 /// A connection for commands. Cheap to clone. It is closed when the last clone is dropped, even if responses are
 /// pending.
 #[derive(Clone)]
-pub(in super::super) struct ServerConnection {
+pub(crate) struct ServerConnection {
     requests: MultiplexedConnection,
     _driver: Arc<JoinSet<()>>,
 }

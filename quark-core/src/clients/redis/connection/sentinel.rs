@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use super::super::store_error::{StoreError, StoreResult};
 use super::single_server::{RedisDialer, ServerConnection};
 use super::{ConnectionSettings, NODE_TIMEOUT, RESPONSE_TIMEOUT};
-use crate::membership::url::redis::Login;
+use crate::clients::url::redis::Login;
 use crate::types::endpoint::Endpoint;
 
 /// The pause between two questions of a [`PrimaryWatch`].

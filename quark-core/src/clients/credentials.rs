@@ -6,7 +6,6 @@ use std::sync::Arc;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::url::redis::Login;
-use super::{MembershipConfig, MembershipUrl};
 use crate::types::error::{Error, ErrorKind, Result};
 
 type CredentialsFn = dyn Fn() -> Result<(Option<String>, String)> + Send + Sync;
@@ -72,19 +71,4 @@ impl fmt::Debug for PostgresCredentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("PostgresCredentials")
     }
-}
-
-/// Checks that the credentials of a configuration can be used with this URL.
-pub(super) fn check_url(url: &MembershipUrl, config: &MembershipConfig) -> Result<()> {
-    let problem = match url {
-        MembershipUrl::Redis(url) => url.login.is_some().then_some("the membership URL has a password too"),
-        _ => Some("the membership is not in Redis"),
-    };
-    if let Some(problem) = problem.filter(|_| config.redis_credentials.is_some()) {
-        return Err(Error::invalid("redis_credentials", "", problem));
-    }
-    if config.postgres_credentials.is_some() && !matches!(url, MembershipUrl::Postgres(_)) {
-        return Err(Error::invalid("postgres_credentials", "", "the membership is not in PostgreSQL"));
-    }
-    Ok(())
 }

@@ -15,8 +15,8 @@ use super::dialer::Dialer;
 use super::error::{Cause, PostgresError};
 use super::installation::Installation;
 use super::parameter::Parameter;
-use crate::membership::url::postgres::Server;
-use crate::membership::{PostgresCredentials, PostgresUrl};
+use crate::clients::url::postgres::Server;
+use crate::clients::{PostgresCredentials, PostgresUrl};
 use crate::types::error::Error;
 
 type Result<T> = std::result::Result<T, PostgresError>;

@@ -25,11 +25,11 @@ use self::cancellation::canceller;
 use self::login::{Failure, Login, Methods};
 use super::connection::Connection;
 use super::error::{Cause, PostgresError};
-use crate::membership::url::postgres::Server;
-use crate::membership::{PostgresCredentials, PostgresUrl};
+use crate::clients::postgres::tls::PostgresTls;
+use crate::clients::url::postgres::Server;
+use crate::clients::{PostgresCredentials, PostgresUrl};
 use crate::process::sigpipe::NoSigpipe;
 use crate::telemetry::MEMBERSHIP;
-use crate::tls::PostgresTls;
 
 /// Below the time after which load balancers forget an idle connection.
 const KEEPALIVE: Duration = Duration::from_secs(60);

@@ -32,7 +32,7 @@ const MIGRATION_PAUSE: Duration = Duration::from_millis(25);
 
 /// A connection to a cluster. Cheap to clone; clones share the connections to the nodes.
 #[derive(Clone)]
-pub(in super::super) struct ClusterConnection(Arc<ClusterInner>);
+pub(crate) struct ClusterConnection(Arc<ClusterInner>);
 
 struct ClusterInner {
     settings: Arc<ConnectionSettings>,
@@ -103,7 +103,7 @@ impl ClusterConnection {
     }
 
     /// Returns a number that identifies the node which holds a key.
-    pub(in super::super) fn node_number(&self, key: &str) -> u64 {
+    pub(crate) fn node_number(&self, key: &str) -> u64 {
         let map = self.0.map.lock().expect("no panic while locked");
         BuildHasherDefault::<DefaultHasher>::default().hash_one(map.slots.owner(slot_of(key.as_bytes())))
     }

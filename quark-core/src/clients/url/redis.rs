@@ -15,7 +15,7 @@ const FORMS: &str = "must be one of redis://host:port, redis+sentinel://host:por
                      redis+cluster://host:port,… (each also with rediss for TLS)";
 
 /// Returns true for `redis`, `rediss`, `valkey` and `valkeys`, each also with `+sentinel` or `+cluster`.
-pub(super) fn is_redis_scheme(scheme: &str) -> bool {
+pub(crate) fn is_redis_scheme(scheme: &str) -> bool {
     let server = scheme.strip_suffix("+sentinel").or(scheme.strip_suffix("+cluster")).unwrap_or(scheme);
     matches!(server, "redis" | "rediss" | "valkey" | "valkeys")
 }

@@ -9,9 +9,10 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::option_files::{certificates, read};
-use super::{pem, system_authorities};
+use crate::clients::option_files::{certificates, read};
+use crate::clients::system_authorities;
 use crate::process::sigpipe::NoSigpipe;
+use crate::tls::pem;
 
 /// Performs TLS handshakes with a server and verifies its host name.
 pub(crate) struct HostnameConnector(TlsConnector);

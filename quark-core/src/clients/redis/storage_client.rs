@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::connection::{CommandConnection, Connector, PrimaryWatch, Reply};
 use super::store_error::{StoreError, StoreResult};
-use crate::membership::{RedisCredentials, RedisUrl};
+use crate::clients::{RedisCredentials, RedisUrl};
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
 
 /// Connects to the Redis deployment that a URL names: a single server, the primary that sentinels report, or a cluster.

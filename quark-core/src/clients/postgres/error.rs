@@ -5,7 +5,7 @@ use std::fmt;
 
 use tokio_postgres::error::{DbError, Severity};
 
-use crate::tls::postgres_tls_problem;
+use crate::clients::postgres::tls::postgres_tls_problem;
 use crate::types::error::{Delivered, Error, ErrorKind};
 
 const TLS_FAILED: &str = "TLS has failed";
@@ -20,7 +20,7 @@ pub struct PostgresError {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cause {
+pub(crate) enum Cause {
     /// The connection has ended. A new one may work at once.
     Disconnect,
     /// The server is away, slow, starting or no primary. A new connection may work later.
@@ -58,7 +58,7 @@ impl PostgresError {
         Self { is_in_doubt, ..self }
     }
 
-    pub(super) fn cause(&self) -> Cause {
+    pub(crate) fn cause(&self) -> Cause {
         self.cause
     }
 

@@ -13,7 +13,7 @@ use crate::types::endpoint::Endpoint;
 
 /// The position of a scan. In a cluster the nodes are scanned one after the other.
 #[derive(Default)]
-pub(in crate::membership) struct ScanCursor {
+pub(crate) struct ScanCursor {
     position: u64,
     /// The remaining nodes, the current one last. `None` at the start, and for a single server.
     nodes: Option<Vec<Endpoint>>,
@@ -21,7 +21,7 @@ pub(in crate::membership) struct ScanCursor {
 
 impl CommandConnection {
     /// One step of a scan for keys that match `pattern`. Returns the keys and the next position, or `None` at the end.
-    pub(in crate::membership::redis) async fn scan(
+    pub(crate) async fn scan(
         &self,
         cursor: ScanCursor,
         pattern: &str,
@@ -55,10 +55,7 @@ impl CommandConnection {
     }
 
     /// Sends a command to each server that holds keys. Leaves out cluster nodes that do not answer.
-    pub(in crate::membership::redis) async fn query_all_servers(
-        &self,
-        command: Cmd,
-    ) -> StoreResult<Vec<Value>> {
+    pub(crate) async fn query_all_servers(&self, command: Cmd) -> StoreResult<Vec<Value>> {
         let mut pipeline = ::redis::pipe();
         pipeline.add_command(command);
         let responses = match self {
@@ -74,10 +71,7 @@ impl CommandConnection {
 
     /// Reads string values. A key that is missing or has another type yields nil. The value is `None` if the cluster
     /// node that holds the key does not answer in time, which does not affect the keys of other nodes.
-    pub(in crate::membership::redis) async fn strings(
-        &self,
-        keys: &[String],
-    ) -> StoreResult<Vec<Option<Value>>> {
+    pub(crate) async fn strings(&self, keys: &[String]) -> StoreResult<Vec<Option<Value>>> {
         let cluster = match self {
             Self::Single(connection) => {
                 let List(values) =

@@ -10,10 +10,10 @@ use tokio_postgres::CancelToken;
 
 use super::login::{Socket, request_to_cancel};
 use super::{address_of, has_tls};
-use crate::membership::postgres::connection::Canceller;
-use crate::membership::url::postgres::Server;
+use crate::clients::postgres::connection::Canceller;
+use crate::clients::postgres::tls::PostgresTls;
+use crate::clients::url::postgres::Server;
 use crate::process::sigpipe::NoSigpipe;
-use crate::tls::PostgresTls;
 
 pub(super) fn canceller(server: &Server, tls: Option<PostgresTls>) -> Canceller {
     let server = server.clone();

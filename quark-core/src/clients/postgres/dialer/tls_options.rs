@@ -3,8 +3,8 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use crate::membership::PostgresUrl;
-use crate::tls::{PostgresTlsOptions, Trust};
+use crate::clients::PostgresUrl;
+use crate::clients::postgres::tls::{PostgresTlsOptions, Trust};
 
 /// # Errors
 /// A message if options contradict each other.

@@ -6,7 +6,7 @@
 mod cluster;
 mod cluster_slots;
 #[cfg(any(test, quark_fuzzing))]
-pub(super) mod fuzzing;
+pub(crate) mod fuzzing;
 mod replies;
 mod scans_and_bulk_reads;
 mod seed_servers;
@@ -22,23 +22,23 @@ use ::redis::{Cmd, Pipeline, RedisFuture, Value};
 use self::cluster::ClusterConnection;
 use self::replies::Exchange;
 pub(super) use self::replies::Reply;
-pub(super) use self::scans_and_bulk_reads::ScanCursor;
+pub(crate) use self::scans_and_bulk_reads::ScanCursor;
 use self::seed_servers::SeedServers;
 pub(super) use self::sentinel::PrimaryWatch;
 use self::single_server::{RedisDialer, ServerConnection};
 use super::store_error::{StoreError, StoreResult};
 use super::strict_answers::unexpected;
-use crate::membership::url::redis::{Login, RedisForm};
-use crate::membership::{RedisCredentials, RedisUrl};
+use crate::clients::url::redis::{Login, RedisForm};
+use crate::clients::{RedisCredentials, RedisUrl};
 use crate::types::error::{Error, Result};
 
 /// Timeout for connecting and for each command. The default of the crate `redis`, 500 ms, would mistake short delays
 /// for an outage.
-pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for one of several sentinels or nodes, after which that server is skipped.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) struct Connector(Arc<ConnectionSettings>);
+pub(crate) struct Connector(Arc<ConnectionSettings>);
 
 /// The parts of a connector that its connections share.
 struct ConnectionSettings {
@@ -50,18 +50,18 @@ struct ConnectionSettings {
 
 impl Connector {
     /// `argument` is the name of the setting with the URL, for error messages.
-    pub(super) fn new(argument: &str, url: RedisUrl, credentials: Option<RedisCredentials>) -> Result<Self> {
+    pub(crate) fn new(argument: &str, url: RedisUrl, credentials: Option<RedisCredentials>) -> Result<Self> {
         let dialer = RedisDialer::new(argument, &url)?;
         let seeds = SeedServers::new(url.hosts.clone());
         Ok(Self(Arc::new(ConnectionSettings { url, credentials, dialer, seeds })))
     }
 
-    pub(super) fn url(&self) -> &RedisUrl {
+    pub(crate) fn url(&self) -> &RedisUrl {
         &self.0.url
     }
 
     /// Connects for commands. In a cluster, `TIME` is sent to the node that holds the key `home`.
-    pub(super) async fn connect(&self, home: &str) -> StoreResult<CommandConnection> {
+    pub(crate) async fn connect(&self, home: &str) -> StoreResult<CommandConnection> {
         let ConnectionSettings { url, dialer, .. } = &*self.0;
         let connecting = async {
             match &url.form {
@@ -93,7 +93,7 @@ impl Connector {
         Ok((CommandConnection::Single(connection), Some(watch)))
     }
 
-    pub(super) async fn subscribe(&self, channels: &[String]) -> StoreResult<PubSub> {
+    pub(crate) async fn subscribe(&self, channels: &[String]) -> StoreResult<PubSub> {
         let ConnectionSettings { url, dialer, .. } = &*self.0;
         let subscribing = async {
             let mut subscription = match &url.form {
@@ -129,7 +129,7 @@ async fn with_timeout<T>(work: impl Future<Output = StoreResult<T>>) -> StoreRes
 
 /// A connection for commands. Cheap to clone; clones share the connection.
 #[derive(Clone)]
-pub(super) enum CommandConnection {
+pub(crate) enum CommandConnection {
     Single(ServerConnection),
     Cluster(ClusterConnection),
 }

@@ -1,0 +1,18 @@
+//! The clients of PostgreSQL and Redis, which the membership and the stores of actors share.
+//!
+//! URLs and credentials are part of the settings, so they exist also in a build without these clients.
+
+pub(crate) mod credentials;
+#[cfg(any(feature = "redis", feature = "postgres"))]
+mod option_files;
+#[cfg(feature = "postgres")]
+pub(crate) mod postgres;
+#[cfg(feature = "redis")]
+pub(crate) mod redis;
+#[cfg(any(feature = "redis", feature = "postgres"))]
+mod system_authorities;
+pub(crate) mod url;
+
+pub use self::credentials::{PostgresCredentials, RedisCredentials};
+pub use self::url::postgres::PostgresUrl;
+pub use self::url::redis::RedisUrl;

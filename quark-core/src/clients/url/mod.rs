@@ -1,0 +1,4 @@
+//! The URLs of PostgreSQL and Redis.
+
+pub(super) mod postgres;
+pub(crate) mod redis;
