@@ -211,9 +211,9 @@ def constant(path: str, pattern: str) -> int:
 @pytest.mark.parametrize("setting", settings(*OF_SILOS), ids=lambda setting: setting.name)
 def test_a_default_of_silos_is_that_of_the_code(setting: Setting) -> None:
     rust = {**MEMBERSHIP, **SILO, **TRANSPORT, **(MEMBERSHIP if setting.section == "Membership" else {})}
-    rust["handler_threads"] = constant("quark-py/src/constructor_options.rs", r"HANDLER_THREADS: usize = (\d+);")
+    rust["handler_threads"] = constant("quark-py/src/silos/constructor_options.rs", r"HANDLER_THREADS: usize = (\d+);")
     rust["max_state"] = OPTIONS["max_state"]
-    rust["callback_threads"] = constant("quark-ffi/src/config.rs", r"callback_threads: (\d+),")
+    rust["callback_threads"] = constant("quark-ffi/src/settings/config.rs", r"callback_threads: (\d+),")
     assert value(setting.default) == rust[setting.name], f"{setting.name} has another default in Rust"
     python = parameters(quark.Silo).get(setting.name) if setting.is_in("Python") else None
     assert python in (None, ..., value(setting.default)), f"{setting.name} has another default in Python"
@@ -251,7 +251,7 @@ def test_a_silo_takes_the_bounds_of_a_range_and_nothing_beyond(setting: Setting)
 
 def test_the_callback_threads_of_c_have_the_range_of_the_page() -> None:
     [setting] = (setting for setting in settings("Handlers") if setting.name == "callback_threads")
-    most = constant("quark-ffi/src/config_callbacks.rs", r"MAX_CALLBACK_THREADS: u32 = (\d+);")
+    most = constant("quark-ffi/src/settings/config_callbacks.rs", r"MAX_CALLBACK_THREADS: u32 = (\d+);")
     assert bounds(setting) == [1, most], "callback_threads has another range"
 
 

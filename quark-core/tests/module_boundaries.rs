@@ -27,14 +27,22 @@ fn types_of_dependencies_stay_in_their_modules() {
         ("quinn::", "transport/grpc/http3"),
         ("h3::", "transport/grpc/http3"),
         ("h3_quinn::", "transport/grpc/http3"),
-        ("redis::", "membership/redis"),
-        ("tokio_postgres::", "membership/postgres"),
+        ("redis::", "clients/redis"),
+        ("tokio_postgres::", "clients/postgres"),
         ("chitchat::", "membership/gossip"),
         ("tokio_rustls::", "tls/"),
         ("webpki::", "tls/"),
     ];
-    // An exception: the protobuf messages for answers in parts, which are sent inside payloads.
-    let also = [("prost::", "types/parts_messages.rs")];
+    let also = [
+        // The protobuf messages for answers in parts, which are sent inside payloads.
+        ("prost::", "types/parts_messages.rs"),
+        // The commands for the rows of silos.
+        ("redis::", "membership/redis"),
+        // Servers are verified by other rules than silos.
+        ("tokio_rustls::", "clients/postgres/tls/"),
+        ("tokio_rustls::", "clients/redis/tls.rs"),
+        ("webpki::", "clients/postgres/tls/"),
+    ];
     for file in files {
         let name = file.strip_prefix(&root).unwrap().to_string_lossy().into_owned();
         let text = std::fs::read_to_string(&file).unwrap();
@@ -47,7 +55,9 @@ fn types_of_dependencies_stay_in_their_modules() {
                 })
             });
             assert!(
-                !used || name.starts_with(module) || also.contains(&(dependency, &name)),
+                !used
+                    || name.starts_with(module)
+                    || also.iter().any(|(other, path)| *other == dependency && name.starts_with(path)),
                 "{name} uses {dependency}"
             );
         }
@@ -61,6 +71,7 @@ const LAYERS: &[&[&str]] = &[
     &["caller", "silo_config"],
     &["routing", "host"],
     &["transport", "membership"],
+    &["clients"],
     &["requests", "tls"],
     &["silo_info"],
     &["ring", "telemetry", "wakeups"],
@@ -92,6 +103,14 @@ const ACTOR_LAYERS: &[&[&str]] = &[
     &["rehearsal", "haste"],
 ];
 
+/// The same for `quark-ffi`.
+const FFI_LAYERS: &[&[&str]] =
+    &[&["cluster"], &["settings"], &["actors"], &["calls"], &["callbacks"], &["values"], &["base"]];
+
+/// The same for the native module of `quark-py`.
+const PYTHON_LAYERS: &[&[&str]] =
+    &[&["commands"], &["silos"], &["actors"], &["bridge"], &["values"], &["base"]];
+
 /// Returns the modules that this code imports from below a path such as `crate::`.
 fn modules_used<'a>(code: &'a str, below: &str) -> Vec<&'a str> {
     let mut used = Vec::new();
@@ -122,6 +141,8 @@ fn imports_point_downwards() {
     let core = Path::new(env!("CARGO_MANIFEST_DIR"));
     assert!(check_imports(&core.join("src"), LAYERS) > 200);
     assert!(check_imports(&core.join("../quark-actors/src"), ACTOR_LAYERS) > 50);
+    assert!(check_imports(&core.join("../quark-ffi/src"), FFI_LAYERS) > 200);
+    assert!(check_imports(&core.join("../quark-py/src"), PYTHON_LAYERS) > 100);
 }
 
 /// Returns the number of imports between modules.

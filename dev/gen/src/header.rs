@@ -24,7 +24,7 @@ pub(crate) fn generate(root: &Path) -> Result<Generated> {
     let mut content = Vec::new();
     bindings.write(&mut content);
     let content = String::from_utf8(content).map_err(|e| format!("cbindgen: {e}"))?;
-    Ok(Generated { path: "include/quark.h", content: sections::arrange(&content, &folder.join("src"))? })
+    Ok(Generated { path: "include/quark.h", content: sections::arrange(&content, &folder)? })
 }
 
 /// Prints the log of cbindgen, the only place where it reports items that it leaves out of the header.

@@ -1,6 +1,6 @@
 //! Puts the declarations of the C header into sections. cbindgen writes all constants, then all types, then all functions.
 //!
-//! The sections are the banners in `lib.rs` of quark-ffi, each with the items of the modules below it. A type that an earlier
+//! `header_sections.txt` of quark-ffi lists the sections, each with the files whose items it has. A type that an earlier
 //! declaration needs moves in front of that.
 
 use std::fmt::Write as _;
@@ -8,6 +8,7 @@ use std::path::Path;
 
 use crate::Result;
 
+const SECTIONS: &str = "header_sections.txt";
 const OPEN: &str = "#ifdef __cplusplus\nextern \"C\" {\n#endif // __cplusplus\n\n";
 const CLOSE: &str = "#ifdef __cplusplus\n}  // extern \"C\"";
 /// The line of the preamble that the list of sections replaces.
@@ -22,28 +23,28 @@ struct Item<'a> {
     is_written: bool,
 }
 
-/// Rearranges cbindgen's header for the crate with these sources.
-pub(crate) fn arrange(header: &str, sources: &Path) -> Result<String> {
-    let read = |file: &str| std::fs::read_to_string(sources.join(file)).map_err(|e| format!("{file}: {e}"));
+/// Rearranges cbindgen's header for the crate in this folder.
+pub(crate) fn arrange(header: &str, folder: &Path) -> Result<String> {
+    let read = |file: &str| std::fs::read_to_string(folder.join(file)).map_err(|e| format!("{file}: {e}"));
     let header = header.replacen(OPEN, "", 1);
     let end = header.find(CLOSE).ok_or("the header has no `extern \"C\"`")?;
     let start =
         header[..end].rfind("\n#endif\n").ok_or("the preamble must end with #endif")? + "\n#endif\n\n".len();
     let mut items = split(&header[start..end])?;
     let (mut contents, mut body) = (String::new(), String::new());
-    for line in read("lib.rs")?.lines() {
-        if let Some(title) = line.strip_prefix("// ---- ").and_then(|line| line.strip_suffix(" ----")) {
+    for line in read(SECTIONS)?.lines() {
+        if let Some(title) = line.strip_prefix('[').and_then(|line| line.strip_suffix(']')) {
             let _ = writeln!(contents, " * - {title}");
             let _ = writeln!(body, "/* ==== {:=<110} */\n", format!("{title} "));
-        } else if let Some(module) = line.strip_prefix("pub mod ").and_then(|line| line.strip_suffix(';')) {
-            let source = read(&format!("{module}.rs"))?;
+        } else if !line.is_empty() && !line.starts_with('#') {
+            let source = read(&format!("src/{line}"))?;
             for name in source.lines().filter_map(declared_name) {
                 write(name, &mut items, &mut body);
             }
         }
     }
     if let Some(item) = items.iter().find(|item| !item.is_written) {
-        return Err(format!("{} is in no module below a banner of lib.rs", item.name));
+        return Err(format!("{} is in no file that {SECTIONS} lists", item.name));
     }
     Ok([&header[..start].replacen(CONTENTS, &contents, 1), OPEN, &body, &header[end..]].concat())
 }

@@ -1,0 +1,276 @@
+//! Jobs, seen from outside: start one, wait for its result, look at it, or cancel it.
+
+use std::ffi::{c_char, c_void};
+
+use bytes::Bytes;
+use quark_actors::jobs::{self, JobError, JobHandle, JobStatus, Jobs};
+use quark_core::{Caller, Error, ErrorKind, Result, host};
+
+use crate::actors::messages::{quark_letter_t, read};
+use crate::base::byte_buffers::{quark_bytes_t, quark_bytes_view_t};
+use crate::base::pointer::Out;
+use crate::base::status::{quark_error_t, quark_status_t};
+use crate::base::{boundary, pointer};
+use crate::calls::calls_and_queries::{CallOperations, poll_then_block, timeout};
+use crate::calls::client::quark_client_t;
+use crate::calls::silo::quark_silo_t;
+
+/// The jobs of a cluster. Its functions block, and any thread may call them. A job is named by its id, a text that any
+/// process can use. See docs/JOBS.md.
+pub struct quark_jobs_t(Caller);
+
+/// Gets a job as JSON, which is valid until it returns. Returns false to end the list.
+pub type quark_job_fn = Option<unsafe extern "C" fn(user_data: *mut c_void, job: quark_bytes_view_t) -> bool>;
+
+impl quark_jobs_t {
+    /// # Safety
+    /// As quark.h requires of the arguments.
+    unsafe fn give(calls: Result<&CallOperations>, jobs: *mut *mut Self) -> quark_status_t {
+        boundary::status(|| {
+            // SAFETY: required of the caller.
+            let (calls, jobs) = (calls?, unsafe { Out::new(jobs, "jobs") }?);
+            calls.check_running()?;
+            jobs.give(Self(calls.caller.clone()));
+            Ok(())
+        })
+    }
+
+    /// # Safety
+    /// `jobs` is NULL or live.
+    unsafe fn caller<'a>(jobs: *const Self) -> Result<&'a Caller> {
+        host::check_fork()?;
+        // SAFETY: required of the caller.
+        let Self(caller) = unsafe { pointer::borrow(jobs, "jobs") }?;
+        let stopped = || Error::new(ErrorKind::NotRunning, "the silo or client of these jobs is not running");
+        Some(caller).filter(|caller| caller.is_running()).ok_or_else(stopped)
+    }
+
+    /// Asks a question about one job, and gives its answer.
+    ///
+    /// # Safety
+    /// As quark.h requires of the arguments.
+    unsafe fn ask<F: Future<Output = Result<Bytes>> + Send + 'static>(
+        jobs: *const Self,
+        job_id: *const c_char,
+        (name, answer): (&str, *mut *mut quark_bytes_t),
+        error: *mut *mut quark_error_t,
+        question: impl FnOnce(JobHandle) -> F,
+    ) -> quark_status_t {
+        // SAFETY: required of the caller.
+        unsafe {
+            boundary::status_and_error(error, || {
+                let (job, answer) = (Self::job(jobs, job_id)?, Out::new(answer, name)?);
+                answer.give(quark_bytes_t(poll_then_block(question(job))?));
+                Ok(())
+            })
+        }
+    }
+
+    /// # Safety
+    /// `jobs` is NULL or live, and `job_id` NULL or a string.
+    unsafe fn job(jobs: *const Self, job_id: *const c_char) -> Result<JobHandle> {
+        // SAFETY: required of the caller.
+        let (caller, id) = unsafe { (Self::caller(jobs)?, pointer::text(job_id, "job_id")?) };
+        let id = id.parse().map_err(|_| Error::invalid("job_id", id, "is no id of a job"))?;
+        Ok(Jobs::of(caller).job(id))
+    }
+}
+
+/// Returns the jobs of the silo's cluster, which you own.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_NOT_RUNNING`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_silo_jobs(
+    silo: *const quark_silo_t,
+    jobs: *mut *mut quark_jobs_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe { quark_jobs_t::give(CallOperations::of_silo(silo), jobs) }
+}
+
+/// As `quark_silo_jobs`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_client_jobs(
+    client: *const quark_client_t,
+    jobs: *mut *mut quark_jobs_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe { quark_jobs_t::give(CallOperations::of_client(client), jobs) }
+}
+
+/// Starts the job of a letter from outside of turns, and returns its id once it is stored, within `timeout_ms` (0: the
+/// default timeout). `idempotency_key` may be NULL. If the job has had that key, the id is that of the first one.
+///
+/// Errors: any status code. `QUARK_INVALID_ARGUMENT` within a turn, and for a method that is no job.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_jobs_start(
+    jobs: *const quark_jobs_t,
+    letter: *const quark_letter_t,
+    idempotency_key: *const c_char,
+    timeout_ms: u64,
+    job_id: *mut *mut quark_bytes_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe {
+        boundary::status_and_error(error, || {
+            let (caller, job_id) = (quark_jobs_t::caller(jobs)?, Out::new(job_id, "job_id")?);
+            let starting = jobs::start(caller, read(letter, std::ptr::null(), None)?);
+            let key = pointer::optional_text(idempotency_key, "idempotency_key")?;
+            let starting = key.into_iter().fold(starting, jobs::Starting::idempotency_key);
+            let starting = timeout(timeout_ms).into_iter().fold(starting, jobs::Starting::timeout);
+            job_id.give(quark_bytes_t(poll_then_block(starting.into_future())?.id().to_string().into()));
+            Ok(())
+        })
+    }
+}
+
+/// Waits until a job has ended, for at most `timeout_ms` (0: without a limit), and returns its reply.
+///
+/// Errors: any status code. `QUARK_HANDLER_FAILED` with its refusal, or if it has failed or was cancelled (see
+/// `quark_error_job_status`); `QUARK_TIMEOUT`, after which it goes on; `QUARK_INVALID_ARGUMENT` if it is not known.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_jobs_result(
+    jobs: *const quark_jobs_t,
+    job_id: *const c_char,
+    timeout_ms: u64,
+    result: *mut *mut quark_bytes_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    let question = move |job: JobHandle| async move { Ok(job.encoded_result(timeout(timeout_ms)).await?.1) };
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe { quark_jobs_t::ask(jobs, job_id, ("result", result), error, question) }
+}
+
+/// Returns the status of a job: `queued`, `running` or `waiting`; after its end `done`, `refused`, `failed` or `cancelled`.
+///
+/// Errors: any status code. `QUARK_INVALID_ARGUMENT` if it is not known.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_jobs_status(
+    jobs: *const quark_jobs_t,
+    job_id: *const c_char,
+    status: *mut *mut quark_bytes_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    let question = |job: JobHandle| async move { Ok(job.status().await?.as_str().into()) };
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe { quark_jobs_t::ask(jobs, job_id, ("status", status), error, question) }
+}
+
+/// Returns a job as a JSON object with its `id`, `method`, `status`, times, `attempts`, `error` and `steps`.
+///
+/// Errors: any status code. `QUARK_INVALID_ARGUMENT` if it is not known.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_jobs_describe(
+    jobs: *const quark_jobs_t,
+    job_id: *const c_char,
+    json: *mut *mut quark_bytes_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    let question = |job: JobHandle| async move { Ok(job.described().await?.into()) };
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe { quark_jobs_t::ask(jobs, job_id, ("json", json), error, question) }
+}
+
+/// Cancels a job, unless it has ended. From the return on, no step with an undo and no child begins.
+///
+/// Errors: any status code. `QUARK_INVALID_ARGUMENT` if it is not known.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_jobs_cancel(
+    jobs: *const quark_jobs_t,
+    job_id: *const c_char,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe {
+        boundary::status_and_error(error, || {
+            let job = quark_jobs_t::job(jobs, job_id)?;
+            poll_then_block(async move { job.cancel().await })
+        })
+    }
+}
+
+/// Returns the id of the newest job of a method that its actor has or remembers. It is empty if there is none.
+///
+/// Errors: any status code.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_jobs_last(
+    jobs: *const quark_jobs_t,
+    actor_type: *const c_char,
+    actor_id: *const c_char,
+    method_name: *const c_char,
+    job_id: *mut *mut quark_bytes_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe {
+        boundary::status_and_error(error, || {
+            let (all, job_id) = (Jobs::of(quark_jobs_t::caller(jobs)?), Out::new(job_id, "job_id")?);
+            let actor = (
+                pointer::text(actor_type, "actor_type")?.to_owned(),
+                pointer::text(actor_id, "actor_id")?.to_owned(),
+            );
+            let method = pointer::text(method_name, "method_name")?.to_owned();
+            let last = poll_then_block(async move { all.last(actor, &method).await })?;
+            job_id.give(quark_bytes_t(last.map(|job| job.id().to_string()).unwrap_or_default().into()));
+            Ok(())
+        })
+    }
+}
+
+/// Calls `each` on this thread for the jobs of a type that have not ended or are remembered, in no order. They have the
+/// form of `quark_jobs_describe`, without steps. `status` may be NULL for all.
+///
+/// Errors: any status code.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_jobs_list(
+    jobs: *const quark_jobs_t,
+    actor_type: *const c_char,
+    status: *const c_char,
+    each: quark_job_fn,
+    user_data: *mut c_void,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers, and a function that may be called with this data.
+    unsafe {
+        boundary::status_and_error(error, || {
+            let (all, each) =
+                (Jobs::of(quark_jobs_t::caller(jobs)?), each.ok_or_else(|| pointer::null_error("each"))?);
+            let status =
+                pointer::optional_text(status, "status")?.map(str::parse::<JobStatus>).transpose()?;
+            let mut listing = all.list(pointer::text(actor_type, "actor_type")?, status);
+            loop {
+                let page;
+                (page, listing) = poll_then_block(async move { Ok((listing.next().await?, listing)) })?;
+                if page.is_empty()
+                    || !page
+                        .iter()
+                        .all(|job| each(user_data, quark_bytes_view_t::of(job.to_json().as_bytes())))
+                {
+                    return Ok(());
+                }
+            }
+        })
+    }
+}
+
+/// Frees the handle, and changes no job. NULL is allowed.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_jobs_free(jobs: *mut quark_jobs_t) {
+    // SAFETY: quark.h requires NULL or a handle that is not used again.
+    boundary::value_or((), || drop(unsafe { pointer::take(jobs) }));
+}
+
+/// Returns `failed` or `cancelled` for the error of a job that has ended so. NULL for a refusal, for any other error and for
+/// NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_error_job_status(error: *const quark_error_t) -> *const c_char {
+    boundary::value_or(std::ptr::null(), || {
+        // SAFETY: quark.h requires NULL or a live error.
+        match unsafe { error.as_ref() }.and_then(|error| JobError::of(error.error())) {
+            Some(JobError::Cancelled) => c"cancelled".as_ptr(),
+            Some(_) => c"failed".as_ptr(),
+            None => std::ptr::null(),
+        }
+    })
+}

@@ -1,0 +1,8 @@
+//! The handles of silos and clients, and the calls that they make.
+
+pub mod call_many;
+pub mod calls_and_queries;
+pub mod client;
+pub mod keyed_calls;
+pub mod parts;
+pub mod silo;

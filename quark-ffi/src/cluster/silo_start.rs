@@ -1,0 +1,88 @@
+//! Starts a silo with the actor types and callbacks of a config.
+
+use std::sync::Arc;
+
+use quark_actors::ActorType;
+use quark_actors::host::{SimulatedNetwork, open_store};
+use quark_core::{Silo, host};
+
+use crate::actors::actor_host::{ActorHost, OwnSilo};
+use crate::base::boundary;
+use crate::base::pointer::{self, Out};
+use crate::base::status::{quark_error_t, quark_status_t};
+use crate::calls::silo::quark_silo_t;
+use crate::cluster::{membership, ownership};
+use crate::settings::config::quark_config_t;
+use crate::settings::placement;
+
+/// Starts a silo. When this returns, the silo listens, has joined the cluster and is in its own view. Blocks,
+/// at most for the start timeout of the config. You keep the config; later changes to it do not affect the
+/// silo.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_ADDRESS_IN_USE`, `QUARK_MEMBERSHIP_UNAVAILABLE`,
+/// `QUARK_ID_IN_USE`, `QUARK_INCOMPATIBLE`, `QUARK_OVERLOADED` (no thread can be created),
+/// `QUARK_NOT_RUNNING` (in a child that was forked while Quark ran).
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_silo_start(
+    config: *const quark_config_t,
+    silo: *mut *mut quark_silo_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe {
+        boundary::status_and_error(error, || {
+            let (config, silo) = (pointer::borrow(config, "config")?, Out::new(silo, "silo")?);
+            let (started, open) = start(config)?;
+            silo.give(started);
+            // Requests are accepted only now, because handlers may read the handle from `*silo`.
+            open();
+            Ok(())
+        })
+    }
+}
+
+fn start(config: &quark_config_t) -> quark_core::Result<(quark_silo_t, impl FnOnce() + use<>)> {
+    let mut settings = config.for_silo()?;
+    let host = config.callback_host()?;
+    placement::install(&host, &config.placements, &mut settings);
+    let open = |url| open_store(url, config.max_state, &mut settings);
+    let store = host.close_on_error(config.storage.as_ref().map(open).transpose())?;
+    let simulated = SimulatedNetwork::of(&mut settings);
+    let clock = simulated.as_ref().map(|simulated| simulated.clock.clone()).unwrap_or_default();
+    let mut builder = Silo::from_config(settings);
+    let own_silo = OwnSilo::default();
+    for (actor_type, actors) in &config.actors {
+        let mut options = actors.settings.options.clone();
+        (options.store, options.max_state) = (store.clone(), config.max_state);
+        options.clock = clock.clone();
+        let actors =
+            ActorType::new(actor_type.as_str(), options, ActorHost::new(&host, actors, own_silo.clone()));
+        builder = actors.join(builder);
+    }
+    if let Some(simulated) = &simulated {
+        builder = builder.network(&simulated.network);
+    }
+    if let Some(callback) = &config.handler {
+        builder = builder.raw_handler(None, host.handler(callback));
+    }
+    for (actor_type, callback) in &config.handlers {
+        builder = builder.raw_handler(Some(actor_type.clone()), host.handler(callback));
+    }
+    for actor_type in config.on_ownership.keys() {
+        host.close_on_error(builder.check_ownership(actor_type.as_deref()))?;
+    }
+    let silo = host.close_on_error(host::run(builder.start_closed()))?;
+    if let Some(callback) = &config.on_membership {
+        membership::forward_events(&host, callback, silo.watch())?;
+    }
+    for (actor_type, callback) in &config.on_ownership {
+        let watch = host.close_on_error(silo.watch_ownership(actor_type.as_deref()))?;
+        ownership::forward_changes(&host, callback, watch)?;
+    }
+    if !config.actors.is_empty() {
+        let _ = own_silo.set(quark_silo_t::without_handle(&silo, &host));
+        host.keep(own_silo);
+    }
+    let open = silo.opener();
+    Ok((quark_silo_t::new(silo, host, store.map(|store| (Arc::downgrade(&store), clock))), open))
+}

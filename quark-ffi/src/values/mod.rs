@@ -1,0 +1,8 @@
+//! Objects that C reads or fills, and which need neither a silo nor a callback.
+
+pub mod envelope;
+pub mod inherited_context;
+pub mod map_keys;
+pub mod ranges;
+pub mod request;
+pub mod silo_info;

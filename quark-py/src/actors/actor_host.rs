@@ -1,0 +1,222 @@
+//! Actors written in Python. `quark._host.lifecycle` runs their jobs: those of classes with coroutine functions on the silo's event
+//! loop, others on worker threads.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use pyo3::exceptions::PyTypeError;
+use pyo3::prelude::*;
+use pyo3::types::PyDict;
+use quark_actors::host::{Host, Insight, Job as CoreJob, Settings, Work};
+use quark_actors::messages::OperationOptions;
+use quark_actors::storage::Store;
+use quark_actors::{ActorType, Clock};
+use quark_core::host::{Mailbox, Workers};
+use quark_core::{Error, SiloBuilder};
+
+use crate::actors::actor_job::Job;
+use crate::actors::actor_options_and_supervisor;
+use crate::actors::insight::PythonInsight;
+use crate::base::interpreter_state::{self, call_python};
+use crate::base::shared_callable::SharedCallable;
+use crate::base::thread_setup::python_hooks;
+use crate::bridge::asyncio_bridge::{Bridge, LoopEvent, QueuedTask};
+
+/// The number of `def` methods that may wait in calls of Quark, beyond the `threads` of their class.
+const MAX_BLOCKED: usize = 4096;
+
+/// An actor type as passed by `quark._host.registration`: its name, the function that starts jobs, whether the function
+/// needs an event loop, and the settings.
+pub(crate) type ActorSpec = (String, Py<PyAny>, bool, Py<PyDict>);
+
+/// An actor type of a silo that has not started.
+pub(crate) struct PythonActors {
+    name: String,
+    pub(crate) start: Arc<SharedCallable>,
+    is_async: bool,
+    settings: Mutex<Option<Settings>>,
+}
+
+impl PythonActors {
+    pub(crate) fn new(py: Python<'_>, (name, start, is_async, settings): ActorSpec) -> PyResult<Self> {
+        let settings = Mutex::new(Some(actor_options_and_supervisor::settings(settings.bind(py))?));
+        Ok(Self { name, start: SharedCallable::new(start), is_async, settings })
+    }
+
+    /// Returns the function that adds the type to a silo. Without a store, states live in memory.
+    ///
+    /// # Errors
+    /// `TypeError` for a class with coroutine functions but without an event loop.
+    pub(crate) fn registration(
+        &self,
+        bridge: Option<&Bound<'_, Bridge>>,
+        store: Option<&Arc<dyn Store>>,
+        max_state: usize,
+        clock: &Clock,
+    ) -> PyResult<impl FnOnce(SiloBuilder) -> SiloBuilder + Send + use<>> {
+        let mailbox = match (self.is_async, bridge) {
+            (true, Some(bridge)) => Some(bridge.get().mailbox()),
+            (true, None) => {
+                let problem = format!(
+                    "{} has coroutine functions, which need an event loop: use quark.Silo",
+                    self.name
+                );
+                return Err(PyTypeError::new_err(problem));
+            }
+            (false, _) => None,
+        };
+        let insight = PythonInsight::new(&self.name, bridge.filter(|_| self.is_async))?;
+        let pool = |name, threads| {
+            Workers::with_hooks(name, threads, python_hooks(), run_on_thread).blocking_up_to(MAX_BLOCKED)
+        };
+        let Settings { mut options, operations, silence_timeout, threads, .. } =
+            self.settings.lock().expect("no panic while locked").take().unwrap_or_default();
+        let (turns, interleaved) = (pool("quark-actor", threads), pool("quark-interleaved", threads));
+        // The spare threads are for steps that run side by side, and for cancelled jobs that were given up and still run.
+        let jobs = pool("quark-job", operations.max_jobs.min(MAX_BLOCKED)).frugal(threads);
+        (options.store, options.max_state, options.clock) = (store.cloned(), max_state, clock.clone());
+        let actors = ActorType::new(
+            self.name.as_str(),
+            options,
+            PythonHost {
+                start: self.start.clone(),
+                mailbox,
+                turns,
+                interleaved,
+                jobs,
+                insight,
+                operations,
+                silence_timeout,
+            },
+        );
+        Ok(move |silo| actors.join(silo))
+    }
+}
+
+/// Runs the actors of one Python class.
+pub(crate) struct PythonHost {
+    start: Arc<SharedCallable>,
+    /// The event loop, if the class has coroutine functions.
+    mailbox: Option<Arc<Mailbox<LoopEvent>>>,
+    /// The threads of `def` methods. Interleaved ones and jobs have their own, so that slow ones hold up no turn.
+    turns: Workers<ThreadWork>,
+    interleaved: Workers<ThreadWork>,
+    jobs: Workers<ThreadWork>,
+    insight: PythonInsight,
+    operations: OperationOptions,
+    silence_timeout: Duration,
+}
+
+enum ThreadWork {
+    Start(Arc<SharedCallable>, ActorTask),
+    Call(Py<PyAny>),
+}
+
+/// A job, or the denial of a turn that an interleaved method requested.
+pub(crate) enum ActorTask {
+    Job(CoreJob<PythonHost>),
+    Refused(Py<PyAny>, Error),
+}
+
+impl PythonHost {
+    fn push(&self, task: ActorTask) {
+        let start = self.start.clone();
+        match &self.mailbox {
+            Some(mailbox) => mailbox.push(LoopEvent::StartJob(start, Box::new(task))),
+            None => self.turns.push(ThreadWork::Start(start, task)),
+        }
+    }
+
+    /// Calls a function on one of the class's threads.
+    pub(crate) fn call_on_thread(&self, function: Py<PyAny>, is_interleaved: bool, is_job: bool) {
+        let pool = match (is_interleaved, is_job) {
+            (false, _) => &self.turns,
+            (true, false) => &self.interleaved,
+            (true, true) => &self.jobs,
+        };
+        pool.push(ThreadWork::Call(function));
+    }
+}
+
+impl Host for PythonHost {
+    type Object = Py<PyAny>;
+    type Ticket = Py<PyAny>;
+
+    const TAKES_LOANS: bool = true;
+
+    fn run(&self, job: CoreJob<Self>) {
+        self.push(ActorTask::Job(job));
+    }
+
+    fn refuse(&self, ticket: Py<PyAny>, error: Error) {
+        self.push(ActorTask::Refused(ticket, error));
+    }
+
+    fn silence_timeout(&self) -> Duration {
+        self.silence_timeout
+    }
+
+    fn operation_options(&self) -> OperationOptions {
+        self.operations.clone()
+    }
+
+    fn add_stuck(&self, change: isize) {
+        self.turns.add_stuck(change);
+    }
+
+    fn insight(&self) -> Option<&dyn Insight> {
+        Some(&self.insight)
+    }
+}
+
+fn run_on_thread(work: ThreadWork) {
+    if interpreter_state::is_exiting() {
+        return std::mem::forget(work);
+    }
+    let _ = Python::try_attach(|py| {
+        let called = match work {
+            ThreadWork::Call(function) => call_python(function.bind(py), ()),
+            ThreadWork::Start(start, task) => {
+                let Some((start, job)) = task.prepare(py, &start) else { return };
+                call_python(start.bind(py), (job,))
+            }
+        };
+        if let Err(error) = called {
+            error.write_unraisable(py, None);
+        }
+    });
+}
+
+impl QueuedTask for ActorTask {
+    fn request(&self) -> Option<&quark_core::Request> {
+        match self {
+            Self::Job(job) => job.request(),
+            Self::Refused(..) => None,
+        }
+    }
+
+    fn into_request(self: Box<Self>) -> Option<quark_core::Request> {
+        match *self {
+            Self::Job(mut job) => match job.take_work()? {
+                Work::Turn(request) | Work::Interleaved(request) => Some(request),
+                _ => None,
+            },
+            Self::Refused(..) => None,
+        }
+    }
+
+    fn prepare(self: Box<Self>, py: Python<'_>, start: &SharedCallable) -> Option<(Py<PyAny>, Py<PyAny>)> {
+        Self::prepare(*self, py, start).map(|(call, job)| (call, job.into_any()))
+    }
+}
+
+impl ActorTask {
+    /// Returns the function that runs the job, and its argument. At interpreter exit, nothing runs any more.
+    pub(crate) fn prepare(self, py: Python<'_>, start: &SharedCallable) -> Option<(Py<PyAny>, Py<Job>)> {
+        if interpreter_state::is_exiting() {
+            std::mem::forget(self);
+            return None;
+        }
+        Some((start.get(py)?, Py::new(py, Job::new(py, self)).ok()?))
+    }
+}

@@ -1,0 +1,71 @@
+//! The context that calls inherit from the code that makes them: correlation id, trace, deadline, and the chain of waiting actors.
+
+use pyo3::prelude::*;
+use quark_core::host::RequestScope;
+
+use crate::actors::actor_job::Job;
+use crate::bridge::request::Request;
+
+/// The context of an actor's activation or deactivation, of a timer's turn, or of a turn that an interleaved
+/// method takes. All other code uses the context of its request.
+#[pyclass(frozen, module = "quark")]
+pub(crate) struct Scope {
+    job: Py<Job>,
+    /// The request of the interleaved method.
+    #[pyo3(get)]
+    request: Option<Py<Request>>,
+}
+
+impl Scope {
+    pub(crate) fn new(job: Py<Job>, request: Option<Py<Request>>) -> Self {
+        Self { job, request }
+    }
+
+    /// Returns the context for calls. Once the step has ended, calls inherit only from the interleaved
+    /// method's request, if there is one.
+    fn inherited(&self) -> Option<RequestScope> {
+        let scope = self.job.get().scope();
+        match &self.request {
+            Some(request) => Some(request.get().call_context(scope.as_ref())),
+            None => scope,
+        }
+    }
+}
+
+#[pymethods]
+impl Scope {
+    #[getter]
+    fn _operation_id(&self) -> &str {
+        self.request.as_ref().map_or_else(|| self.job.get().operation_id(), |it| it.get().operation_id())
+    }
+
+    /// True once the step has ended and its request, if there is one, was answered.
+    #[getter]
+    fn is_over(&self) -> bool {
+        let is_answered = self.request.as_ref().is_none_or(|request| request.get().is_answered());
+        is_answered && self.job.get().scope().is_none()
+    }
+}
+
+/// The code that makes a call.
+#[derive(FromPyObject)]
+pub(crate) enum CallOrigin<'py> {
+    Request(Bound<'py, Request>),
+    Scope(Bound<'py, Scope>),
+}
+
+/// Returns the context that calls inherit; `None` outside of handlers and actors.
+pub(crate) fn inherited(current: Option<&CallOrigin<'_>>) -> Option<RequestScope> {
+    match current? {
+        CallOrigin::Request(request) => Some(request.get().call_context(None)),
+        CallOrigin::Scope(scope) => scope.get().inherited(),
+    }
+}
+
+/// Runs `work` in a context, which its calls inherit.
+pub(crate) fn run_in<T>(context: Option<RequestScope>, work: impl FnOnce() -> T) -> T {
+    match context {
+        Some(context) => context.run(work),
+        None => work(),
+    }
+}

@@ -1,0 +1,230 @@
+//! The classes with which `quark._actors.steps` drives the steps and waits of a job.
+
+use std::task::{Context, Poll, Waker};
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use pyo3::prelude::*;
+use pyo3::types::{PyBool, PyBytes};
+use quark_actors::host::{self, Next, Report, StepKind, StepPlan};
+use quark_actors::steps::Limit;
+use quark_core::{Error, ErrorKind};
+
+use crate::actors::inherited_context::{CallOrigin, inherited};
+use crate::base::args;
+use crate::base::errors::OrRaise as _;
+use crate::bridge::async_or_blocking::{ResultSink, ReturnValue, run};
+use crate::bridge::asyncio_bridge::Bridge;
+use crate::values::call_envelopes::CallArguments;
+use crate::values::operations::letter;
+use crate::values::retry_policy;
+
+/// What is to begin, as `_Plan` has it.
+#[derive(FromPyObject)]
+pub(crate) struct Plan<'py> {
+    name: Bound<'py, PyAny>,
+    kind: String,
+    /// How long a wait takes, or its end in seconds since 1970.
+    seconds: Option<f64>,
+    retry: Option<Bound<'py, PyAny>>,
+    timeout: Bound<'py, PyAny>,
+    place: String,
+    has_undo: bool,
+    limit: Option<Bound<'py, PyAny>>,
+    child: Option<CallArguments<'py>>,
+    /// What the child's trace continues.
+    origin: Option<CallOrigin<'py>>,
+}
+
+/// Reads a `quark.Limit`.
+fn limit(given: &Bound<'_, PyAny>) -> PyResult<Limit> {
+    let mut limit = Limit::new(args::text("name", &given.getattr("_name")?)?);
+    if let Some(count) = given.getattr("_at_once")?.extract()? {
+        limit = limit.at_once(count);
+    }
+    if let Some(count) = given.getattr("_rate")?.extract()? {
+        limit = limit.rate(count, args::time_span("per", &given.getattr("_per")?)?);
+    }
+    Ok(limit.key(args::text("key", &given.getattr("_key")?)?))
+}
+
+#[pyfunction]
+pub(crate) fn check_limit(given: &Bound<'_, PyAny>) -> PyResult<()> {
+    limit(given)?.check().or_raise(given.py())
+}
+
+impl Plan<'_> {
+    fn convert(self) -> PyResult<StepPlan> {
+        let time =
+            self.seconds.map(|seconds| std::time::Duration::try_from_secs_f64(seconds).unwrap_or_default());
+        let kind = match self.kind.as_str() {
+            "turn" => StepKind::Turn,
+            "call" => StepKind::Call,
+            "child" => StepKind::Child,
+            "sleep" => StepKind::Sleep(time.unwrap_or_default()),
+            "sleep until" => StepKind::SleepUntil(SystemTime::UNIX_EPOCH + time.unwrap_or_default()),
+            "until" => StepKind::Until(time),
+            _ => StepKind::Function,
+        };
+        let mut plan = StepPlan::new(args::text("name", &self.name)?, kind);
+        plan.retry = self.retry.as_ref().map(retry_policy::convert).transpose()?;
+        (plan.timeout, plan.place) = (args::timeout("timeout", &self.timeout)?, self.place);
+        (plan.has_undo, plan.limit) = (self.has_undo, self.limit.as_ref().map(limit).transpose()?);
+        plan.child = self.child.map(|child| letter(child, inherited(self.origin.as_ref()))).transpose()?;
+        Ok(plan)
+    }
+}
+
+/// Returns a time to wait in seconds. One that has passed counts as zero.
+#[pyfunction]
+pub(crate) fn waiting_time(name: &str, time: &Bound<'_, PyAny>) -> PyResult<f64> {
+    Ok(args::delay(name, time)?.min(quark_actors::Clock::MAX_ADVANCE).as_secs_f64())
+}
+
+/// Begins the steps of a job, or those within one attempt of a step.
+#[pyclass(frozen, module = "quark")]
+pub(crate) struct Steps(pub(crate) host::Steps);
+
+#[pymethods]
+impl Steps {
+    fn begin(
+        &self,
+        py: Python<'_>,
+        plan: Plan<'_>,
+        holds_thread: bool,
+        arguments: &[u8],
+    ) -> PyResult<OpenStep> {
+        let mut plan = plan.convert()?;
+        (plan.holds_thread, plan.arguments) = (holds_thread, Bytes::copy_from_slice(arguments));
+        host::Step::begin(&self.0, plan).map(OpenStep).or_raise(py)
+    }
+
+    fn check_undo(&self, py: Python<'_>, message: CallArguments<'_>) -> PyResult<()> {
+        self.0.check_undo(letter(message, None)?).or_raise(py)
+    }
+
+    fn finish(&self) {
+        self.0.finish();
+    }
+
+    #[getter]
+    fn compares_arguments(&self) -> bool {
+        self.0.compares_arguments()
+    }
+}
+
+/// Message, data, whether it is a refusal, the advice for the next attempt, and the code of an error that is its turn's own.
+type Failure<'py> = (String, Option<Bound<'py, PyBytes>>, bool, Option<Bound<'py, PyAny>>, Option<i32>);
+
+/// Reads how an attempt or a look has gone: a value, a [`Failure`], or whether it has timed out.
+fn reported(report: &Bound<'_, PyAny>) -> PyResult<Report> {
+    if let Ok(value) = report.cast::<PyBytes>() {
+        return Ok(Report::Value(Bytes::copy_from_slice(value.as_bytes())));
+    }
+    if let Ok(is_timed_out) = report.cast::<PyBool>() {
+        return Ok(if is_timed_out.is_true() { Report::TimedOut } else { Report::Nothing });
+    }
+    let (message, data, is_refusal, advice, code): Failure<'_> = report.extract()?;
+    let data = data.map(|data| data.as_bytes().to_vec()).unwrap_or_default();
+    let kind = code.and_then(ErrorKind::from_number).unwrap_or(ErrorKind::HandlerFailed);
+    let error = Error::new(kind, message).with_data(data);
+    Ok(match advice.as_ref().map(retry_policy::advice).transpose()?.flatten() {
+        _ if is_refusal => Report::Refused(error),
+        Some(advice) => Report::Failed(error.with_retry_advice(advice)),
+        None => Report::Failed(error),
+    })
+}
+
+/// A step or a wait that has begun.
+#[pyclass(frozen, module = "quark")]
+pub(crate) struct OpenStep(pub(crate) host::Step);
+
+#[pymethods]
+impl OpenStep {
+    /// Returns what to do next: `("run", None)`, `("look", state)`, `("convert", result)` or `("done", value)`.
+    fn next_blocking<'py>(&self, py: Python<'py>, report: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+        let next = self.0.next(reported(report)?);
+        run(py, None, async { next.await.map(returned) })
+    }
+
+    /// The same on an event loop. Returns a future, which `end` completes, or `None` if the first attempt begins at once.
+    ///
+    /// What needs no wait is done on this thread. That saves changes of threads, and an outcome is on its way to the store before
+    /// another task can cancel the step.
+    fn next(&self, bridge: &Bound<'_, Bridge>, report: &Bound<'_, PyAny>) -> PyResult<Option<Py<PyAny>>> {
+        let (py, report) = (bridge.py(), reported(report)?);
+        let (runtime, has_report) =
+            (quark_core::host::handle().or_raise(py)?, !matches!(report, Report::Nothing));
+        let mut next = self.0.next(report);
+        Bridge::in_later_batch(bridge, || {
+            let _runtime = runtime.enter();
+            let polled = next.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+            // A long row of failures or of stored steps must let the loop run.
+            if matches!(polled, Poll::Ready(Ok(Next::Run))) && !has_report {
+                return Ok(None);
+            }
+            let future = bridge.get().create_future(py)?;
+            let sink = ResultSink::Future(bridge.get().mailbox(), future.clone_ref(py));
+            match polled {
+                Poll::Ready(known) => sink.complete(known.map(returned)),
+                Poll::Pending => self.0.spawn(async { sink.complete(next.await.map(returned)) }),
+            }
+            Ok(Some(future))
+        })?
+    }
+
+    #[getter]
+    fn name(&self) -> String {
+        self.0.name()
+    }
+
+    /// The name, the operation id and the attempt.
+    #[getter]
+    fn attempt(&self) -> (String, String, u32) {
+        let operation = self.0.operation();
+        (self.0.name(), operation.id.into(), operation.attempt)
+    }
+
+    #[pyo3(signature = (message, current))]
+    #[expect(clippy::needless_pass_by_value, reason = "PyO3 passes it by value")]
+    fn set_undo(
+        &self,
+        py: Python<'_>,
+        message: CallArguments<'_>,
+        current: Option<CallOrigin<'_>>,
+    ) -> PyResult<()> {
+        self.0.set_undo(letter(message, inherited(current.as_ref()))?).or_raise(py)
+    }
+
+    fn begins(&self) {
+        self.0.begins();
+    }
+
+    fn steps(&self) -> Steps {
+        Steps(self.0.steps())
+    }
+
+    fn end(&self) {
+        self.0.end();
+    }
+
+    fn cancel(&self) {
+        self.0.cancel();
+    }
+}
+
+fn returned(next: Next) -> ReturnValue {
+    ReturnValue::Other(Box::new(|py| to_python(py, next)))
+}
+
+fn to_python(py: Python<'_>, next: Next) -> PyResult<Py<PyAny>> {
+    let pair = match next {
+        Next::Run => ("run", py.None()).into_pyobject(py),
+        Next::Look(state) => {
+            ("look", state.map(|state| (state.schema, PyBytes::new(py, &state.data)))).into_pyobject(py)
+        }
+        Next::Convert(_, result) => ("convert", PyBytes::new(py, &result)).into_pyobject(py),
+        Next::Done(value) => ("done", PyBytes::new(py, &value)).into_pyobject(py),
+    };
+    Ok(pair?.into_any().unbind())
+}
