@@ -1,10 +1,8 @@
-//! Tests and measures clusters of separate processes. Started by `cargo xtask chaos`, `soak`, `detect`,
-//! `mixed` and `steady`.
+//! Tests and measures clusters of separate processes. Started by `cargo xtask chaos`, `detect`, `mixed` and `steady`.
 //!
 //! - `quark-chaos faults …` injects faults into a cluster of silos in Rust, C and Python, and checks every call
 //!   against the delivery rules. Given a storage backend, the silos run actors, whose states are checked too, the bank, or jobs.
 //! - `quark-chaos restarts …` restarts silos with actors one after another. No call may fail.
-//! - `quark-chaos soak …` runs the same programs for a long time and looks for leaks.
 //! - `quark-chaos detect …` measures the reaction time of membership.
 //! - `quark-chaos mixed …` runs silos of an earlier version and of this one in one cluster.
 //! - `quark-chaos steady …` sends messages through PostgreSQL for a long time, and compares the end with the beginning.
@@ -33,17 +31,16 @@ mod process;
 mod program;
 mod queues;
 mod record;
+mod redis_connection;
 mod replicated;
 mod report;
-mod resp;
 mod restarts;
+mod rolling;
 mod rules;
 mod security;
 mod shards;
 mod site;
-mod soak;
 mod steady;
-mod trend;
 mod workload;
 
 use std::process::ExitCode;
@@ -109,9 +106,6 @@ fn main() -> ExitCode {
                 };
                 until_interrupted(restarts::run(&config)).await
             }
-            ["soak", c, python, script, minutes] => {
-                until_interrupted(soak::run(&programs(c, python, script, None)?, minutes.parse()?)).await
-            }
             ["mixed", folder, earlier, seconds, membership, transport, loads] => {
                 let config = mixed::MixedConfig {
                     earlier: earlier.to_owned(),
@@ -140,7 +134,6 @@ fn main() -> ExitCode {
                       plain|http2|http3|http2+http3 [sqlite|redis|postgres|pgbouncer|none | bank STORAGE | jobs STORAGE] | \
                       bank STORAGE PADDING silo|client … | \
                       restarts C PYTHON SCRIPT FOLDER SILOS ROUNDS LONGEST_PAUSE_MS none+sqlite | \
-                      soak C PYTHON SCRIPT MINUTES | \
                       mixed FOLDER EARLIER SECONDS redis|gossip|both|postgres plain|http2|http3|http2+http3 handlers+sqlite | \
                       steady MINUTES RATE | observed silo|client … | hog | \
                       detect FOLDER MINUTES redis|gossip|both FIGURE|all"

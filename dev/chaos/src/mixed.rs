@@ -4,6 +4,7 @@
 //! With messages, the silos of both versions also enqueue messages and make keyed calls.
 
 use std::collections::HashMap;
+use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -19,11 +20,11 @@ use crate::post;
 use crate::process::{Description, Process, fresh_folder};
 use crate::record::now;
 use crate::report::{self, Outcome};
+use crate::rolling::{Quieted, RollingCluster};
 use crate::rules::post::CurrentLives;
 use crate::rules::{self, Interference};
 use crate::security::Security;
 use crate::site::MembershipKind;
-use crate::soak::free_endpoints;
 
 /// All silos. The last one joins and leaves repeatedly.
 const SILOS: [&str; 5] = ["rust-1", "rust-2", "rust-3", "rust-4", "rust-guest"];
@@ -166,25 +167,19 @@ pub(crate) async fn run(config: &MixedConfig) -> Result<()> {
     }
 }
 
-/// The time at which each process was told to stop calling, by `id:life`.
-type Quieted = HashMap<String, u64>;
-
 struct MixedCluster<'a> {
     config: &'a MixedConfig,
     load: Load,
     /// The first arguments of silos and clients.
     arguments: Vec<String>,
     current: CurrentLives,
-    silos: Vec<Process>,
-    /// One client of each version. They make calls all the time.
-    clients: Vec<Process>,
+    /// The silos, and one client of each version.
+    processes: RollingCluster,
     /// One observer of each version, queried for its view.
     observers: Vec<(Process, QueryChannel)>,
     began: u64,
     /// The timestamp and description of each step.
     steps: Vec<(u64, String)>,
-    /// The time at which each process was told to make no more calls.
-    quieted: Quieted,
     problems: Vec<String>,
     folder: PathBuf,
 }
@@ -229,23 +224,20 @@ impl<'a> MixedCluster<'a> {
                 id,
             })
         };
+        let silos = SILOS.iter().map(|id| describe((*id).to_owned(), Version::Earlier, None)).collect();
+        let clients = VERSIONS.map(|one| describe(format!("rust-{}", one.name()), one, None)).into();
         let mut cluster = Self {
             config,
             load,
             arguments: arguments.clone(),
             current: CurrentLives::new(),
-            silos: SILOS.iter().map(|id| describe((*id).to_owned(), Version::Earlier, None)).collect(),
-            clients: VERSIONS.map(|one| describe(format!("rust-{}", one.name()), one, None)).into(),
+            processes: RollingCluster::start(silos, STEADY, clients).await?,
             observers: Vec::new(),
             began: now(),
             steps: Vec::new(),
-            quieted: Quieted::new(),
             problems: Vec::new(),
             folder: folder.clone(),
         };
-        for process in cluster.silos[..STEADY].iter_mut().chain(&mut cluster.clients) {
-            process.start().await?;
-        }
         for version in VERSIONS {
             let mut observer = describe(format!("observer-{}", version.name()), version, Some("observed"));
             observer.start().await?;
@@ -279,21 +271,16 @@ impl<'a> MixedCluster<'a> {
 
     async fn join(&mut self, silo: usize, version: Version) -> Result<()> {
         self.step(format!("{} joins, {}", SILOS[silo], version.name()));
-        self.silos[silo].become_program(self.config.program(version, &self.arguments));
-        self.silos[silo].start().await?;
+        let life = self.processes.join(silo, self.config.program(version, &self.arguments)).await?;
         if let Version::Today = version {
-            self.current.insert(self.silos[silo].name());
+            self.current.insert(life);
         }
         self.agree().await
     }
 
-    /// Makes a silo leave after draining its own calls. A leaving program does not wait for them, so they would look
-    /// like failures of the cluster.
     async fn leave(&mut self, silo: usize) -> Result<()> {
         self.step(format!("{} leaves", SILOS[silo]));
-        self.quieted.insert(self.silos[silo].name(), now());
-        self.silos[silo].quiet().await?;
-        self.silos[silo].leave().await?;
+        self.processes.leave(silo).await?;
         self.agree().await
     }
 
@@ -308,8 +295,7 @@ impl<'a> MixedCluster<'a> {
 
     /// Waits until both versions see exactly the running silos. Both must then name the same owners.
     async fn agree(&mut self) -> Result<()> {
-        let running = self.silos.iter().filter(|silo| silo.pid().is_some());
-        let expected: Vec<&str> = running.map(Process::id).collect();
+        let expected = self.processes.running();
         let ids = |found: &str| -> Vec<String> {
             found.split(' ').map(|one| one.split('/').next().unwrap_or_default().to_owned()).collect()
         };
@@ -350,19 +336,10 @@ impl<'a> MixedCluster<'a> {
 
     /// Drains all calls, shuts down all processes, and checks the ledgers.
     async fn end(mut self, title: String) -> Result<Outcome> {
-        let mut running: Vec<&mut Process> =
-            self.silos[..STEADY].iter_mut().chain(&mut self.clients).collect();
-        for process in &mut running {
-            self.quieted.insert(process.name(), now());
-            self.problems.extend(process.quiet().await.err().map(|error| error.to_string()));
-        }
         let has_actors = self.load.storage().is_some();
-        if let Some(client) = running.last_mut().filter(|_| has_actors) {
-            self.problems.extend(client.read_states().await.err().map(|error| error.to_string()));
-        }
-        for process in running.iter_mut().rev() {
-            self.problems.extend(process.leave().await.err().map(|error| error.to_string()));
-        }
+        // The client of today's version reads the states.
+        let reader = has_actors.then_some(VERSIONS.len() - 1);
+        self.problems.extend(self.processes.end(reader).await);
         let mut ledger = read_ledgers(&self.folder)?;
         let (mut broken, summary) = match self.load {
             Load::Messages(_) => rules::post::take_and_check(&mut ledger, &self.current),
@@ -397,7 +374,7 @@ impl<'a> MixedCluster<'a> {
                 last.map_or("none", |step| &step.1),
             )
         };
-        unexpected(ledger, &self.quieted).into_iter().map(shown).collect()
+        unexpected(ledger, self.processes.quieted()).into_iter().map(shown).collect()
     }
 }
 
@@ -416,6 +393,13 @@ fn unexpected<'a>(ledger: &'a Ledger, quieted: &Quieted) -> Vec<&'a End> {
         }
     };
     ledger.ends.iter().filter(|end| !is_expected(end)).collect()
+}
+
+/// Finds free endpoints. All are held until the last is found, so that they differ.
+fn free_endpoints(count: usize) -> Result<Vec<String>> {
+    let sockets: Vec<UdpSocket> =
+        (0..count).map(|_| UdpSocket::bind("127.0.0.1:0")).collect::<std::io::Result<_>>()?;
+    sockets.iter().map(|socket| Ok(socket.local_addr()?.to_string())).collect()
 }
 
 /// The kind of a step, for the statistics.

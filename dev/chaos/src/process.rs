@@ -193,12 +193,11 @@ impl Process {
         Ok(send_signal(pid, signal)?)
     }
 
-    /// Tells the process to make no more calls, and waits until its outstanding calls have ended. Returns the
-    /// numbers of successful and failed calls.
-    pub(crate) async fn quiet(&mut self) -> Result<(u64, u64)> {
+    /// Tells the process to make no more calls, and waits until its outstanding calls have ended.
+    pub(crate) async fn quiet(&mut self) -> Result<()> {
         let line = self.tell("quiet", QUIET_LIMIT).await?;
         match line.split(' ').collect::<Vec<_>>()[..] {
-            ["quiet", succeeded, failed] => Ok((succeeded.parse()?, failed.parse()?)),
+            ["quiet", _succeeded, _failed] => Ok(()),
             _ => Err(format!("{} said {line:?}, not how its calls ended", self.name()).into()),
         }
     }

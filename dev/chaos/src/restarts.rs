@@ -16,6 +16,7 @@ use crate::faults::read_ledgers;
 use crate::late_views::delay_messages;
 use crate::process::{Description, Process, fresh_folder};
 use crate::report::{self, Outcome};
+use crate::rolling::RollingCluster;
 use crate::rules::{self, Interference};
 
 const ACTORS: u32 = 2_000;
@@ -60,9 +61,7 @@ pub(crate) async fn run(config: &RestartsConfig) -> Result<()> {
             storage.name()
         );
         let redis = Redis::start(&[])?;
-        let mut cluster = RollingCluster::start(config, &redis.url(), *storage, &folder).await?;
-        let ended = cluster.restart_all(config.rounds).await;
-        outcomes.push(cluster.end(config, *storage, ended).await?);
+        outcomes.push(restart_all(config, &redis.url(), *storage, &folder).await?);
     }
     match report::print(&outcomes) {
         0 => {
@@ -73,13 +72,6 @@ pub(crate) async fn run(config: &RestartsConfig) -> Result<()> {
             Err(format!("{broken} rules broken; ledgers and logs are in {}", config.folder.display()).into())
         }
     }
-}
-
-struct RollingCluster {
-    silos: Vec<Process>,
-    clients: Vec<Process>,
-    folder: PathBuf,
-    _states: StatesFolder,
 }
 
 /// The folder for the store, removed on drop.
@@ -99,85 +91,55 @@ impl Drop for StatesFolder {
     }
 }
 
-impl RollingCluster {
-    async fn start(config: &RestartsConfig, redis: &str, storage: Storage, folder: &Path) -> Result<Self> {
-        let name = format!("restarts-{}-{}", std::process::id(), storage.name());
-        let states = StatesFolder::new(&name)?;
-        let settings = Settings {
-            storage: storage.url(&states.0, redis),
-            actors: ACTORS,
-            long_turn: LONG_TURN,
-            timeout: TIMEOUT,
-        };
-        let programs = config.programs.with(&settings.arguments());
-        let late_redis = delay_messages(redis, LATE_BY).await?;
-        let describe = |id: &str, is_client: bool| {
-            Process::new(Description {
-                id: id.to_owned(),
-                is_client,
-                program: programs.of(id),
-                place: None,
-                url: if id.ends_with("late") { late_redis.clone() } else { redis.to_owned() },
-                cluster: name.clone(),
-                folder: Some(folder.to_owned()),
-                security: Vec::new(),
-                rate: Some(RATE),
-            })
-        };
-        let id = |number: usize| format!("{}-{}", ["rust", "python"][number % 2], number + 1);
-        let mut cluster = Self {
-            silos: (0..config.silos).map(|number| describe(&id(number), false)).collect(),
-            clients: CLIENTS.map(|id| describe(id, true)).into(),
-            folder: folder.to_owned(),
-            _states: states,
-        };
-        for process in cluster.silos.iter_mut().chain(&mut cluster.clients) {
-            process.start().await?;
-        }
-        Ok(cluster)
-    }
+/// Starts a cluster, restarts its silos, and checks the ledgers.
+async fn restart_all(
+    config: &RestartsConfig,
+    redis: &str,
+    storage: Storage,
+    folder: &Path,
+) -> Result<Outcome> {
+    let name = format!("restarts-{}-{}", std::process::id(), storage.name());
+    let states = StatesFolder::new(&name)?;
+    let settings = Settings {
+        storage: storage.url(&states.0, redis),
+        actors: ACTORS,
+        long_turn: LONG_TURN,
+        timeout: TIMEOUT,
+    };
+    let programs = config.programs.with(&settings.arguments());
+    let late_redis = delay_messages(redis, LATE_BY).await?;
+    let describe = |id: &str, is_client: bool| {
+        Process::new(Description {
+            id: id.to_owned(),
+            is_client,
+            program: programs.of(id),
+            place: None,
+            url: if id.ends_with("late") { late_redis.clone() } else { redis.to_owned() },
+            cluster: name.clone(),
+            folder: Some(folder.to_owned()),
+            security: Vec::new(),
+            rate: Some(RATE),
+        })
+    };
+    let id = |number: usize| format!("{}-{}", ["rust", "python"][number % 2], number + 1);
+    let silos = (0..config.silos).map(|number| describe(&id(number), false)).collect();
+    let mut cluster =
+        RollingCluster::start(silos, config.silos, CLIENTS.map(|id| describe(id, true)).into()).await?;
 
-    /// Restarts every silo `rounds` times. Like a real server, a silo drains its own calls before it leaves.
-    async fn restart_all(&mut self, rounds: usize) -> Result<()> {
-        let (began, count) = (Instant::now(), self.silos.len());
-        self.silos[0].quiet().await?;
-        let (first, others) = self.silos.split_at_mut(1);
-        tokio::try_join!(first[0].leave(), others[0].quiet())?;
-        for number in 0..count * rounds {
-            let places = [number, number + 1, number + 2].map(|place| place % count);
-            let [back, away, next] = self.silos.get_disjoint_mut(places)?;
-            if number + 1 == count * rounds {
-                back.start().await?;
-            } else {
-                tokio::try_join!(back.start(), away.leave(), next.quiet())?;
-            }
-            if (number + 1) % count == 0 {
-                println!("  {:>4}  {:.1} s", (number + 1) / count, began.elapsed().as_secs_f64());
-            }
-        }
-        Ok(())
-    }
+    let began = Instant::now();
+    let show = |round| println!("  {round:>4}  {:.1} s", began.elapsed().as_secs_f64());
+    let restarted = cluster.restart_overlapping(config.rounds, show).await;
+    let mut problems: Vec<String> = restarted.err().map(|error| error.to_string()).into_iter().collect();
+    problems.extend(cluster.end(Some(0)).await);
 
-    /// Drains all calls, reads the states, shuts down all processes and checks the ledgers.
-    async fn end(mut self, config: &RestartsConfig, storage: Storage, ended: Result<()>) -> Result<Outcome> {
-        let mut problems: Vec<String> = ended.err().map(|error| error.to_string()).into_iter().collect();
-        let mut note = |result: Result<()>| problems.extend(result.err().map(|error| error.to_string()));
-        for process in self.silos.iter_mut().chain(&mut self.clients) {
-            note(process.quiet().await.map(drop));
-        }
-        note(self.clients[0].read_states().await);
-        for process in self.clients.iter_mut().chain(&mut self.silos) {
-            note(process.leave().await);
-        }
-        let ledger = read_ledgers(&self.folder)?;
-        let interference = Interference::default();
-        let mut broken = rules::check(&ledger, &interference);
-        broken.extend(rules::actors::check(&ledger, &interference));
-        broken.extend(rules::actors::failures(&ledger));
-        let (late, longest) = rules::actors::pauses(&ledger, config.longest_pause.as_millis() as u64);
-        broken.extend(late);
-        let title = format!("storage {}; longest pause {longest} ms", storage.name());
-        let events = vec!["restart"; config.rounds * config.silos];
-        Ok(Outcome { title, ledger, events, summary: Vec::new(), broken, problems })
-    }
+    let ledger = read_ledgers(folder)?;
+    let interference = Interference::default();
+    let mut broken = rules::check(&ledger, &interference);
+    broken.extend(rules::actors::check(&ledger, &interference));
+    broken.extend(rules::actors::failures(&ledger));
+    let (late, longest) = rules::actors::pauses(&ledger, config.longest_pause.as_millis() as u64);
+    broken.extend(late);
+    let title = format!("storage {}; longest pause {longest} ms", storage.name());
+    let events = vec!["restart"; config.rounds * config.silos];
+    Ok(Outcome { title, ledger, events, summary: Vec::new(), broken, problems })
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use quark_testbed::{HUB_ADDRESS, Place, Redis};
 
 use crate::Result;
-use crate::resp::{Connection, Reply};
+use crate::redis_connection::connect;
 
 pub(crate) const SHARDS: usize = 3;
 const SLOTS: usize = 16_384;
@@ -118,10 +118,7 @@ impl Shards {
 
     async fn ask(&self, node: usize, command: &str) -> Result<String> {
         let words: Vec<_> = command.split(' ').collect();
-        match Connection::new(self.0[node].connect()?)?.ask(&words).await? {
-            Reply::Text(text) => Ok(text),
-            other => Err(format!("Redis answered {} with {other:?}", words[0]).into()),
-        }
+        Ok(redis::Cmd::new().arg(words).query_async(&mut connect(&self.0[node]).await?).await?)
     }
 }
 

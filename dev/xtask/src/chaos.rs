@@ -1,4 +1,4 @@
-//! `chaos`, `soak` and `steady`: run silos under faults, or for a long time.
+//! `chaos` and `steady`: run silos under faults, or for a long time.
 //!
 //! The crate `quark-chaos` does the work; this module builds and starts its programs.
 
@@ -99,12 +99,6 @@ fn restarts(mut args: Args) -> Result<()> {
     let numbers = [silos, rounds, LONGEST_PAUSE_MS].map(|number| number.to_string());
     redis::install()?;
     process::run(built.command("restarts", ACTORS).arg(target().join("restarts")).args(numbers).arg(storage))
-}
-
-pub(crate) fn soak(mut args: Args) -> Result<()> {
-    let minutes = args.number("--minutes")?.unwrap_or(10);
-    args.finish()?;
-    process::run(build()?.command("soak", HANDLERS).arg(minutes.to_string()))
 }
 
 pub(crate) fn steady(mut args: Args) -> Result<()> {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use redis::AsyncTypedCommands as _;
+use redis::aio::MultiplexedConnection;
 use tokio::time::sleep;
 
 use crate::Result;
@@ -9,7 +11,7 @@ use crate::detect::cluster::{DetectionCluster, NAME, until, with_each};
 use crate::detect::figures::{Figure, Measure, shown};
 use crate::detect::watch::{LIMIT, passed};
 use crate::record::now;
-use crate::resp::{Connection, Reply};
+use crate::redis_connection::connect;
 
 const FAULT: &str = "lost Redis row";
 const GOAL: Duration = Duration::from_secs(10);
@@ -18,7 +20,7 @@ const AFTERWARDS: Duration = Duration::from_secs(1);
 
 pub(crate) async fn lost_row(cluster: &mut DetectionCluster) -> (Vec<Figure>, Result<()>) {
     let (losses, ended) = with_each(cluster, async |cluster, silo| {
-        let mut redis = Connection::new(cluster.site.redis().lock().await.connect()?)?;
+        let mut redis = connect(&*cluster.site.redis().lock().await).await?;
         let id = cluster.silo(silo).id().to_owned();
         let at = now();
         lose(&mut redis, &id).await?;
@@ -41,19 +43,18 @@ pub(crate) async fn lost_row(cluster: &mut DetectionCluster) -> (Vec<Figure>, Re
     (figures, ended)
 }
 
-async fn lose(redis: &mut Connection, id: &str) -> Result<()> {
-    let row = redis.ask(&["DEL", &row(id)]).await?;
-    let entry = redis.ask(&["ZREM", &index(), id]).await?;
-    if (&row, &entry) == (&Reply::Number(1), &Reply::Number(1)) {
+async fn lose(redis: &mut MultiplexedConnection, id: &str) -> Result<()> {
+    let row = redis.del(row(id)).await?;
+    let entry = redis.zrem(index(), id).await?;
+    if (row, entry) == (1, 1) {
         return Ok(());
     }
-    Err(format!("{id} had no row or no place in the index: DEL said {row:?}, ZREM {entry:?}").into())
+    Err(format!("{id} had no row or no place in the index: DEL said {row}, ZREM {entry}").into())
 }
 
 /// Returns `true` if both the row and the index entry exist.
-async fn is_there(redis: &mut Connection, id: &str) -> Result<bool> {
-    let has_row = redis.ask(&["EXISTS", &row(id)]).await? == Reply::Number(1);
-    Ok(has_row && redis.ask(&["ZSCORE", &index(), id]).await? != Reply::Nothing)
+async fn is_there(redis: &mut MultiplexedConnection, id: &str) -> Result<bool> {
+    Ok(redis.exists(row(id)).await? && redis.zscore(index(), id).await?.is_some())
 }
 
 fn row(id: &str) -> String {

@@ -1,7 +1,4 @@
-//! A temporary Redis server and a minimal client for it.
-
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
+//! A temporary Redis server and a connection to it.
 
 use quark_testbed::Redis;
 
@@ -10,18 +7,16 @@ use crate::info::Usage;
 
 /// The number of keys that one command writes.
 const KEYS_AT_ONCE: usize = 500;
-/// The number of commands that are sent before their replies are read.
-const COMMANDS_AT_ONCE: usize = 20;
 
 pub(crate) struct Server {
     redis: Redis,
-    connection: BufReader<TcpStream>,
+    connection: redis::Connection,
 }
 
 impl Server {
     pub(crate) fn start() -> Result<Self> {
         let redis = Redis::start(&["--slowlog-log-slower-than", "5000"])?;
-        Ok(Self { connection: BufReader::new(redis.connect()?), redis })
+        Ok(Self { connection: redis::Client::open(redis.url())?.get_connection()?, redis })
     }
 
     pub(crate) fn url(&self) -> String {
@@ -30,19 +25,12 @@ impl Server {
 
     /// Writes this many keys that do not belong to Quark.
     pub(crate) fn fill(&mut self, keys: usize) -> Result<()> {
-        let mut written = 0;
-        while written < keys {
-            let mut sent = 0;
-            while written < keys && sent < COMMANDS_AT_ONCE {
-                let until = keys.min(written + KEYS_AT_ONCE);
-                let mut words = vec!["MSET".to_owned()];
-                (written..until).for_each(|key| words.extend([format!("foreign:{key}"), "value".to_owned()]));
-                self.send(&words)?;
-                (written, sent) = (until, sent + 1);
+        for first in (0..keys).step_by(KEYS_AT_ONCE) {
+            let mut write = redis::cmd("MSET");
+            for key in first..keys.min(first + KEYS_AT_ONCE) {
+                write.arg(format!("foreign:{key}")).arg("value");
             }
-            for _ in 0..sent {
-                self.read()?;
-            }
+            write.exec(&mut self.connection)?;
         }
         Ok(())
     }
@@ -62,29 +50,6 @@ impl Server {
 
     /// Sends a command and waits for its reply.
     pub(crate) fn ask(&mut self, words: &[&str]) -> Result<String> {
-        self.send(&words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>())?;
-        self.read()
-    }
-
-    fn send(&mut self, words: &[String]) -> Result<()> {
-        let mut text = format!("*{}\r\n", words.len());
-        words.iter().for_each(|word| text += &format!("${}\r\n{word}\r\n", word.len()));
-        Ok(self.connection.get_mut().write_all(text.as_bytes())?)
-    }
-
-    fn read(&mut self) -> Result<String> {
-        let mut line = String::new();
-        self.connection.read_line(&mut line)?;
-        let line = line.trim_end();
-        match line.split_at_checked(1) {
-            Some((":" | "+", said)) => Ok(said.to_owned()),
-            Some(("$", length)) => {
-                let length: usize = length.parse().map_err(|_| "no such value")?;
-                let mut bytes = vec![0; length + 2];
-                self.connection.read_exact(&mut bytes)?;
-                Ok(String::from_utf8_lossy(&bytes[..length]).into_owned())
-            }
-            _ => Err(format!("Redis said {line:?}").into()),
-        }
+        Ok(redis::Cmd::new().arg(words).query(&mut self.connection)?)
     }
 }
