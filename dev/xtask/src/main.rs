@@ -7,6 +7,7 @@ mod args;
 mod artifact_size;
 mod bench;
 mod builder_paths;
+mod cargo_tool;
 mod chaos;
 mod ci_checks;
 mod conda;
@@ -101,7 +102,6 @@ cargo xtask COMMAND
   steady [--minutes N] [--rate R]
                                  sends R messages a second (default 100) through PostgreSQL for N minutes
                                  (default 20); fails if the size of the tables or the latency doubles
-  soak [--minutes N]             runs the same programs for a long time and looks for leaks
   mixed [--with COMMIT] [--seconds N] [--membership redis|gossip|both|postgres] [--transport plain|http2|http3|http2+http3]
         [--load handlers|postgres|sqlite|redis|none|messages-postgres|messages-sqlite|messages-redis]
         [--load jobs-postgres|jobs-sqlite|jobs-redis]
@@ -141,7 +141,8 @@ cargo xtask COMMAND
   supply                         checks the licences, sources and bans of all dependencies with cargo-deny, which is
                                  built into target/ if missing, and known vulnerabilities if their database is
                                  available
-  sbom                           writes the crates in the libraries and the wheel, as CycloneDX, to dist/
+  sbom                           writes the crates in the libraries and the wheel, as CycloneDX, to dist/; builds
+                                 cargo-cyclonedx into target/ if it is missing
 
 Variables: QUARK_PYTHON selects the Python (3.9 or later), QUARK_TEST_REDIS the URL of an existing Redis, and
 QUARK_TEST_REDIS_SERVER the program of those that are started. QUARK_TEST_POSTGRES and QUARK_TEST_POSTGRES_BIN (the
@@ -162,7 +163,6 @@ fn main() -> ExitCode {
         Some("fuzz") => fuzz::run(args),
         Some("chaos") => chaos::chaos(args),
         Some("steady") => chaos::steady(args),
-        Some("soak") => chaos::soak(args),
         Some("mixed") => mixed_versions::run(args),
         Some("detect") => detection_times::run(args),
         Some("reference") => reference::run(args),

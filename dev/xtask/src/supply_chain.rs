@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use crate::args::Args;
-use crate::process::{self, Result, cargo, step, target};
+use crate::cargo_tool;
+use crate::process::{self, Result, step};
 
 /// Pinned, so that new checks come only with a change here.
 const VERSION: &str = "0.20.2";
@@ -17,7 +18,7 @@ pub(crate) fn run(args: Args) -> Result<()> {
 /// Checks licences, sources, bans and advisories. The advisory database needs the network; if it cannot be fetched,
 /// advisories are skipped.
 pub(crate) fn check() -> Result<()> {
-    let deny = step("cargo-deny", installed)?;
+    let deny = cargo_tool::installed("cargo-deny", VERSION)?;
     step("licences, sources and bans", || {
         process::run(deny_command(&deny, &["--locked"]).args(["check", "licenses", "sources", "bans"]))
     })?;
@@ -36,21 +37,4 @@ fn deny_command(deny: &PathBuf, arguments: &[&str]) -> Command {
     let mut command = process::command(deny);
     command.args(["--log-level", "error"]).args(arguments);
     command
-}
-
-/// Returns the path of cargo-deny, building it if necessary. The build takes a minute and is unoptimized, because the
-/// program runs for only seconds.
-fn installed() -> Result<PathBuf> {
-    let tools = target().join("tools");
-    let deny = tools.join("bin/cargo-deny");
-    let is_there = process::run_quietly(process::command(&deny).arg("--version"))
-        .is_ok_and(|said| String::from_utf8_lossy(&said.stdout).trim().ends_with(VERSION));
-    if !is_there {
-        let mut install =
-            cargo(&["install", "--quiet", "--locked", "--debug", "cargo-deny", "--version", VERSION]);
-        install.arg("--root").arg(&tools).arg("--target-dir").arg(tools.join("build"));
-        install.env("CARGO_PROFILE_DEV_DEBUG", "none");
-        process::run(&mut install)?;
-    }
-    Ok(deny)
 }
