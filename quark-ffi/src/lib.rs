@@ -17,7 +17,3 @@ pub mod calls;
 pub mod cluster;
 pub mod settings;
 pub mod values;
-
-#[cfg(not(debug_assertions))]
-#[global_allocator]
-static ALLOCATOR: quark_core::host::CachingAllocator = quark_core::host::CachingAllocator;

@@ -14,10 +14,6 @@ mod values;
 
 use pyo3::prelude::*;
 
-#[cfg(not(debug_assertions))]
-#[global_allocator]
-static ALLOCATOR: quark_core::host::CachingAllocator = quark_core::host::CachingAllocator;
-
 // The unsafe code of this module and the Python code around it rely on the GIL.
 #[pymodule(gil_used = true)]
 fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {

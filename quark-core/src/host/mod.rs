@@ -3,7 +3,6 @@
 //!
 //! Rust programs do not need it: they start silos on their own tokio runtime.
 
-mod allocator;
 mod blocked_callbacks;
 mod callback_batches;
 mod callback_workers;
@@ -23,8 +22,6 @@ pub use crate::process::threads::{set_stack_size, start as start_thread};
 pub use crate::requests::call_chain::Turn;
 pub use crate::requests::early_answer::EarlyAnswer;
 pub use crate::requests::per_actor_order::Starters;
-#[doc(hidden)]
-pub use allocator::CachingAllocator;
 pub use blocked_callbacks::callback_is_ending;
 pub use callback_batches::Grouping;
 pub use callback_workers::{WorkerHooks, Workers};

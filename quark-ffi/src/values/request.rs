@@ -17,8 +17,7 @@ use crate::base::{boundary, pointer};
 /// consumed.
 pub struct quark_request_t {
     pub(crate) request: Request,
-    /// Allocated when a string is read for the first time. Boxed, so that a request fits into the small
-    /// blocks that the allocator caches.
+    /// Allocated when a string is read for the first time. Boxed, so that a request stays small.
     strings: OnceBox<RequestStrings>,
 }
 
