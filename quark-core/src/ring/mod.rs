@@ -18,7 +18,6 @@ mod point_index;
 mod position_cache;
 mod ranges;
 mod shares_and_moves;
-mod simd_md5;
 mod virtual_nodes;
 
 use std::fmt;
@@ -120,14 +119,15 @@ impl HashRing {
         owners
     }
 
-    /// Passes the owners of many keys to `take`, in order, each as its index in [`silos`](Self::silos). Cheaper per key
-    /// than [`owner`](Self::owner).
+    /// Passes the owners of many keys to `take`, in order, each as its index in [`silos`](Self::silos).
     pub fn each_owner<K: AsRef<str>>(
         &self,
         keys: impl IntoIterator<Item = K>,
         mut take: impl FnMut(Option<usize>),
     ) {
-        hash::hash_each(keys, |position| take(self.place_at(position)));
+        for key in keys {
+            take(self.place_at(hash(key.as_ref())));
+        }
     }
 
     /// Returns the owner of an actor.

@@ -1,6 +1,6 @@
 //! Virtual nodes: how many a silo may have, and where their points lie on the ring.
 
-use super::hash::hash_each;
+use super::hash::hash;
 use super::point_index::RingPoint;
 use crate::types::error::{Error, Result};
 use crate::types::names::SiloId;
@@ -19,9 +19,8 @@ pub(crate) fn check_virtual_nodes(virtual_nodes: u32) -> Result<()> {
 
 /// Computes a silo's points, sorted.
 pub(super) fn points_of(id: &SiloId, virtual_nodes: u32, silo: u32) -> Vec<RingPoint> {
-    let mut points = Vec::with_capacity(virtual_nodes as usize);
-    let texts = (0..virtual_nodes).map(|i| format!("{id}:{i}"));
-    hash_each(texts, |hash| points.push(RingPoint { hash, silo }));
+    let mut points: Vec<_> =
+        (0..virtual_nodes).map(|i| RingPoint { hash: hash(&format!("{id}:{i}")), silo }).collect();
     points.sort_unstable();
     points
 }
