@@ -23,7 +23,6 @@ use crate::telemetry::CounterValues;
 use crate::transport::Endings;
 use crate::types::call_key::CallKey;
 use crate::types::envelope::{Actor, Envelope, Text};
-use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, Result};
 use crate::types::health::Health;
 use crate::types::names::SiloId;
@@ -72,7 +71,7 @@ impl Caller {
     /// Those of any call, except the handler's own: an error response is returned as `Ok`; see
     /// [`Envelope::into_result`].
     pub async fn send(&self, envelope: Envelope, timeout: Option<Duration>) -> Result<Envelope> {
-        self.0.call(PooledEnvelope::from(envelope), timeout).await.map(PooledEnvelope::into_envelope)
+        self.0.call(Box::new(envelope), timeout).await.map(|envelope| *envelope)
     }
 
     /// Sends a one-way envelope, like [`notify`](Self::notify).
@@ -80,7 +79,7 @@ impl Caller {
     /// # Errors
     /// Those of any call.
     pub async fn post(&self, envelope: Envelope, timeout: Option<Duration>) -> Result<()> {
-        self.0.notify(PooledEnvelope::from(envelope), timeout).await
+        self.0.notify(Box::new(envelope), timeout).await
     }
 
     /// Sends a request and calls `done` with the result, exactly once, on any thread; `done` must neither block nor
@@ -91,14 +90,14 @@ impl Caller {
         timeout: Option<Duration>,
         done: impl FnOnce(Result<Bytes>) + Send + 'static,
     ) -> CallHandle {
-        let message = Message { envelope: PooledEnvelope::from(envelope), timeout, key: None };
+        let message = Message { envelope: Box::new(envelope), timeout, key: None };
         Call { caller: self.clone(), message }.with(done)
     }
 
     /// Creates a request whose answer is read in parts. It is sent by [`begin`](PartStream::begin), or with the first
     /// [`next`](PartStream::next).
     pub fn call_in_parts(&self, envelope: Envelope, timeout: Option<Duration>) -> PartStream {
-        let message = Message { envelope: PooledEnvelope::from(envelope), timeout, key: None };
+        let message = Message { envelope: Box::new(envelope), timeout, key: None };
         PartStream::new(Call { caller: self.clone(), message })
     }
 
@@ -273,7 +272,7 @@ impl Caller {
 
 /// A message to an actor, for [`Caller::call_many`] and [`Caller::call_message`].
 pub struct Message {
-    envelope: PooledEnvelope,
+    envelope: Box<Envelope>,
     timeout: Option<Duration>,
     key: Option<Box<CallKey>>,
 }
@@ -283,8 +282,9 @@ impl Message {
     #[must_use]
     #[inline]
     pub fn new(actor: impl Into<Actor>, method: impl Into<Text>, payload: impl Into<Bytes>) -> Self {
+        let Actor { actor_type, actor_id } = actor.into();
         Self {
-            envelope: PooledEnvelope::request(actor.into(), method.into(), payload.into()),
+            envelope: Box::new(Envelope::request(actor_type, actor_id, method, payload)),
             timeout: None,
             key: None,
         }
@@ -395,7 +395,7 @@ impl Call {
         let (Message { envelope, timeout, key }, router) = (self.message, &self.caller.0);
         let progress = match key {
             None => router.call_with(envelope, timeout, Box::new(done)),
-            Some(key) => KeyedCall::begin(router, envelope.into_envelope(), *key, timeout, Box::new(done)),
+            Some(key) => KeyedCall::begin(router, *envelope, *key, timeout, Box::new(done)),
         };
         CallHandle { caller: self.caller, progress }
     }
@@ -453,11 +453,7 @@ impl IntoFuture for Call {
         let (Message { envelope, timeout, key }, router) = (self.message, self.caller.0);
         match key {
             None => Box::pin(async move { router.call(envelope, timeout).await?.into_result() }),
-            Some(key) => {
-                Box::pin(
-                    async move { keyed_calls::call(&router, envelope.into_envelope(), *key, timeout).await },
-                )
-            }
+            Some(key) => Box::pin(async move { keyed_calls::call(&router, *envelope, *key, timeout).await }),
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::requests::parts_send_buffer::{OutgoingParts, PollOutcome};
 use crate::requests::request::Request;
 use crate::requests::responder::{ReplyRoute, ReplySink};
 use crate::telemetry::SiloMetrics;
-use crate::types::envelope_pool::PooledEnvelope;
+use crate::types::envelope::Envelope;
 use crate::types::error::{Error, ErrorKind, Result};
 use crate::types::names::SiloId;
 use crate::types::parts_messages::{PartBatch, StreamOpened, StreamRequest, decode, encode};
@@ -71,7 +71,7 @@ impl PartsTable {
     pub(crate) fn accept(
         self: &Arc<Self>,
         route: ReplyRoute,
-        first: PooledEnvelope,
+        first: Box<Envelope>,
         deadline: Instant,
     ) -> Arc<AnswerInParts> {
         let message_id = first.message_id.clone();
@@ -184,7 +184,7 @@ pub(crate) struct AnswerInParts {
 struct AnswerState {
     parts: OutgoingParts,
     /// The response to the request; `None` once it was sent.
-    first: Option<PooledEnvelope>,
+    first: Option<Box<Envelope>>,
     /// No more parts can be sent: the caller stopped reading, the silo stops, or the handler replied without any part.
     is_closed: bool,
     /// The unanswered poll, and the sequence number that it asks for.
@@ -221,10 +221,9 @@ impl AnswerInParts {
             return Err(Error::new(ErrorKind::InvalidArgument, "part: the request was answered before"));
         }
         state.parts.push(part);
-        let is_late = |first: &PooledEnvelope| {
-            self.deadline <= Instant::now() || self.route.is_abandoned(&first.message_id)
-        };
-        if state.first.as_ref().is_some_and(is_late) {
+        let is_late =
+            |first: &Envelope| self.deadline <= Instant::now() || self.route.is_abandoned(&first.message_id);
+        if state.first.as_deref().is_some_and(is_late) {
             drop(state);
             self.close();
             return Err(closed());
@@ -359,7 +358,7 @@ impl ReplySink for AnswerInParts {
     }
 
     /// The handler has replied or failed, which ends the stream.
-    fn answer(self: Arc<Self>, _token: u64, mut response: PooledEnvelope) {
+    fn answer(self: Arc<Self>, _token: u64, mut response: Box<Envelope>) {
         let mut state = self.lock();
         let watchers = std::mem::take(&mut state.on_closed);
         if state.first.take().is_some() {

@@ -6,7 +6,7 @@ use crate::requests::answers_in_parts::AnswerInParts;
 use crate::requests::request::Request;
 use crate::requests::responder::{ReplyRoute, ReplySink};
 use crate::telemetry::SiloMetrics;
-use crate::types::envelope_pool::PooledEnvelope;
+use crate::types::envelope::Envelope;
 use crate::types::error::Error;
 use crate::types::names::SiloId;
 
@@ -17,12 +17,12 @@ pub struct EarlyAnswer(Arc<FirstAnswer>);
 struct FirstAnswer {
     route: ReplyRoute,
     /// The response without its payload; `None` once an answer has left.
-    head: Mutex<Option<PooledEnvelope>>,
+    head: Mutex<Option<Box<Envelope>>>,
 }
 
 impl EarlyAnswer {
     /// Returns the answer, and the route that the request must use from now on.
-    pub(super) fn new(route: ReplyRoute, head: PooledEnvelope) -> (Self, ReplyRoute) {
+    pub(super) fn new(route: ReplyRoute, head: Box<Envelope>) -> (Self, ReplyRoute) {
         let token = route.token;
         let first = Arc::new(FirstAnswer { route, head: Mutex::new(Some(head)) });
         (Self(first.clone()), ReplyRoute::with_token(first, token))
@@ -39,7 +39,7 @@ impl EarlyAnswer {
 }
 
 impl FirstAnswer {
-    fn head(&self) -> MutexGuard<'_, Option<PooledEnvelope>> {
+    fn head(&self) -> MutexGuard<'_, Option<Box<Envelope>>> {
         self.head.lock().expect("no panic while locked")
     }
 }
@@ -49,7 +49,7 @@ impl ReplySink for FirstAnswer {
         self.route.sink.silo()
     }
 
-    fn answer(self: Arc<Self>, _token: u64, response: PooledEnvelope) {
+    fn answer(self: Arc<Self>, _token: u64, response: Box<Envelope>) {
         let is_first = self.head().take().is_some();
         if is_first {
             self.route.answer(response);

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use crate::requests::request::Request;
 use crate::requests::responder::{ReplyRoute, ReplySink};
 use crate::telemetry::SiloMetrics;
-use crate::types::envelope_pool::PooledEnvelope;
+use crate::types::envelope::Envelope;
 use crate::types::error::Error;
 use crate::types::names::SiloId;
 
@@ -33,7 +33,7 @@ impl ReplySink for NoCaller {
         &self.silo
     }
 
-    fn answer(self: Arc<Self>, _token: u64, response: PooledEnvelope) {
+    fn answer(self: Arc<Self>, _token: u64, response: Box<Envelope>) {
         if let Err(error) = response.into_result() {
             (self.on_error)(error);
         }

@@ -19,7 +19,6 @@ use crate::requests::responder::{FailureReporter, ReplyRoute, Responder, dropped
 use crate::requests::stand_in::StandIn;
 use crate::types::argument_checks::MAX_TIMEOUT;
 use crate::types::envelope::{Envelope, Text};
-use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
 use crate::types::names::SiloId;
 use crate::types::parts_messages::WANTS_PARTS;
@@ -32,7 +31,7 @@ pub struct Request(Box<RequestState>);
 
 /// Boxed, because a request is moved a dozen times on the way to its handler.
 struct RequestState {
-    envelope: PooledEnvelope,
+    envelope: Box<Envelope>,
     /// The caller, if another silo forwarded the request.
     origin: Option<Box<SiloId>>,
     deadline: Instant,
@@ -62,7 +61,7 @@ impl Request {
     /// Creates a request. `awaited` is false if no response may be sent.
     #[inline]
     pub(crate) fn new(
-        envelope: PooledEnvelope,
+        envelope: Box<Envelope>,
         deadline: Instant,
         reply_route: ReplyRoute,
         awaited: bool,
@@ -429,7 +428,7 @@ impl Request {
     }
 
     /// Converts an unanswered request into the response that returns it to its caller.
-    pub(crate) fn into_returned(mut self, error: &Error) -> (u64, PooledEnvelope) {
+    pub(crate) fn into_returned(mut self, error: &Error) -> (u64, Box<Envelope>) {
         self.withdraw();
         self.0.envelope.give_back(error);
         (self.0.reply_route.token, std::mem::take(&mut self.0.envelope))
@@ -452,9 +451,9 @@ impl Request {
 
     /// Creates the response without its payload.
     #[inline]
-    fn response_head(&self) -> PooledEnvelope {
+    fn response_head(&self) -> Box<Envelope> {
         let request = &self.0.envelope;
-        let mut head = PooledEnvelope::default();
+        let mut head = Box::<Envelope>::default();
         head.message_id.clone_from(&request.message_id);
         head.correlation_id.clone_from(&request.correlation_id);
         if self.0.reply_route.sink.repeats_names() {
@@ -466,7 +465,7 @@ impl Request {
     }
 
     /// Splits the request for forwarding into its envelope and the right to respond.
-    pub(crate) fn into_parts(mut self) -> (PooledEnvelope, Option<Responder>) {
+    pub(crate) fn into_parts(mut self) -> (Box<Envelope>, Option<Responder>) {
         let responder = self.take_responder();
         (std::mem::take(&mut self.0.envelope), responder)
     }

@@ -11,7 +11,6 @@ use crate::requests::answers_in_parts::AnswerInParts;
 use crate::requests::request::Request;
 use crate::telemetry::SiloMetrics;
 use crate::types::envelope::{Envelope, Text};
-use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
 use crate::types::names::SiloId;
 
@@ -22,7 +21,7 @@ pub(crate) trait ReplySink: Send + Sync {
     /// Returns the metrics of the silo that received the request.
     fn metrics(&self) -> &Arc<SiloMetrics>;
     /// Takes the response to the request received with this token.
-    fn answer(self: Arc<Self>, token: u64, response: PooledEnvelope);
+    fn answer(self: Arc<Self>, token: u64, response: Box<Envelope>);
     /// Returns true if the caller sends returned requests again.
     fn takes_returns(&self) -> bool;
     /// Returns true if TLS is used and the other end has no certificate.
@@ -64,7 +63,7 @@ impl ReplyRoute {
         &*self.sink
     }
 
-    pub(crate) fn answer(&self, response: PooledEnvelope) {
+    pub(crate) fn answer(&self, response: Box<Envelope>) {
         self.sink.clone().answer(self.token, response);
     }
 
@@ -88,12 +87,12 @@ pub(crate) struct Responder(Option<PendingReply>);
 struct PendingReply {
     reply_route: ReplyRoute,
     /// The response without its payload.
-    head: PooledEnvelope,
+    head: Box<Envelope>,
     admission: Option<Admission>,
 }
 
 impl Responder {
-    pub(super) fn new(reply_route: ReplyRoute, head: PooledEnvelope, admission: Option<Admission>) -> Self {
+    pub(super) fn new(reply_route: ReplyRoute, head: Box<Envelope>, admission: Option<Admission>) -> Self {
         Self(Some(PendingReply { reply_route, head, admission }))
     }
 
@@ -129,7 +128,7 @@ impl Responder {
 
     /// Sends the response of the silo to which the request was forwarded. If that silo returns the request, this silo
     /// returns it to the caller.
-    pub(crate) fn pass_back(mut self, response: Result<PooledEnvelope>) {
+    pub(crate) fn pass_back(mut self, response: Result<Box<Envelope>>) {
         match response {
             Ok(mut returned) if returned.returned => {
                 let Some(PendingReply { reply_route, head, .. }) = self.0.take() else { return };
@@ -147,7 +146,7 @@ impl Responder {
                 }
                 sink.answer(reply_route.token, returned);
             }
-            response => drop(self.respond(response.and_then(PooledEnvelope::into_result))),
+            response => drop(self.respond(response.and_then(|mut response| response.take_result()))),
         }
     }
 

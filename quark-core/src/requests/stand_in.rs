@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::requests::request::Request;
 use crate::requests::responder::{ReplyRoute, ReplySink};
 use crate::telemetry::SiloMetrics;
-use crate::types::envelope_pool::PooledEnvelope;
+use crate::types::envelope::Envelope;
 use crate::types::error::{Error, Result};
 use crate::types::names::SiloId;
 
@@ -32,7 +32,7 @@ impl ReplySink for StandIn {
         self.route.sink.silo()
     }
 
-    fn answer(self: Arc<Self>, _token: u64, response: PooledEnvelope) {
+    fn answer(self: Arc<Self>, _token: u64, response: Box<Envelope>) {
         let receive = self.receive.lock().expect("no panic while locked").take();
         if let Some(receive) = receive {
             receive(response.into_result());

@@ -15,7 +15,6 @@ use crate::requests::responder::Responder;
 use crate::transport::{Dispatch, Engine, Peer, Recipient};
 use crate::types::argument_checks::MAX_TIMEOUT;
 use crate::types::envelope::Envelope;
-use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, ErrorKind, Result, not_running};
 use crate::types::names::SiloId;
 
@@ -29,7 +28,7 @@ const MAX_HOPS: u32 = 100;
 const MAX_UNADMITTED_BYTES: usize = 64 << 20;
 
 /// Splits a request into the envelope for the next silo and the right to respond.
-fn next_hop(request: Request, view_version: u64) -> (PooledEnvelope, Option<Responder>) {
+fn next_hop(request: Request, view_version: u64) -> (Box<Envelope>, Option<Responder>) {
     let caller = request.caller().clone();
     let (mut envelope, responder) = request.into_parts();
     // Otherwise this silo would appear as the caller.
@@ -107,7 +106,7 @@ struct Held {
 }
 
 struct Forward {
-    envelope: PooledEnvelope,
+    envelope: Box<Envelope>,
     deadline: Instant,
     chosen: Option<SiloId>,
     /// Kept until the request has left, so that the handler's capacity limits the held requests.

@@ -14,7 +14,6 @@ use crate::types::argument_checks::MAX_TIMEOUT;
 use crate::types::backoff::Backoff;
 use crate::types::call_key::CallKey;
 use crate::types::envelope::Envelope;
-use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Delivered, Error, ErrorKind, Result, not_running};
 
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
@@ -123,7 +122,7 @@ pub(crate) async fn call(
 }
 
 /// Returns the request of an attempt.
-fn with_key(router: &Router, envelope: &Envelope, key: &CallKey) -> Result<PooledEnvelope> {
+fn with_key(router: &Router, envelope: &Envelope, key: &CallKey) -> Result<Box<Envelope>> {
     let (view, actor_type) = (router.view(), &envelope.actor_type);
     if !view.has_actors(actor_type) && !view.ring(actor_type).is_empty() {
         return Err(key_for_handler(actor_type));
@@ -131,8 +130,12 @@ fn with_key(router: &Router, envelope: &Envelope, key: &CallKey) -> Result<Poole
     Ok(Envelope { encoding: key.behind(&envelope.encoding), ..envelope.clone() }.into())
 }
 
-async fn attempt(router: &Router, request: Result<PooledEnvelope>, left: Duration) -> Result<Bytes> {
-    router.call(request?, Some(left)).await.and_then(PooledEnvelope::into_result).map_err(explain_old_silo)
+async fn attempt(router: &Router, request: Result<Box<Envelope>>, left: Duration) -> Result<Bytes> {
+    router
+        .call(request?, Some(left))
+        .await
+        .and_then(|mut response| response.take_result())
+        .map_err(explain_old_silo)
 }
 
 pub(crate) fn key_for_handler(actor_type: &str) -> Error {

@@ -35,7 +35,6 @@ use crate::transport::{
 use crate::types::argument_checks::MAX_TIMEOUT;
 use crate::types::call_key::CallKey;
 use crate::types::envelope::Envelope;
-use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, ErrorKind, Result};
 use crate::types::health::Health;
 use crate::types::names::{INTERNAL_PREFIX, SiloId, check_actor};
@@ -244,10 +243,10 @@ impl Router {
     /// Validates and completes a caller's envelope and returns its deadline.
     fn prepare(
         &self,
-        envelope: PooledEnvelope,
+        envelope: Box<Envelope>,
         timeout: Option<Duration>,
         now: Instant,
-    ) -> Result<(PooledEnvelope, Instant)> {
+    ) -> Result<(Box<Envelope>, Instant)> {
         self.engine.check_running()?;
         check_not_in_policy()?;
         let config = self.engine.config();
@@ -257,27 +256,27 @@ impl Router {
     /// Sends a request and waits for the response.
     pub(crate) fn call(
         &self,
-        envelope: PooledEnvelope,
+        envelope: Box<Envelope>,
         timeout: Option<Duration>,
-    ) -> impl Future<Output = Result<PooledEnvelope>> {
+    ) -> impl Future<Output = Result<Box<Envelope>>> {
         self.call_for(envelope, timeout, Recipient::Future)
     }
 
     /// The same for a call that a stop does not wait for.
     pub(crate) fn long_poll(
         &self,
-        envelope: PooledEnvelope,
+        envelope: Box<Envelope>,
         timeout: Option<Duration>,
-    ) -> impl Future<Output = Result<PooledEnvelope>> {
+    ) -> impl Future<Output = Result<Box<Envelope>>> {
         self.call_for(envelope, timeout, Recipient::LongPoll)
     }
 
     async fn call_for(
         &self,
-        envelope: PooledEnvelope,
+        envelope: Box<Envelope>,
         timeout: Option<Duration>,
-        recipient: fn(oneshot::Sender<Result<PooledEnvelope>>) -> Recipient,
-    ) -> Result<PooledEnvelope> {
+        recipient: fn(oneshot::Sender<Result<Box<Envelope>>>) -> Recipient,
+    ) -> Result<Box<Envelope>> {
         let (sender, receiver) = oneshot::channel();
         let ticket = match self.begin_call(envelope, timeout, recipient(sender))? {
             CallStart::Sent(ticket) => ticket,
@@ -291,7 +290,7 @@ impl Router {
 
     fn begin_call(
         &self,
-        envelope: PooledEnvelope,
+        envelope: Box<Envelope>,
         timeout: Option<Duration>,
         recipient: Recipient,
     ) -> Result<CallStart<'_>> {
@@ -369,7 +368,7 @@ impl Router {
     /// Sends a request and passes the result to `done`, on any thread; `done` must not block.
     pub(crate) fn call_with(
         &self,
-        envelope: PooledEnvelope,
+        envelope: Box<Envelope>,
         timeout: Option<Duration>,
         done: ResultCallback,
     ) -> CallProgress {
@@ -388,7 +387,7 @@ impl Router {
     /// order.
     pub(crate) fn call_many(
         &self,
-        calls: impl Iterator<Item = (usize, PooledEnvelope, Option<Duration>)>,
+        calls: impl Iterator<Item = (usize, Box<Envelope>, Option<Duration>)>,
         endings: &Arc<dyn Endings>,
     ) {
         let mut calls = calls.peekable();
@@ -427,7 +426,7 @@ impl Router {
         &self,
         routes: &'a Routes,
         now: Instant,
-        envelope: PooledEnvelope,
+        envelope: Box<Envelope>,
         timeout: Option<Duration>,
         mut completion: Completion,
     ) -> Option<(Destination<'a>, Dispatch)> {
@@ -459,7 +458,7 @@ impl Router {
     }
 
     /// Sends a one-way request. Completes when it is queued on a live link or in the local inbox.
-    pub(crate) async fn notify(&self, mut envelope: PooledEnvelope, timeout: Option<Duration>) -> Result<()> {
+    pub(crate) async fn notify(&self, mut envelope: Box<Envelope>, timeout: Option<Duration>) -> Result<()> {
         envelope.one_way = true;
         let now = Instant::now();
         let (mut envelope, deadline) = self.prepare(envelope, timeout, now)?;
@@ -473,7 +472,7 @@ impl Router {
 
     async fn notify_prepared(
         &self,
-        mut envelope: PooledEnvelope,
+        mut envelope: Box<Envelope>,
         deadline: Instant,
         now: Instant,
     ) -> Result<()> {
@@ -489,7 +488,7 @@ impl Router {
 
     /// Puts a one-way request into the outbox, in order with the others, and, if there is no live link yet, waits until
     /// a link has taken it.
-    async fn post(&self, peer: &Arc<Peer>, envelope: PooledEnvelope, deadline: Instant) -> Result<()> {
+    async fn post(&self, peer: &Arc<Peer>, envelope: Box<Envelope>, deadline: Instant) -> Result<()> {
         let (handoff, mut sender) = OneWayHandoff::new();
         let dispatch = Dispatch { envelope, deadline, completion: None, handoff: Some(handoff) };
         self.engine.send(peer, dispatch).await.map_err(|(_, error)| error)?;

@@ -10,7 +10,6 @@ use crate::metrics::{Ending, Stopwatch};
 use crate::telemetry::SiloMetrics;
 use crate::telemetry::spans::{self, Span, SpanKind};
 use crate::types::envelope::Envelope;
-use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, ErrorKind, Result, not_running};
 use crate::types::names::INTERNAL_PREFIX;
 
@@ -27,13 +26,13 @@ pub(crate) struct Completion {
 /// Receives the result of one call.
 pub(crate) enum Recipient {
     /// Wakes a waiting future.
-    Future(oneshot::Sender<Result<PooledEnvelope>>),
+    Future(oneshot::Sender<Result<Box<Envelope>>>),
     /// Like `Future`, for a call that only waits for news. A stop does not wait for it.
-    LongPoll(oneshot::Sender<Result<PooledEnvelope>>),
+    LongPoll(oneshot::Sender<Result<Box<Envelope>>>),
     /// Calls a function on the thread that ends the call. It must not block.
     Callback(Box<dyn FnOnce(Result<Bytes>) + Send>),
     /// Like `Callback`, but passes the whole response envelope.
-    Response(Box<dyn FnOnce(Result<PooledEnvelope>) + Send>),
+    Response(Box<dyn FnOnce(Result<Box<Envelope>>) + Send>),
     /// Calls an [`Endings`] shared by many calls.
     Shared(SharedCompletion),
 }
@@ -59,13 +58,13 @@ impl Completion {
         self.span = begin_call_span(metrics, request).map(Box::new);
     }
 
-    pub(crate) fn complete(self, result: Result<PooledEnvelope>) {
+    pub(crate) fn complete(self, result: Result<Box<Envelope>>) {
         self.complete_at(result, Instant::now);
     }
 
     /// Like [`complete`](Self::complete). `ended` returns the instant at which the call ended, and is called only for
     /// measured calls.
-    pub(crate) fn complete_at(mut self, result: Result<PooledEnvelope>, ended: impl FnOnce() -> Instant) {
+    pub(crate) fn complete_at(mut self, result: Result<Box<Envelope>>, ended: impl FnOnce() -> Instant) {
         if let Some(span) = self.span {
             match &result {
                 Ok(response) if response.is_error => {
@@ -80,9 +79,11 @@ impl Completion {
         match self.recipient {
             // The receiver is gone if the caller gave up.
             Recipient::Future(sender) | Recipient::LongPoll(sender) => drop(sender.send(result)),
-            Recipient::Callback(call) => call(result.and_then(PooledEnvelope::into_result)),
+            Recipient::Callback(call) => call(result.and_then(|mut response| response.take_result())),
             Recipient::Response(call) => call(result),
-            Recipient::Shared(shared) => shared.complete(result.and_then(PooledEnvelope::into_result)),
+            Recipient::Shared(shared) => {
+                shared.complete(result.and_then(|mut response| response.take_result()))
+            }
         }
     }
 
@@ -103,7 +104,7 @@ pub(crate) fn begin_call_span(metrics: &SiloMetrics, request: &mut Envelope) -> 
     spans::begin(&**tracer, SpanKind::Client, request, true)
 }
 
-fn ending_of(result: &Result<PooledEnvelope>) -> Ending {
+fn ending_of(result: &Result<Box<Envelope>>) -> Ending {
     match result {
         Err(error) => Ending::Error(error.kind()),
         Ok(response) if !response.is_error => Ending::Succeeded,

@@ -16,7 +16,7 @@ use crate::silo_info::common_transport::Transports;
 use crate::silo_info::probe_result::Prober;
 use crate::tls::Proof;
 use crate::types::endpoint::Endpoint;
-use crate::types::envelope_pool::PooledEnvelope;
+use crate::types::envelope::Envelope;
 use crate::types::error::Result;
 use crate::types::names::SiloId;
 
@@ -44,7 +44,7 @@ pub(crate) enum Inbound {
     /// dialling. Accepted streams never yield this item, because [`Accept::accept`] gets the hello.
     Hello(Option<Hello>),
     /// A message. Boxed, because envelopes are large and often moved.
-    Envelope(PooledEnvelope),
+    Envelope(Box<Envelope>),
 }
 
 /// The incoming half of a stream. An error ends it.

@@ -4,7 +4,6 @@
 use bytes::Bytes;
 
 use crate::types::envelope::{Envelope, EnvelopeKind, Text};
-use crate::types::envelope_pool::PooledEnvelope;
 
 /// Asks the peer to confirm once it has delivered everything sent before this. The id, which the answer
 /// repeats, is empty for a change of links, and a number before a stop.
@@ -29,8 +28,8 @@ pub(crate) const RESPONSE_PART: &str = "response-part";
 pub(crate) const PART_SEEN: &str = "part-seen";
 
 /// A control message without payload.
-pub(crate) fn message(method: &str, id: impl Into<Text>) -> PooledEnvelope {
-    PooledEnvelope::from(Envelope {
+pub(crate) fn message(method: &str, id: impl Into<Text>) -> Box<Envelope> {
+    Box::new(Envelope {
         kind: EnvelopeKind::Control,
         method_name: method.into(),
         message_id: id.into(),
@@ -39,7 +38,7 @@ pub(crate) fn message(method: &str, id: impl Into<Text>) -> PooledEnvelope {
 }
 
 /// A part of a payload, starting at `offset` bytes.
-pub(crate) fn part(method: &str, id: &str, bytes: Bytes, offset: usize) -> PooledEnvelope {
+pub(crate) fn part(method: &str, id: &str, bytes: Bytes, offset: usize) -> Box<Envelope> {
     let mut part = message(method, id);
     part.payload = bytes;
     part.parts_bytes = offset as u64;

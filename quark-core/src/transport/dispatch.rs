@@ -4,12 +4,12 @@ use tokio::time::Instant;
 
 use super::call_result::Completion;
 use super::one_way_handoff::OneWayHandoff;
-use crate::types::envelope_pool::PooledEnvelope;
+use crate::types::envelope::Envelope;
 use crate::types::error::Error;
 
 /// A request to send. One-way requests have no completion.
 pub(crate) struct Dispatch {
-    pub(crate) envelope: PooledEnvelope,
+    pub(crate) envelope: Box<Envelope>,
     pub(crate) deadline: Instant,
     pub(crate) completion: Option<Completion>,
     /// Set for a one-way request whose sender waits until a link takes it.
@@ -18,7 +18,7 @@ pub(crate) struct Dispatch {
 
 impl Dispatch {
     /// Creates a call, or a one-way request whose sender does not wait.
-    pub(crate) fn new(envelope: PooledEnvelope, deadline: Instant, completion: Option<Completion>) -> Self {
+    pub(crate) fn new(envelope: Box<Envelope>, deadline: Instant, completion: Option<Completion>) -> Self {
         Self { envelope, deadline, completion, handoff: None }
     }
 

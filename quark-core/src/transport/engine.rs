@@ -37,7 +37,6 @@ use crate::telemetry::{Counters, LINK, SiloMetrics};
 use crate::transport::TransportConfig;
 use crate::types::endpoint::Endpoint;
 use crate::types::envelope::Envelope;
-use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, ErrorKind, Result, not_running};
 use crate::types::names::SiloId;
 
@@ -711,7 +710,7 @@ impl Engine {
 
     /// Resends a returned request after a pause that lets the view update. Such requests keep their order. If the
     /// deadline is near, the caller gets `refusal`.
-    pub(crate) fn resend_returned(&self, ticket: Ticket, envelope: PooledEnvelope, refusal: Error) {
+    pub(crate) fn resend_returned(&self, ticket: Ticket, envelope: Box<Envelope>, refusal: Error) {
         let Some(deadline) = self.calls.take_back(ticket) else { return };
         if deadline < Instant::now() + 2 * RESEND_PAUSE {
             self.calls.fail(ticket, refusal);

@@ -30,7 +30,7 @@ use crate::requests::request::Request;
 use crate::requests::responder::ReplySink;
 use crate::telemetry::SiloMetrics;
 use crate::transport::TransportConfig;
-use crate::types::envelope_pool::PooledEnvelope;
+use crate::types::envelope::Envelope;
 use crate::types::error::{Delivered, Error};
 use crate::types::names::SiloId;
 use crate::wakeups::{self, Wake};
@@ -81,9 +81,9 @@ impl Wake for Link {
 
 #[derive(Default)]
 struct LinkState {
-    answers: VecDeque<PooledEnvelope>,
+    answers: VecDeque<Box<Envelope>>,
     /// Answers sent in parts, so that small ones can pass them.
-    large_answers: VecDeque<PooledEnvelope>,
+    large_answers: VecDeque<Box<Envelope>>,
     /// The number of payload bytes of the first large answer that have been sent.
     large_answer_sent: usize,
     /// Parts that the peer has not acknowledged.
@@ -235,7 +235,7 @@ impl Link {
     }
 
     /// Sends a control message. The peer must have sent a hello.
-    pub(crate) fn send_control(self: &Arc<Self>, message: PooledEnvelope) {
+    pub(crate) fn send_control(self: &Arc<Self>, message: Box<Envelope>) {
         let mut state = self.lock();
         if !state.closed && !state.local_half_closed {
             state.push_answer(message, false);
@@ -370,7 +370,7 @@ impl ReplySink for Link {
         &self.metrics
     }
 
-    fn answer(self: Arc<Self>, _token: u64, mut response: PooledEnvelope) {
+    fn answer(self: Arc<Self>, _token: u64, mut response: Box<Envelope>) {
         self.abandoned.answered(&response.message_id);
         let mut state = self.lock();
         increment_unshared(&self.answered);

@@ -29,13 +29,12 @@ use super::outbox_capacity::{Cost, Quota, actor_hash};
 use super::permanent_errors::is_permanent;
 use super::reconnect_order::EpochCounter;
 use crate::types::envelope::Envelope;
-use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, Result};
 use crate::types::names::SiloId;
 
 /// A request waiting to be sent.
 pub(crate) struct QueuedRequest {
-    pub(crate) envelope: PooledEnvelope,
+    pub(crate) envelope: Box<Envelope>,
     /// After this instant the request is dropped instead of sent.
     pub(crate) deadline: Instant,
     /// The pending call; `None` for one-way requests.
@@ -269,7 +268,7 @@ impl Outbox {
         link: &Arc<Link>,
         count: usize,
         bytes: usize,
-        into: &mut VecDeque<PooledEnvelope>,
+        into: &mut VecDeque<Box<Envelope>>,
         expired: &mut Vec<QueuedRequest>,
     ) -> SentRanges {
         let mut state = self.lock();
@@ -333,7 +332,7 @@ impl QueuedRequest {
     }
 
     /// The envelope to send. `None` if its deadline has passed or its one-way sender has given up.
-    fn into_outgoing(self, now: Instant, expired: &mut Vec<Self>) -> Option<PooledEnvelope> {
+    fn into_outgoing(self, now: Instant, expired: &mut Vec<Self>) -> Option<Box<Envelope>> {
         let Some(left) = self.deadline.checked_duration_since(now).filter(|left| !left.is_zero()) else {
             // A call is ended by the pending table.
             expired.extend(self.ticket.is_none().then_some(self));

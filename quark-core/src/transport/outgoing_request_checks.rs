@@ -8,8 +8,7 @@ use tokio::time::Instant;
 use crate::requests::inherited_context;
 use crate::requests::responder::payload_too_large;
 use crate::types::argument_checks::{self, MAX_TIMEOUT};
-use crate::types::envelope::{EnvelopeKind, unix_millis};
-use crate::types::envelope_pool::PooledEnvelope;
+use crate::types::envelope::{Envelope, EnvelopeKind, unix_millis};
 use crate::types::error::{Error, Result};
 use crate::types::{names, trace_context};
 
@@ -18,11 +17,11 @@ use crate::types::{names, trace_context};
 /// # Errors
 /// `INVALID_ARGUMENT`, `PAYLOAD_TOO_LARGE`; `TIMEOUT` if the inherited deadline has passed; `CANCELLED` in a job that was cancelled.
 pub(crate) fn prepare_request(
-    mut envelope: PooledEnvelope,
+    mut envelope: Box<Envelope>,
     timeout: Duration,
     now: Instant,
     max_payload: usize,
-) -> Result<(PooledEnvelope, Instant)> {
+) -> Result<(Box<Envelope>, Instant)> {
     argument_checks::check_timeout("timeout", timeout)?;
     let inherited = inherited_context::inherit(&mut envelope)?;
     let envelope = check_outgoing(envelope, max_payload)?;
@@ -34,7 +33,7 @@ pub(crate) fn prepare_request(
 ///
 /// # Errors
 /// `INVALID_ARGUMENT`, `PAYLOAD_TOO_LARGE`.
-fn check_outgoing(mut envelope: PooledEnvelope, max_payload: usize) -> Result<PooledEnvelope> {
+fn check_outgoing(mut envelope: Box<Envelope>, max_payload: usize) -> Result<Box<Envelope>> {
     names::check_actor(&envelope.actor_type, &envelope.actor_id)?;
     names::check_method(&envelope.method_name)?;
     if envelope.message_id.len() > names::MAX_MESSAGE_ID_BYTES {

@@ -17,7 +17,6 @@ use super::engine::Engine;
 use super::outbox::{CancelOutcome, Outbox, SentRanges, cancelled_error};
 use crate::telemetry::SiloMetrics;
 use crate::types::envelope::Envelope;
-use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, Result, not_running};
 use crate::types::names::SiloId;
 use crate::wakeups;
@@ -152,7 +151,7 @@ impl PendingCalls {
     pub(crate) fn respond(
         &self,
         peer: &SiloId,
-        response: PooledEnvelope,
+        response: Box<Envelope>,
         arrived: Instant,
         freed: &mut FreedPermits<'_>,
     ) -> bool {
@@ -210,7 +209,7 @@ impl PendingCalls {
         self.end_all(calls, |_| error.clone())
     }
 
-    fn end(&self, call: Option<CallRecord>, result: Result<PooledEnvelope>) -> bool {
+    fn end(&self, call: Option<CallRecord>, result: Result<Box<Envelope>>) -> bool {
         let Some(call) = call else { return false };
         self.permits.add_permits(1);
         call.completion.complete(result);
@@ -264,7 +263,7 @@ impl Drop for FreedPermits<'_> {
 pub(crate) struct PendingCall<'a> {
     calls: &'a PendingCalls,
     ticket: Ticket,
-    receiver: oneshot::Receiver<Result<PooledEnvelope>>,
+    receiver: oneshot::Receiver<Result<Box<Envelope>>>,
     done: bool,
 }
 
@@ -272,14 +271,14 @@ impl<'a> PendingCall<'a> {
     pub(crate) fn new(
         calls: &'a PendingCalls,
         ticket: Ticket,
-        receiver: oneshot::Receiver<Result<PooledEnvelope>>,
+        receiver: oneshot::Receiver<Result<Box<Envelope>>>,
     ) -> Self {
         Self { calls, ticket, receiver, done: false }
     }
 }
 
 impl Future for PendingCall<'_> {
-    type Output = Result<PooledEnvelope>;
+    type Output = Result<Box<Envelope>>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         Pin::new(&mut self.receiver).poll(cx).map(|ended| {

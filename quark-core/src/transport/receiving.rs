@@ -23,7 +23,6 @@ use super::reconnect_order::{LatestEpoch, LinkEpoch};
 use crate::requests::request::Request;
 use crate::requests::responder::{ReplyRoute, payload_too_large};
 use crate::types::envelope::{Envelope, EnvelopeKind};
-use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Delivered, Error, ErrorKind, Result, not_running};
 use crate::types::names::SiloId;
 use crate::wakeups;
@@ -154,7 +153,7 @@ impl LinkReader<'_> {
     }
 
     /// Handles one message. Returns the epoch if the message announces one.
-    fn receive(&mut self, envelope: PooledEnvelope) -> Result<Option<LinkEpoch>> {
+    fn receive(&mut self, envelope: Box<Envelope>) -> Result<Option<LinkEpoch>> {
         check_received_id(&envelope.message_id)?;
         let kind = match self.link.kind() {
             Some(PeerKind::Announced) => envelope.kind,
@@ -192,7 +191,7 @@ impl LinkReader<'_> {
         self.engine.counters().unknown_messages.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn receive_response(&mut self, mut response: PooledEnvelope) -> Result<()> {
+    fn receive_response(&mut self, mut response: Box<Envelope>) -> Result<()> {
         let limit = self.engine.config().max_payload;
         if response.parts_bytes > 0 || response.response_payload.len() > limit {
             match take_payload(
@@ -227,7 +226,7 @@ impl LinkReader<'_> {
     }
 
     /// Adds a request to the current batch, or refuses it.
-    fn receive_request(&mut self, mut envelope: PooledEnvelope) -> Result<()> {
+    fn receive_request(&mut self, mut envelope: Box<Envelope>) -> Result<()> {
         // A plain peer does not set `kind`, but another silo needs it if the request is forwarded.
         envelope.kind = EnvelopeKind::Request;
         let limit = self.engine.config().max_payload;
@@ -255,7 +254,7 @@ impl LinkReader<'_> {
     }
 
     /// Creates a request received on this link; its answer goes back on the same link.
-    fn request_from(&self, mut envelope: PooledEnvelope) -> Request {
+    fn request_from(&self, mut envelope: Box<Envelope>) -> Request {
         let (link, now) = (self.link, self.now);
         let timeout = match envelope.timeout_ms {
             0 => self.engine.config().default_timeout,
@@ -464,21 +463,14 @@ mod tests {
         assert!(!breaks(vec![request(&"x".repeat(64), "")]).await);
         assert!(breaks(vec![request(&"x".repeat(65), "")]).await);
         assert!(
-            breaks(vec![
-                control_messages::message(control_messages::CANCEL, "x".repeat(1 << 20)).into_envelope()
-            ])
-            .await
+            breaks(vec![*control_messages::message(control_messages::CANCEL, "x".repeat(1 << 20))]).await
         );
     }
 
     #[tokio::test]
     async fn a_peer_that_never_reads_the_answers_to_its_control_messages_is_disconnected() {
-        assert!(
-            !breaks(vec![control_messages::message(control_messages::FENCE, "").into_envelope(); 200]).await
-        );
-        assert!(
-            breaks(vec![control_messages::message(control_messages::FENCE, "").into_envelope(); 3_000]).await
-        );
+        assert!(!breaks(vec![*control_messages::message(control_messages::FENCE, ""); 200]).await);
+        assert!(breaks(vec![*control_messages::message(control_messages::FENCE, ""); 3_000]).await);
     }
 
     #[tokio::test]

@@ -18,7 +18,6 @@ use crate::telemetry::CounterValues;
 use crate::types::argument_checks::MAX_TIMEOUT;
 use crate::types::endpoint::Endpoint;
 use crate::types::envelope::Envelope;
-use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Error, ErrorKind, Result};
 use crate::types::names::{MAX_SILO_ID_BYTES, SiloId, check_name};
 
@@ -183,12 +182,8 @@ impl Transport {
     pub async fn send(&self, target: &str, envelope: Envelope, timeout: Duration) -> Result<Envelope> {
         self.engine.check_running()?;
         check_name("target", target, MAX_SILO_ID_BYTES)?;
-        let (envelope, deadline) = prepare_request(
-            PooledEnvelope::from(envelope),
-            timeout,
-            Instant::now(),
-            self.engine.config().max_payload,
-        )?;
+        let (envelope, deadline) =
+            prepare_request(Box::new(envelope), timeout, Instant::now(), self.engine.config().max_payload)?;
         if target == self.engine.local().as_str() {
             let one_way = envelope.one_way;
             let (sender, receiver) = oneshot::channel();
@@ -196,7 +191,7 @@ impl Transport {
             let (ticket, request) =
                 self.engine.local_request(Dispatch::new(envelope, deadline, completion))?;
             self.receiver.handler.handle(request);
-            return self.wait_for_end(ticket, receiver).await.map(PooledEnvelope::into_envelope);
+            return self.wait_for_end(ticket, receiver).await.map(|envelope| *envelope);
         }
         let peer = self.engine.peer(target).ok_or_else(|| {
             Error::new(ErrorKind::Unreachable, format!("silo {target:?} is not known; connect to it first"))
@@ -205,19 +200,19 @@ impl Transport {
         let completion = (!envelope.one_way).then(|| Recipient::Future(sender).into());
         let dispatch = Dispatch::new(envelope, deadline, completion);
         let ticket = self.engine.send(&peer, dispatch).await.map_err(|(_, error)| error)?;
-        self.wait_for_end(ticket, receiver).await.map(PooledEnvelope::into_envelope)
+        self.wait_for_end(ticket, receiver).await.map(|envelope| *envelope)
     }
 
     /// Waits for the end of a call. Without a ticket, the request is one-way, or its call was refused at once.
     async fn wait_for_end(
         &self,
         ticket: Option<Ticket>,
-        receiver: oneshot::Receiver<Result<PooledEnvelope>>,
-    ) -> Result<PooledEnvelope> {
+        receiver: oneshot::Receiver<Result<Box<Envelope>>>,
+    ) -> Result<Box<Envelope>> {
         match ticket {
             None => match receiver.await {
                 Ok(refused) => refused,
-                Err(_) => Ok(PooledEnvelope::default()),
+                Err(_) => Ok(Box::default()),
             },
             Some(ticket) => PendingCall::new(self.engine.calls(), ticket, receiver).await,
         }

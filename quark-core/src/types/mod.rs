@@ -5,7 +5,6 @@ pub(crate) mod backoff;
 pub(crate) mod call_key;
 pub(crate) mod endpoint;
 pub(crate) mod envelope;
-pub(crate) mod envelope_pool;
 pub(crate) mod error;
 pub(crate) mod health;
 pub(crate) mod names;

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 
 use futures_util::Stream;
 
-use crate::types::envelope_pool::PooledEnvelope;
+use crate::types::envelope::Envelope;
 use crate::wakeups;
 
 /// The number of messages in the first part of a burst. Fewer would cause more writes.
@@ -33,10 +33,10 @@ impl<S> Paced<S> {
     }
 }
 
-impl<S: Stream<Item = PooledEnvelope> + Unpin> Stream for Paced<S> {
-    type Item = PooledEnvelope;
+impl<S: Stream<Item = Box<Envelope>> + Unpin> Stream for Paced<S> {
+    type Item = Box<Envelope>;
 
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<PooledEnvelope>> {
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Box<Envelope>>> {
         if self.count == BURST && self.pauses < MAX_PAUSES && !wakeups::is_driving() {
             self.pauses += 1;
             cx.waker().wake_by_ref();
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     /// The number of messages before each of the next `times` pauses.
-    fn runs(paced: &mut Paced<impl Stream<Item = PooledEnvelope> + Unpin>, times: usize) -> Vec<usize> {
+    fn runs(paced: &mut Paced<impl Stream<Item = Box<Envelope>> + Unpin>, times: usize) -> Vec<usize> {
         let mut cx = Context::from_waker(noop_waker_ref());
         let mut run = || (0..).take_while(|_| Pin::new(&mut *paced).poll_next(&mut cx).is_ready()).count();
         (0..times).map(|_| run()).collect()
@@ -73,7 +73,7 @@ mod tests {
         let messages = stream::poll_fn(move |_| match &mut burst {
             Some(left) if **left > 0 => {
                 **left -= 1;
-                Poll::Ready(Some(PooledEnvelope::default()))
+                Poll::Ready(Some(Box::default()))
             }
             _ => {
                 burst = bursts.next();

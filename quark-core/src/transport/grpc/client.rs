@@ -26,7 +26,7 @@ use super::{GrpcSettings, PATH};
 use crate::transport::carrier::{Hello, Inbound, Incoming};
 use crate::transport::link::Outgoing;
 use crate::types::endpoint::Endpoint;
-use crate::types::envelope_pool::PooledEnvelope;
+use crate::types::envelope::Envelope;
 use crate::types::error::{Error, ErrorKind, Result};
 
 /// Connects to `to` and opens the stream.
@@ -85,7 +85,7 @@ enum ClientStream {
     Open(Messages),
 }
 
-type Messages = Streaming<PooledEnvelope>;
+type Messages = Streaming<Box<Envelope>>;
 
 impl Stream for ClientStream {
     type Item = Result<Inbound>;
@@ -106,7 +106,7 @@ impl Stream for ClientStream {
 
 /// Polls for the next message. Used for dialled and accepted streams.
 pub(super) fn poll_message(
-    messages: &mut Streaming<PooledEnvelope>,
+    messages: &mut Streaming<Box<Envelope>>,
     cx: &mut Context<'_>,
 ) -> Poll<Option<Result<Inbound>>> {
     Pin::new(messages).poll_next(cx).map(|next| {

@@ -10,7 +10,6 @@ use tonic::Status;
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
 use crate::types::envelope::{Envelope, EnvelopeKind, Text};
-use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
 use crate::types::names::name_from_utf8;
 
@@ -110,7 +109,7 @@ const COPY_LIMIT: usize = 1024;
 ///
 /// # Errors
 /// The problem with the message.
-pub(super) fn decode(buffer: &mut impl Buf) -> Result<PooledEnvelope, InvalidMessage> {
+pub(super) fn decode(buffer: &mut impl Buf) -> Result<Box<Envelope>, InvalidMessage> {
     let length = buffer.remaining();
     if length <= COPY_LIMIT && buffer.chunk().len() == length {
         let envelope = decode_with(buffer.chunk(), Bytes::copy_from_slice);
@@ -132,8 +131,8 @@ pub(super) fn decode_prefix(message: &[u8]) -> Envelope {
 fn decode_with(
     message: &[u8],
     copy_payload: impl Fn(&[u8]) -> Bytes,
-) -> Result<PooledEnvelope, InvalidMessage> {
-    let mut envelope = PooledEnvelope::default();
+) -> Result<Box<Envelope>, InvalidMessage> {
+    let mut envelope = Box::<Envelope>::default();
     merge(&mut envelope, message, copy_payload)?;
     Ok(envelope)
 }
@@ -298,7 +297,7 @@ impl Envelope {
     /// `PROTOCOL` if the bytes are not an envelope.
     pub fn decode(mut bytes: impl Buf) -> Result<Self> {
         let not_one = |problem| Error::new(ErrorKind::Protocol, format!("not an envelope: {problem}"));
-        decode(&mut bytes).map(PooledEnvelope::into_envelope).map_err(not_one)
+        decode(&mut bytes).map(|envelope| *envelope).map_err(not_one)
     }
 }
 
@@ -313,8 +312,8 @@ fn buffers() -> BufferSettings {
 }
 
 impl Codec for EnvelopeCodec {
-    type Encode = PooledEnvelope;
-    type Decode = PooledEnvelope;
+    type Encode = Box<Envelope>;
+    type Decode = Box<Envelope>;
     type Encoder = Self;
     type Decoder = Self;
 
@@ -328,10 +327,10 @@ impl Codec for EnvelopeCodec {
 }
 
 impl Encoder for EnvelopeCodec {
-    type Item = PooledEnvelope;
+    type Item = Box<Envelope>;
     type Error = Status;
 
-    fn encode(&mut self, envelope: PooledEnvelope, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+    fn encode(&mut self, envelope: Box<Envelope>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
         // Reserves nothing for the text fields; if they are long, the buffer grows a second time.
         buffer.reserve(MAX_OVERHEAD_BYTES + envelope.payload_len());
         encode(&envelope, buffer);
@@ -344,10 +343,10 @@ impl Encoder for EnvelopeCodec {
 }
 
 impl Decoder for EnvelopeCodec {
-    type Item = PooledEnvelope;
+    type Item = Box<Envelope>;
     type Error = Status;
 
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<PooledEnvelope>, Status> {
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Box<Envelope>>, Status> {
         let not_one = |problem| Status::invalid_argument(format!("not an envelope: {problem}"));
         decode(buffer).map(Some).map_err(not_one)
     }

@@ -33,7 +33,7 @@ use crate::tls::{Credentials, Proof};
 use crate::transport::carrier::{Accept, Inbound};
 use crate::transport::link::Outgoing;
 use crate::types::endpoint::Endpoint;
-use crate::types::envelope_pool::PooledEnvelope;
+use crate::types::envelope::Envelope;
 use crate::types::error::{Error, ErrorKind, Result};
 
 /// How long a closing server waits for open streams to end.
@@ -187,12 +187,12 @@ struct ActorStream {
     refusals: Arc<LogThrottle>,
 }
 
-impl StreamingService<PooledEnvelope> for ActorStream {
-    type Response = PooledEnvelope;
+impl StreamingService<Box<Envelope>> for ActorStream {
+    type Response = Box<Envelope>;
     type ResponseStream = SentEnvelopes;
     type Future = Ready<Result<tonic::Response<SentEnvelopes>, Status>>;
 
-    fn call(&mut self, request: tonic::Request<Streaming<PooledEnvelope>>) -> Self::Future {
+    fn call(&mut self, request: tonic::Request<Streaming<Box<Envelope>>>) -> Self::Future {
         let accepted =
             read_hello(request.metadata()).and_then(|hello| self.accept.accept(hello, &self.proof));
         ready(match accepted {
@@ -217,7 +217,7 @@ impl StreamingService<PooledEnvelope> for ActorStream {
 }
 
 /// The messages of the dialling side.
-struct ReceivedEnvelopes(Streaming<PooledEnvelope>);
+struct ReceivedEnvelopes(Streaming<Box<Envelope>>);
 
 impl Stream for ReceivedEnvelopes {
     type Item = Result<Inbound>;
@@ -231,7 +231,7 @@ impl Stream for ReceivedEnvelopes {
 struct SentEnvelopes(Paced<Outgoing>);
 
 impl Stream for SentEnvelopes {
-    type Item = Result<PooledEnvelope, Status>;
+    type Item = Result<Box<Envelope>, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         Pin::new(&mut self.0).poll_next(cx).map(|next| next.map(Ok))

@@ -9,11 +9,10 @@ use super::outgoing::MAX_TAKEN_BYTES;
 use super::unread_answer_limits::memory_bytes;
 use crate::transport::control_messages;
 use crate::transport::payload_parts::{self, LARGEST_PART, PART_BYTES};
-use crate::types::envelope::EnvelopeKind;
-use crate::types::envelope_pool::PooledEnvelope;
+use crate::types::envelope::{Envelope, EnvelopeKind};
 
 impl LinkState {
-    pub(super) fn push_answer(&mut self, answer: PooledEnvelope, in_parts: bool) {
+    pub(super) fn push_answer(&mut self, answer: Box<Envelope>, in_parts: bool) {
         self.answer_bytes += memory_bytes(&answer);
         if in_parts && answer.response_payload.len() > PART_BYTES {
             self.large_answers.push_back(answer);
@@ -24,7 +23,7 @@ impl LinkState {
 
     /// Moves up to about [`MAX_TAKEN_BYTES`] of answers into `into`. The rest stays here, where it counts towards
     /// `answer_bytes`.
-    pub(super) fn take_answers(&mut self, into: &mut VecDeque<PooledEnvelope>) {
+    pub(super) fn take_answers(&mut self, into: &mut VecDeque<Box<Envelope>>) {
         let mut taken = 0;
         while taken < MAX_TAKEN_BYTES {
             let Some(answer) = self.answers.pop_front() else { break };
@@ -44,7 +43,7 @@ impl LinkState {
     }
 
     /// Takes the next part of the first large answer, or the answer itself with the rest of its payload.
-    fn take_large_answer(&mut self, into: &mut VecDeque<PooledEnvelope>) {
+    fn take_large_answer(&mut self, into: &mut VecDeque<Box<Envelope>>) {
         let Some(answer) = self.large_answers.front() else { return };
         let payload = &answer.response_payload;
         if let Some(part) = payload_parts::next_part(payload, self.large_answer_sent, self.max_part_bytes()) {

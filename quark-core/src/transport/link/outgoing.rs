@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::Link;
 use crate::transport::engine;
 use crate::transport::outbox::{Outbox, PartProgress, Piece};
-use crate::types::envelope_pool::PooledEnvelope;
+use crate::types::envelope::Envelope;
 use crate::types::error::{Error, ErrorKind};
 use crate::types::names::SiloId;
 
@@ -25,7 +25,7 @@ const MAX_TAKEN_REQUESTS: usize = 64;
 /// A stream of the messages to send, polled by the carrier.
 pub(crate) struct Outgoing {
     link: Arc<Link>,
-    ready: VecDeque<PooledEnvelope>,
+    ready: VecDeque<Box<Envelope>>,
     large_progress: PartProgress,
     /// The last refill left messages behind.
     has_more: bool,
@@ -61,7 +61,7 @@ impl Outgoing {
     }
 
     /// Takes the next message.
-    fn next_ready(&mut self) -> Option<PooledEnvelope> {
+    fn next_ready(&mut self) -> Option<Box<Envelope>> {
         let envelope = self.ready.pop_front()?;
         self.sent_bytes += envelope.payload_len();
         Some(envelope)
@@ -170,9 +170,9 @@ impl Drop for Outgoing {
 }
 
 impl Stream for Outgoing {
-    type Item = PooledEnvelope;
+    type Item = Box<Envelope>;
 
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<PooledEnvelope>> {
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Box<Envelope>>> {
         if let Some(envelope) = self.next_ready() {
             return Poll::Ready(Some(envelope));
         }

@@ -6,7 +6,6 @@ use std::task::Context;
 
 use super::{Link, LinkState};
 use crate::types::envelope::Envelope;
-use crate::types::envelope_pool::PooledEnvelope;
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
 
 /// The maximum number of unread answers; well above the default `max_pending` of a peer. Lower in tests.
@@ -57,7 +56,7 @@ impl Link {
 
     /// Replaces a reply with `OVERLOADED` if more than twice `answer_capacity` is unread.
     #[inline]
-    pub(super) fn shed_reply(&self, state: &LinkState, response: &mut PooledEnvelope) {
+    pub(super) fn shed_reply(&self, state: &LinkState, response: &mut Envelope) {
         if state.answer_bytes > self.answer_capacity.saturating_mul(2)
             && !response.response_payload.is_empty()
         {

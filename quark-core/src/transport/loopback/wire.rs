@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::NetworkState;
 use crate::transport::carrier::{Hello, Inbound, Incoming};
 use crate::transport::link::Outgoing;
-use crate::types::envelope_pool::PooledEnvelope;
+use crate::types::envelope::Envelope;
 use crate::types::error::{Error, ErrorKind, Result};
 use crate::types::names::SiloId;
 
@@ -139,7 +139,7 @@ impl Wire {
                 self.until_writable().await;
                 outgoing.next().await
             };
-            let message: Option<PooledEnvelope> = tokio::select! {
+            let message: Option<Box<Envelope>> = tokio::select! {
                 biased;
                 () = self.until_write_fails() => None,
                 message = next => message,

@@ -11,7 +11,6 @@ use crate::transport::link::Link;
 use crate::transport::outbox_capacity::actor_hash;
 use crate::transport::{control_messages, payload_parts};
 use crate::types::envelope::Envelope;
-use crate::types::envelope_pool::PooledEnvelope;
 
 impl Outbox {
     /// Returns `true` if a large request to the same actor is queued or waiting for capacity.
@@ -27,7 +26,7 @@ impl Outbox {
         link: &Arc<Link>,
         progress: &mut PartProgress,
         max_part: Option<usize>,
-        into: &mut VecDeque<PooledEnvelope>,
+        into: &mut VecDeque<Box<Envelope>>,
         expired: &mut Vec<QueuedRequest>,
     ) -> Piece {
         let mut state = self.lock();

@@ -10,7 +10,7 @@ use crate::requests::responder::{ReplyRoute, ReplySink};
 use crate::telemetry::SiloMetrics;
 use crate::transport::abandoned_requests::OnAbandoned;
 use crate::transport::call_table::Ticket;
-use crate::types::envelope_pool::PooledEnvelope;
+use crate::types::envelope::Envelope;
 use crate::types::error::{Error, ErrorKind};
 use crate::types::names::SiloId;
 
@@ -18,7 +18,7 @@ impl PendingCalls {
     /// Creates a request from this silo to itself. Without a ticket, it is one-way.
     pub(crate) fn request_to_self(
         self: &Arc<Self>,
-        envelope: PooledEnvelope,
+        envelope: Box<Envelope>,
         deadline: Instant,
         ticket: Option<Ticket>,
     ) -> Request {
@@ -43,7 +43,7 @@ impl ReplySink for PendingCalls {
         &self.metrics
     }
 
-    fn answer(self: Arc<Self>, token: u64, mut response: PooledEnvelope) {
+    fn answer(self: Arc<Self>, token: u64, mut response: Box<Envelope>) {
         if response.returned
             && let Some(engine) = self.engine.upgrade()
         {
