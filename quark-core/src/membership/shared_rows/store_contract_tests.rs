@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use super::agent::find_originals;
 use super::store::{Announcement, MembershipStore, StoreBackend, Subscription as _, WriteOutcome};
+use crate::clients::PostgresUrl;
 use crate::membership::failure_detector::SiloRow;
 use crate::membership::postgres::PostgresRows;
 use crate::membership::redis::RedisBackend;
-use crate::membership::{MembershipConfig, MembershipUrl, PostgresUrl};
+use crate::membership::{MembershipConfig, MembershipUrl};
 use crate::silo_info::SiloInfo;
 use crate::types::names::SiloId;
 
