@@ -106,7 +106,10 @@ async def a_stored_step_that_a_later_run_leaves_out_is_skipped_and_named(stage):
     await stage.start("b")
     await job.result(LIMIT)
     assert [(step.name, step.status) for step in await job.steps()] == [("kept", "done"), ("optional", "skipped")]
-    await until("it is logged", lambda: 'steps=["optional"]' in stage.host.log.read_text())
+    await until(
+        "it is logged",
+        lambda: any("skipped" in line and '["optional"]' in line for line in stage.host.log.read_text().splitlines()),
+    )
 
 
 @scenario()

@@ -26,6 +26,18 @@ pub(super) struct Job {
     pub(super) command: Command,
 }
 
+impl Job {
+    /// Returns true if it runs silos of all languages at once.
+    fn is_crowded(&self) -> bool {
+        self.name.contains("python-tests/interop/")
+    }
+
+    /// Crowded jobs wait for one compiler, which looks like spare time. Together, they would then starve their silos.
+    fn fits_beside(&self, running: &[Running], cores: usize) -> bool {
+        !self.is_crowded() || running.iter().filter(|one| one.job.is_crowded()).count() < cores
+    }
+}
+
 /// The result of a job.
 pub(super) struct Ended {
     pub(super) job: Job,
@@ -64,24 +76,27 @@ impl Pool {
 
     /// Runs the jobs, those without a known time first, and gives each result to `ended`.
     pub(super) fn run(&mut self, mut jobs: Vec<Job>, mut ended: impl FnMut(Ended)) -> Result<()> {
-        // A shell starts background commands with SIGINT ignored. Children would inherit that, and tests send it.
-        // SAFETY: no handler is involved.
-        unsafe { libc::signal(libc::SIGINT, libc::SIG_DFL) };
+        // Background commands ignore SIGINT, and under nohup SIGHUP. Children would inherit that, and tests send them.
+        for signal in [libc::SIGINT, libc::SIGHUP] {
+            // SAFETY: no handler is involved.
+            unsafe { libc::signal(signal, libc::SIG_DFL) };
+        }
         let time = |job: &Job| self.times.get(&job.name).map_or(f64::INFINITY, |times| times.0);
         jobs.sort_by(|one, other| time(other).total_cmp(&time(one)));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let (folder, mut load) = (Folder::new(), Load::new());
-        let (mut waiting, mut running) = (jobs.into_iter().enumerate().peekable(), Vec::new());
+        let (mut waiting, mut running) = (Vec::from_iter(jobs.into_iter().enumerate()), Vec::new());
         let mut width = LEAST * cores;
-        while waiting.peek().is_some() || !running.is_empty() {
+        while !waiting.is_empty() || !running.is_empty() {
             match load.spare_cores(cores) {
                 Some(0.25..) => width = (running.len() + 1).clamp(LEAST * cores, MOST * cores),
                 Some(_) => width = (width - 1).max(LEAST * cores),
                 None => {}
             }
             while running.len() < width
-                && let Some((number, job)) = waiting.next()
+                && let Some(at) = waiting.iter().position(|(_, job)| job.fits_beside(&running, cores))
             {
+                let (number, job) = waiting.remove(at);
                 running.push(Running::start(job, folder.path().join(number.to_string()))?);
             }
             let found =
