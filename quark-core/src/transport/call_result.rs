@@ -82,7 +82,7 @@ impl Completion {
             Recipient::Callback(call) => call(result.and_then(|mut response| response.take_result())),
             Recipient::Response(call) => call(result),
             Recipient::Shared(shared) => {
-                shared.complete(result.and_then(|mut response| response.take_result()))
+                shared.complete(result.and_then(|mut response| response.take_result()));
             }
         }
     }

@@ -64,6 +64,7 @@ __all__ = [
     "check_interpreter",
     "is_exiting",
     "is_forked",
+    "holds_secret",
 ]
 
 __version__: str
