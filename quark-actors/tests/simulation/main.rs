@@ -31,6 +31,7 @@ mod tally;
 mod threads;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,7 +48,8 @@ use crate::run::{Outcome, Run};
 use crate::shelves::Follower;
 use crate::tally::Tally;
 
-const SEEDS_IN_CI: u64 = 60;
+/// The seeds of CI, in parts that each end within the time limit of a test on a busy machine.
+const SEEDS_IN_CI: [Range<u64>; 2] = [0..30, 30..60];
 /// In so many seeds, every situation must occur.
 const SEEDS_FOR_ALL: u64 = 200;
 /// Simulated time during which faults occur.
@@ -182,9 +184,17 @@ fn the_promises_hold_in_every_seed() {
     if let Some(seed) = process::own_seed() {
         return one_seed(seed);
     }
-    let seeds = std::env::var("QUARK_SIM_SEEDS").unwrap_or_else(|_| format!("0..{SEEDS_IN_CI}"));
+    let Ok(seeds) = std::env::var("QUARK_SIM_SEEDS") else { return check(&SEEDS_IN_CI[0]) };
     let (from, to) = seeds.split_once("..").expect("QUARK_SIM_SEEDS is from..to");
-    let seeds = from.parse::<u64>().unwrap()..to.parse().unwrap();
+    check(&(from.parse().unwrap()..to.parse().unwrap()));
+}
+
+#[test]
+fn the_promises_hold_in_further_seeds() {
+    check(&SEEDS_IN_CI[1]);
+}
+
+fn check(seeds: &Range<u64>) {
     let (mut tally, mut failed) = (Tally::default(), 0);
     let mut broken = BTreeMap::<_, (Vec<u64>, String)>::new();
     for (seed, outcome) in process::simulate_all(seeds.clone(), std::env::var_os(TRACE).is_some()) {
