@@ -1,7 +1,8 @@
 //! `mixed`: upgrades silos from an earlier version to the current one, one after another, then rolls them back, while
 //! all processes make calls. Silos only leave as planned, so no call may fail. With actors, both versions share
 //! a store and hand actors to each other; no answered change of a state may be lost or made twice.
-//! With messages, the silos of both versions also enqueue messages and make keyed calls.
+//! With messages, the silos of both versions also enqueue messages and make keyed calls. With jobs, they are the
+//! Python silos of `orders.py`, whose jobs go on in the other version.
 
 use std::collections::HashMap;
 use std::net::UdpSocket;
@@ -22,7 +23,7 @@ use crate::record::now;
 use crate::report::{self, Outcome};
 use crate::rolling::{Quieted, RollingCluster};
 use crate::rules::post::CurrentLives;
-use crate::rules::{self, Interference};
+use crate::rules::{self, Broken, Interference};
 use crate::security::Security;
 use crate::site::MembershipKind;
 
@@ -34,6 +35,8 @@ const STEADY: usize = 4;
 const RATE: u32 = 80;
 /// With messages. A silo sends as many of them beside its calls, and most take two turns.
 const MESSAGE_RATE: u32 = 20;
+/// With jobs, of the one client that makes orders.
+const ORDER_RATE: u32 = 2;
 /// The time limit for both versions to see all silos.
 const AGREEMENT_LIMIT: Duration = Duration::from_secs(60);
 /// Calls with a shorter timeout, in milliseconds, may time out on a loaded machine.
@@ -49,6 +52,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct MixedConfig {
     /// The path of the earlier version of this program.
     pub(crate) earlier: String,
+    /// The program of jobs on the wheel of each version. Empty if no load has jobs.
+    pub(crate) in_python: Vec<Vec<String>>,
     pub(crate) folder: PathBuf,
     /// The minimum running time of each cluster. Each completes at least one upgrade and rollback.
     pub(crate) lasting: Duration,
@@ -66,12 +71,17 @@ pub(crate) enum Load {
     Actors(Storage),
     /// Actors, which get messages and keyed calls too.
     Messages(Storage),
+    /// Jobs with steps and waits.
+    Jobs(Storage),
 }
 
 impl Load {
     pub(crate) fn named(name: &str) -> Result<Self> {
         if let Some(storage) = name.strip_prefix("messages-") {
             return Storage::named(storage).map(Self::Messages);
+        }
+        if let Some(storage) = name.strip_prefix("jobs-") {
+            return Storage::named(storage).map(Self::Jobs);
         }
         if name == "handlers" { Ok(Self::Handlers) } else { Storage::named(name).map(Self::Actors) }
     }
@@ -81,14 +91,28 @@ impl Load {
             Self::Handlers => "handlers".to_owned(),
             Self::Actors(storage) => format!("actors-{}", storage.name()),
             Self::Messages(storage) => format!("messages-{}", storage.name()),
+            Self::Jobs(storage) => format!("jobs-{}", storage.name()),
         }
     }
 
     fn storage(self) -> Option<Storage> {
         match self {
             Self::Handlers => None,
-            Self::Actors(storage) | Self::Messages(storage) => Some(storage),
+            Self::Actors(storage) | Self::Messages(storage) | Self::Jobs(storage) => Some(storage),
         }
+    }
+
+    fn rate(self) -> u32 {
+        match self {
+            Self::Handlers | Self::Actors(_) => RATE,
+            Self::Messages(_) => MESSAGE_RATE,
+            Self::Jobs(_) => ORDER_RATE,
+        }
+    }
+
+    /// The versions of the clients. A client of jobs expects no effects but those of its own orders, so it is alone.
+    fn clients(self) -> &'static [Version] {
+        if let Self::Jobs(_) = self { &[Version::Today] } else { &VERSIONS }
     }
 
     /// The first arguments of a program that serves it.
@@ -96,6 +120,9 @@ impl Load {
         let Some(storage) = self.storage() else { return Vec::new() };
         let server = if storage == Storage::Postgres { servers.postgres_url() } else { servers.redis.url() };
         let storage = storage.url(folder, &server);
+        if let Self::Jobs(_) = self {
+            return vec![storage];
+        }
         let settings = Settings { storage, actors: ACTORS, long_turn: LONG_TURN, timeout: TIMEOUT };
         let flag = matches!(self, Self::Messages(_)).then_some(post::MESSAGES);
         ["actors"].into_iter().chain(flag).map(str::to_owned).chain(settings.arguments()).collect()
@@ -173,7 +200,7 @@ struct MixedCluster<'a> {
     /// The first arguments of silos and clients.
     arguments: Vec<String>,
     current: CurrentLives,
-    /// The silos, and one client of each version.
+    /// The silos, and the clients.
     processes: RollingCluster,
     /// One observer of each version, queried for its view.
     observers: Vec<(Process, QueryChannel)>,
@@ -207,25 +234,25 @@ impl<'a> MixedCluster<'a> {
                     format!("gossip://{own}?{}", seeds.join("&"))
                 }
             };
-            let words = role.map_or_else(|| arguments.clone(), |role| vec![role.to_owned()]);
+            let program = match role {
+                Some(role) => vec![config.rust_program(version), role.to_owned()],
+                None => config.program(version, load, &arguments),
+            };
             Process::new(Description {
                 is_client: place.is_none(),
-                program: config.program(version, &words),
+                program,
                 place: None,
                 url,
                 cluster: "chaos".to_owned(),
                 folder: Some(folder.clone()),
                 security: security.of(&id, place.is_none()),
-                rate: role.is_none().then_some(if let Load::Messages(_) = load {
-                    MESSAGE_RATE
-                } else {
-                    RATE
-                }),
+                rate: role.is_none().then_some(load.rate()),
                 id,
             })
         };
         let silos = SILOS.iter().map(|id| describe((*id).to_owned(), Version::Earlier, None)).collect();
-        let clients = VERSIONS.map(|one| describe(format!("rust-{}", one.name()), one, None)).into();
+        let clients =
+            load.clients().iter().map(|one| describe(format!("rust-{}", one.name()), *one, None)).collect();
         let mut cluster = Self {
             config,
             load,
@@ -271,7 +298,8 @@ impl<'a> MixedCluster<'a> {
 
     async fn join(&mut self, silo: usize, version: Version) -> Result<()> {
         self.step(format!("{} joins, {}", SILOS[silo], version.name()));
-        let life = self.processes.join(silo, self.config.program(version, &self.arguments)).await?;
+        let life =
+            self.processes.join(silo, self.config.program(version, self.load, &self.arguments)).await?;
         if let Version::Today = version {
             self.current.insert(life);
         }
@@ -336,21 +364,12 @@ impl<'a> MixedCluster<'a> {
 
     /// Drains all calls, shuts down all processes, and checks the ledgers.
     async fn end(mut self, title: String) -> Result<Outcome> {
-        let has_actors = self.load.storage().is_some();
         // The client of today's version reads the states.
-        let reader = has_actors.then_some(VERSIONS.len() - 1);
+        let reader = self.load.storage().map(|_| self.load.clients().len() - 1);
         self.problems.extend(self.processes.end(reader).await);
         let mut ledger = read_ledgers(&self.folder)?;
-        let (mut broken, summary) = match self.load {
-            Load::Messages(_) => rules::post::take_and_check(&mut ledger, &self.current),
-            _ => Default::default(),
-        };
+        let (broken, summary) = self.check(&mut ledger);
         self.problems.extend(self.failed(&ledger));
-        broken.extend(rules::check(&ledger, &Interference::default()));
-        if has_actors {
-            broken.extend(rules::actors::check(&ledger, &Interference::default()));
-            broken.extend(rules::actors::failures(&ledger));
-        }
         Ok(Outcome {
             title,
             ledger,
@@ -359,6 +378,22 @@ impl<'a> MixedCluster<'a> {
             broken,
             problems: self.problems,
         })
+    }
+
+    /// Returns the broken rules, and lines for the report.
+    fn check(&self, ledger: &mut Ledger) -> (Vec<Broken>, Vec<String>) {
+        let calm = Interference::default();
+        let (mut broken, summary) = match self.load {
+            Load::Jobs(_) => return rules::orders::check(ledger, &calm),
+            Load::Messages(_) => rules::post::take_and_check(ledger, &self.current),
+            Load::Handlers | Load::Actors(_) => Default::default(),
+        };
+        broken.extend(rules::check(ledger, &calm));
+        if self.load.storage().is_some() {
+            broken.extend(rules::actors::check(ledger, &calm));
+            broken.extend(rules::actors::failures(ledger));
+        }
+        (broken, summary)
     }
 
     /// Describes the calls that should not have failed, each with the last step before it.
@@ -407,13 +442,25 @@ fn kind(step: &str) -> &'static str {
     if step.ends_with("leaves") { "leave" } else { "join" }
 }
 
+/// Returns the program of jobs for each version, from the two interpreters and the script.
+pub(crate) fn python_programs(words: &[&str]) -> Vec<Vec<String>> {
+    let Some((script, pythons)) = words.split_last() else { return Vec::new() };
+    pythons.iter().map(|python| vec![(*python).to_owned(), (*script).to_owned()]).collect()
+}
+
 impl MixedConfig {
-    fn program(&self, version: Version, arguments: &[String]) -> Vec<String> {
-        let program = match version {
+    fn rust_program(&self, version: Version) -> String {
+        match version {
             Version::Earlier => self.earlier.clone(),
             Version::Today => std::env::current_exe().expect("the program's path").display().to_string(),
-        };
-        [&[program], arguments].concat()
+        }
+    }
+
+    fn program(&self, version: Version, load: Load, arguments: &[String]) -> Vec<String> {
+        match load {
+            Load::Jobs(_) => [&self.in_python[version as usize], arguments].concat(),
+            _ => [&[self.rust_program(version)], arguments].concat(),
+        }
     }
 }
 

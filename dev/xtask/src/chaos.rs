@@ -17,7 +17,7 @@ use crate::{postgres, redis};
 const HANDLERS: &str = "dev/chaos/silo.py";
 const ACTORS: &str = "dev/chaos/actors.py";
 const BANK: &str = "dev/chaos/bank.py";
-const ORDERS: &str = "dev/chaos/orders.py";
+pub(crate) const ORDERS: &str = "dev/chaos/orders.py";
 /// The name that `quark-chaos` has for the storage in PostgreSQL behind PgBouncer.
 const PGBOUNCER: &str = "pgbouncer";
 /// How long a call may wait during restarts, in addition to waiting for the running turn.

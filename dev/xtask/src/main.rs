@@ -119,8 +119,6 @@ cargo xtask COMMAND
   scale --simulated N [--publish]
                                  operations, rows read and messages per silo, with N silos on a simulated store
   scale --gossip [--publish]     the same measurement with 100 agents by gossip, in a network namespace
-  scale --restarts [--publish]   a rolling restart, a full one, and a silo that keeps restarting, with 100 silos
-                                 under load
   reference [rust|c|python]      builds the reference manuals of the public interfaces into target/reference
   site                           builds the manual and these references as a site with search into target/site, and
                                  checks its links

@@ -70,7 +70,7 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     let foreign = args.number("--foreign-keys")?.unwrap_or(5_000_000);
     let seconds = args.number("--seconds")?.unwrap_or(65);
     let simulated = args.number("--simulated")?;
-    let [restarts, gossip, publishing] = ["--restarts", "--gossip", "--publish"].map(|name| args.flag(name));
+    let [gossip, publishing] = ["--gossip", "--publish"].map(|name| args.flag(name));
     args.finish()?;
     if let Some(count) = simulated {
         return simulate(count, publishing);
@@ -91,10 +91,7 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
         ("gossip", by_gossip(seconds)?)
     } else {
         redis::install()?;
-        match restarts {
-            true => ("restarts", of_restarts()?),
-            false => ("scale", in_redis(agents, foreign, seconds)?),
-        }
+        ("scale", in_redis(agents, foreign, seconds)?)
     };
     let text = format!("{}; {others}.\n\n{table}", machine());
     println!("\n{text}");
@@ -206,53 +203,6 @@ fn short(value: f64) -> String {
         value if value >= 10.0 || value == value.trunc() => format!("{value:.0}"),
         value => format!("{value:.2}"),
     }
-}
-
-fn of_restarts() -> Result<(String, Vec<String>)> {
-    const SILOS: &str = "100";
-    const FLAPPING: &str = "30";
-    let figures = measure(&["restarts", SILOS, FLAPPING].map(str::to_owned))?;
-    let value = |name: String| figures.get(&name).copied().unwrap_or_default();
-    let mut text = "| | views of the client | actors moved | least possible | calls | failed, by code |\n\
-                    |---|---|---|---|---|---|\n"
-        .to_owned();
-    let kinds = [
-        ("rolling", "rolling restart"),
-        ("full", "full restart"),
-        ("flapping", "a silo that comes and goes"),
-    ];
-    for (name, what) in kinds {
-        let of = |figure: &str| value(format!("{name}_{figure}"));
-        let begin = format!("{name}_failed_");
-        let codes: Vec<String> = figures
-            .iter()
-            .filter_map(|(name, count)| Some(format!("{} {count:.0}", name.strip_prefix(&begin)?)))
-            .collect();
-        let codes = if codes.is_empty() { "0".to_owned() } else { codes.join(", ") };
-        text += &format!(
-            "| {what} | {:.0} | {} | {} | {} | {codes} |\n",
-            of("views"),
-            thousands(of("moved")),
-            thousands(of("least")),
-            thousands(of("calls"))
-        );
-    }
-    text += &format!(
-        "\nViews that each silo published: {:.1} in the full restart, whose start took {:.2} s until all saw all; {:.1} for \
-         each time that the one came and went.\n",
-        value("full_views_of_silos".to_owned()),
-        value("full_start_s".to_owned()),
-        value("flapping_views_of_silos".to_owned()) / value("flapping_rounds".to_owned()).max(1.0)
-    );
-    let mut missed = Vec::new();
-    for name in ["rolling", "flapping"] {
-        let (moved, least) = (value(format!("{name}_moved")), value(format!("{name}_least")));
-        // The tolerance is wide, because the number depends on the share of the ring that the restarted silo owns.
-        if moved > least * 1.5 {
-            missed.push(format!("{name}: {moved} moved, {least} at the least"));
-        }
-    }
-    Ok((text, missed))
 }
 
 #[cfg(test)]

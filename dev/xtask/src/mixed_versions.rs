@@ -2,12 +2,12 @@
 //!
 //! The crate `quark-chaos`, built once for each version, runs the silos. With jobs they are Python programs instead.
 
-use quark_testbed::{Postgres, Redis};
+use std::path::PathBuf;
 
 use crate::args::Args;
-use crate::chaos::{check_transport, provide_membership};
+use crate::chaos::{ORDERS, check_transport, provide_membership};
 use crate::earlier_commit::{Earlier, release};
-use crate::process::{self, Failure, Result, cargo, step, target};
+use crate::process::{self, Failure, Result, cargo, root, step, target};
 use crate::python::{Needs, Profile, Venv};
 use crate::{postgres, redis};
 
@@ -17,7 +17,6 @@ const LOADS: [&str; 4] = ["handlers", "sqlite", "redis", "none"];
 const LATER_LOADS: [&str; 4] = ["messages-sqlite", "messages-redis", "postgres", "messages-postgres"];
 /// Jobs with steps and waits, which go on in each version that knows steps.
 const JOB_LOADS: [&str; 3] = ["jobs-sqlite", "jobs-redis", "jobs-postgres"];
-const JOBS: &str = "dev/chaos/mixed_jobs.py";
 
 pub(crate) fn run(mut args: Args) -> Result<()> {
     let commit = args.value("--with")?;
@@ -39,15 +38,9 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     }
     redis::install()?;
     let earlier = Earlier::of(&commit)?;
-    let (jobs, loads): (Vec<_>, Vec<_>) = loads.split('+').partition(|load| JOB_LOADS.contains(load));
-    if !jobs.is_empty() {
-        run_jobs(&earlier, &jobs)?;
-    }
-    if loads.is_empty() {
-        return Ok(());
-    }
+    let in_python = if loads.contains("jobs") { python_programs(&earlier)? } else { Vec::new() };
     let (in_postgres, others): (Vec<_>, Vec<_>) =
-        loads.into_iter().partition(|load| load.ends_with("postgres"));
+        loads.split('+').partition(|load| load.ends_with("postgres"));
     let features = process::tokio_of_the_tests();
     let build = ["build", "--locked", "--package", "quark-chaos", "--features", &features];
     earlier.cargo(&build)?;
@@ -58,31 +51,15 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
             let mut mixed = process::command(target().join("debug/quark-chaos"));
             mixed.arg("mixed").arg(target().join("mixed")).arg(earlier.build.join("debug/quark-chaos"));
             let membership = membership.as_deref().unwrap_or(usual);
-            process::run(mixed.args([&seconds, membership, &transport, &loads.join("+")]))?;
+            process::run(mixed.args([&seconds, membership, &transport, &loads.join("+")]).args(&in_python))?;
         }
     }
     Ok(())
 }
 
-/// The earlier `quark-chaos` has no such jobs, but one Python program can run on both wheels.
-fn run_jobs(earlier: &Earlier, loads: &[&str]) -> Result<()> {
+/// Returns the interpreters with the earlier wheel and with today's, and the program of jobs that runs on both.
+fn python_programs(earlier: &Earlier) -> Result<Vec<PathBuf>> {
     let (earlier, current) = (earlier.install_debug_wheel()?, Venv::ready(Needs::Build)?);
     current.install_wheel(Profile::Debug)?;
-    let failed = |error: std::io::Error| Failure::new(error.to_string());
-    for load in loads {
-        let folder = target().join("mixed").join(load);
-        let redis = Redis::start(&[]).map_err(failed)?;
-        let postgres = load.ends_with("postgres").then(|| Postgres::start("")).transpose().map_err(failed)?;
-        let server = postgres.as_ref().map_or_else(|| redis.url(), Postgres::url);
-        let file = load.ends_with("sqlite").then(|| format!("sqlite:{}/states.db", folder.display()));
-        let mut script = process::command(current.python());
-        script
-            .arg(JOBS)
-            .arg(earlier.python())
-            .arg(&folder)
-            .arg(&server)
-            .arg(file.as_ref().unwrap_or(&server));
-        step(load, || process::run(&mut script))?;
-    }
-    Ok(())
+    Ok(vec![earlier.python(), current.python(), root().join(ORDERS)])
 }

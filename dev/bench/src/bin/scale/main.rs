@@ -3,7 +3,6 @@
 //! - `scale redis AGENTS FOREIGN SECONDS` starts a Redis with FOREIGN unrelated keys, and
 //!   AGENTS membership agents in this process.
 //! - `scale gossip AGENTS SECONDS` needs no server, but must run in its own network namespace.
-//! - `scale restarts SILOS SECONDS` restarts complete silos under load.
 //!
 //! Each prints its progress to standard error, and finally one line of JSON to standard output.
 
@@ -13,7 +12,6 @@ mod gossip;
 mod info;
 mod redis;
 mod rest;
-mod restarts;
 mod server;
 #[path = "../../usage.rs"]
 mod usage;
@@ -38,10 +36,7 @@ fn main() -> ExitCode {
                 redis::run(agents.parse()?, foreign.parse()?, seconds.parse()?).await
             }
             ["gossip", agents, seconds] => gossip::run(agents.parse()?, seconds.parse()?).await,
-            ["restarts", silos, seconds] => restarts::run(silos.parse()?, seconds.parse()?).await,
-            _ => Err("usage: scale redis AGENTS FOREIGN SECONDS | gossip AGENTS SECONDS | \
-                      restarts SILOS SECONDS"
-                .into()),
+            _ => Err("usage: scale redis AGENTS FOREIGN SECONDS | gossip AGENTS SECONDS".into()),
         }
     });
     match measured {
